@@ -263,6 +263,7 @@ VALUES = (
     Edited,
     PauseResult,
     Triggered,
+    rota.Signalled,
     Cancelled,
     DeadResult,
     rota.Backfilled,
@@ -284,7 +285,7 @@ VALUES = (
 SECTIONS: dict[str, tuple[Any, ...]] = {
     "Define handlers": (rota.App, Handler, rota.Retry, rota.Context, rota.current_run, rota.RunFilter),
     "Limit jobs": (rota.Limit, rota.Each, rota.Breaker),
-    "End an attempt": (rota.NoRetry, rota.RetryAfter, rota.Snooze, rota.Cancel),
+    "End an attempt": (rota.NoRetry, rota.RetryAfter, rota.Snooze, rota.Cancel, rota.NoSignal, rota.Suspend),
     "Set the time": (rota.at, rota.after, rota.cron, rota.every, Schedule),
     "Submit and manage jobs": (rota.Call, rota.Client, rota.AsyncClient, rota.Submission),
     "Use only RabbitMQ": (rota.BrokerClient,),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from rota.sched.client import plans
 from rota.sched.client.base import Base, listing, request
@@ -96,7 +96,7 @@ class ReadMethods(Base):
     def runs(
         self,
         *,
-        state: State | Outcome | None = None,
+        state: State | Literal["sleeping"] | Outcome | None = None,
         history: bool = False,
         day: date | str | None = None,
         limit: int | None = None,

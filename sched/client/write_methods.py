@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from rota.sched.base.deprecation import warn_user
 from rota.sched.base.ids import RunKey
@@ -115,7 +115,7 @@ class WriteMethods(Base):
         members: bool = False,
         reason: str | None = None,
         everything: bool = False,
-        state: JobState | State | None = None,
+        state: JobState | State | Literal["sleeping"] | None = None,
         limit: int | None = None,
         dry_run: bool = False,
         progress: Callable[[Cancelled], object] | None = None,
