@@ -75,9 +75,12 @@ MEANINGFUL = {
     "{}": "args update.arg set_arg retry meta App.weights exclude last_runs.jobs",
     "0": "max_redrives wait.timeout jitter grace catchup_window base delay seconds duration",
     "False": "backfilled regardless",
-    "'no'": "reason by name key queue tenant handler error cause target runs job",
+    "'no'": "reason by name key queue tenant handler error cause target runs job awaits from_step",
 }
 """The odd values that are valid for a parameter. Flags also take False, and optional parameters take None."""
+MEANINGFUL |= {
+    text: f"{MEANINGFUL.get(text, '')} signal.value" for text in ODD.keys() - {"b''", "object"}
+}  # any JSON is a value
 POLICIES = [each.name for each in fields(Schedule)]
 CALL, NINE = fail.call(), datetime(2030, 1, 1, 9, tzinfo=UTC)
 
@@ -114,6 +117,7 @@ REQUESTS = {
     "resume_queue": ({"queue": "shop"}, ()),
     "wait": ({"target": "hourly", "timeout": 0}, ()),
     "apply": ({"app": app}, ()),
+    "signal": ({"target": "once", "name": "go"}, ()),
     "backfill": ({"target": "hourly", "start": "2020-01-01", "end": "2020-01-01", "dry_run": True}, ()),
     "cancel": ({"target": "hourly"}, RunKeywords.__annotations__),
     "jobs": ({}, JobKeywords.__annotations__),
@@ -131,6 +135,7 @@ REQUESTS = {
 @pytest.mark.parametrize("name", [name for name in dir(Requests) if not name.startswith("_") and name != "open"])
 def test_each_parameter_of_a_request_refuses_odd_values(box, name):
     valid, more = REQUESTS.get(name, ({"target": "hourly"}, ()))
+    box.client.submit(CALL, after("1h"), key="once")
     assert accepted(name, getattr(box.client, name), valid, more) == []
 
 
