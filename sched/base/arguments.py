@@ -29,6 +29,7 @@ def quoted(value: object, most: int = 100) -> str:
     """
     text = f"a {type(value).__name__}"
     with suppress(Exception):
+        value = value[:most] if isinstance(value, list) and len(value) > most else value  # the rest would be cut off
         large = not isinstance(value, str | bytes | int | range) and least_size(value, _PRINTABLE) > _PRINTABLE
         text = f"a very large {type(value).__name__}" if large else repr(value)
     if "://" in text:

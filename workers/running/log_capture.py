@@ -75,7 +75,7 @@ def _wrap_logging() -> None:
     def filter_and_note(handler: logging.Handler, record: logging.LogRecord) -> Any:
         if not handler.filters:
             return True
-        verdict = ask_filters(handler, record)
+        verdict: Any = ask_filters(handler, record)
         if verdict is not record and (not verdict or isinstance(verdict, logging.LogRecord)):
             _filtered.setdefault(record, []).append(verdict)
         return verdict
