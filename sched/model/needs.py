@@ -110,7 +110,7 @@ class BatchMember:
 
     job_id: the member's id.
     state: `succeeded`, `dead`, `cancelled`, `expired` or `discarded`. `unknown` if its history was deleted before a scheduler had read
-        it. Until it ends: `scheduled`, `paused`, `held`, `waiting`, `running` or `retrying`.
+        it. Until it ends: `scheduled`, `paused`, `held`, `waiting`, `running` or `retrying`, which includes a sleep.
     reason: why it has not succeeded, or why its result is missing.
     """
 

@@ -276,8 +276,9 @@ class Run(NamedTuple):
         return f'"{SPOILED}": true' in (self.errors or "")
 
     def ended(self, outcome: Outcome, reason: str | None, now: str) -> Run:
-        """The run ends, or is dead."""
-        return self._replace(state=outcome, reason=reason, ended_at=now, ready_at=None, retry_at=None)
+        """The run ends, or is dead. One that is asleep has its wake as the time of its claim, which will never come."""
+        run = self._replace(due_at=str(self.begun_at), claimed_at=self.begun_at) if self.asleep else self
+        return run._replace(state=outcome, reason=reason, ended_at=now, ready_at=None, retry_at=None)
 
     def expired(self, now: str) -> Run:
         """The run ends, because it did not begin in time."""

@@ -104,7 +104,7 @@ class RunRow(TypedDict):
 
     job_id: str
     scheduled_for: str
-    state: State | Outcome
+    state: State | Outcome | Literal["sleeping"]
     handler: str
     queue: str
     tenant: str | None

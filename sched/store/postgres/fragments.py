@@ -109,6 +109,12 @@ _ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "beg
 PAST = columns(("job_id", "scheduled_for", *INHERITED_BY_HISTORY, *_ATTEMPTS))
 """The columns of a run that `history` keeps. It keeps `errors`, too, but FINISH adds to them first."""
 
+CANCELLED_PAST = columns(
+    PAST.split(", "),
+    **{at: f"case when claimed_at = retry_at then begun_at else {at} end" for at in ("due_at", "claimed_at")},
+)
+"""Their values for a run that is cancelled. One that is asleep has its wake in these two columns, which will never come."""
+
 DEAD_COLUMNS = ("job_id", "scheduled_for", *INHERITED, *_ATTEMPTS, "part", "catchup", "missed", "limits")
 DEAD = columns(DEAD_COLUMNS)
 """The columns of a run that `dead` keeps, besides `errors`. A redrive needs them to restore the run."""

@@ -11,6 +11,7 @@ from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
     CANCEL_NOTE,
+    CANCELLED_PAST,
     JOB_TO_HISTORY,
     JOB_TO_RUN,
     PAST,
@@ -48,7 +49,7 @@ gone as (
 ),
 past as (
   insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
-  select {PAST}, clock_timestamp(), 'cancelled', %(reason)s, errors from gone returning 1
+  select {CANCELLED_PAST}, clock_timestamp(), 'cancelled', %(reason)s, errors from gone returning 1
 ),
 stopping as (
   update rota.run set cancel_requested = true, cancel_reason = coalesce(cancel_reason, %(reason)s)

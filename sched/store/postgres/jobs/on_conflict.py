@@ -10,6 +10,7 @@ from rota.sched.model.edits import Cancel
 from rota.sched.model.job import KEY_SECONDS, NewJob, replacing
 from rota.sched.store.postgres.fragments import (
     CANCELLED_FOR,
+    CANCELLED_PAST,
     PAST,
     PENDING,
     SAME_RUN,
@@ -80,7 +81,7 @@ with x as materialized (
 gone as (delete from rota.run r using x where {SAME_RUN} returning r.*, x.why),
 past as (
   insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
-  select {PAST}, clock_timestamp(), 'cancelled', why, errors from gone
+  select {CANCELLED_PAST}, clock_timestamp(), 'cancelled', why, errors from gone
 )
 select job_id::text, {tick("scheduled_for")}, pg_notify('{WAKE_CHANNEL}', '{SLOT_NOTE}')::text from gone
 """

@@ -271,6 +271,7 @@ def status(store: Base) -> Steps[StatusView]:
             *(f"queues.{queue['name']}.dead" for queue in queues if queue["dead"] >= COUNTED_DEAD),
             *["dead"] * dead.estimated,
             *["runs.held"] * held.estimated,
+            *["runs.sleeping"] * (runs.get(SLEEPING, (0, None))[0] > COUNTED),
         ],
         deaths=deaths,
         days=days,
