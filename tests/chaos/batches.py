@@ -47,7 +47,7 @@ class Batches:
         with Client.open(self._store) as client:
             for name, (hold, policies) in SCHEDULES.items():
                 call = Call("missed_tick", {"key": name, "hold": hold}, "demo")
-                _answered(partial(client.submit, call, cron("* * * * * *", **policies), name=name))
+                answered(partial(client.submit, call, cron("* * * * * *", **policies), name=name))
         for n, act in enumerate((self._submit, self._pause, self._backfill, self._backfill)):
             self._threads.append(threading.Thread(target=self._repeat, args=[act, n], daemon=True))
             self._threads[-1].start()
@@ -70,12 +70,12 @@ class Batches:
             self.last_steps.append(key)
             step = Submission(Call("last_step", {"key": key, "results": results}, "demo"), key=key, needs=needs)
             nested = left and dice.random() < 0.5
-            needs, results = [step] if nested else _answered(partial(client.submit_many, [step])), {key: key}
+            needs, results = [step] if nested else answered(partial(client.submit_many, [step])), {key: key}
 
     def _pause(self, client: Client, dice: random.Random) -> None:
-        _answered(partial(client.pause, "pausing"))
+        answered(partial(client.pause, "pausing"))
         self._ending.wait(dice.uniform(2, 5))
-        _answered(partial(client.resume, "pausing"))
+        answered(partial(client.resume, "pausing"))
 
     def _backfill(self, client: Client, _: object = None) -> None:
         """Backfill each schedule from its first effect on. A clock that jumps does not make the range longer than the run.
@@ -104,7 +104,7 @@ class Batches:
                 if ticks := self._ticks(name):
                     self._last_ticks[name] = min(max(ticks), min(ticks) + self._seconds)
                     # Live ticks go first. On a busy machine, slow ones would leave no turn for the others.
-                    _answered(partial(client.update, name, args={"key": name, "hold": 0.0}))
+                    answered(partial(client.update, name, args={"key": name, "hold": 0.0}))
             self._backfill(client)
         found = self.findings()
         return not (found["last_steps_never"] or found["ticks_never"])
@@ -113,7 +113,7 @@ class Batches:
         """End the schedules."""
         with Client.open(self._store) as client:
             for name in SCHEDULES:
-                _answered(partial(client.cancel, name))
+                answered(partial(client.cancel, name))
 
     def _ticks(self, name: str) -> Counter[int]:
         return Counter(tick for key, tick in self._rows("select key, tick from demo_tick") if key == name)
@@ -168,7 +168,7 @@ def _members(batch: str, dice: random.Random) -> tuple[list[Any], dict[str, str]
     return calls, results
 
 
-def _answered(request: Callable[[], T]) -> T:
+def answered(request: Callable[[], T]) -> T:
     """Repeat a request until it is answered. Keys and names prevent a second job."""
     while True:
         with suppress(Unreachable):

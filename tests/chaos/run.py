@@ -5,7 +5,8 @@
 The seed determines the jobs and the faults (plan.py). If a kind of fault has hit no run in flight, the run repeats it.
 After the last fault, the run waits until all jobs have ended, and compares the acknowledged jobs with their effects.
 The exit status is 1 if a job was lost or had its effect twice, if the last step of a batch ran early, or if a member exited unexpectedly.
-It is also 1 if work did not resume within 60 seconds after a silence. In these cases, the logs are kept.
+It is also 1 if a step lost or doubled its effect, if a run sleeps for good, or if work did not resume within 60 seconds after a silence.
+In these cases, the logs are kept.
 
 The last line of output is one JSON object. In addition to the demo's figures, it has:
 
@@ -13,6 +14,8 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     ticks                   ticks that the schedules owed
     last_steps              jobs with `needs` (batches.py). last_steps_early, _twice and _never fail the run, as does members_twice
     backfills               answered backfills, which added backfilled_ticks. ticks_twice and ticks_never fail the run
+    flows                   jobs with steps, a sleep and a wait (flows.py). Their waits are waits_signalled or waits_timed_out
+    steps_lost, _twice      effects of their steps. They fail the run, as do results_wrong and asleep_for_good
     faults                  for each kind, the number of faults (n), and of those that hit runs in flight (in_flight)
     most_limited            the most runs that were active at a time under a limit of three
     most_changing           the same under a limit of two or three, which each deploy renames (versions.py)
@@ -53,6 +56,7 @@ from accounts import Accounts, Acknowledged  # noqa: E402 - found by the line ab
 from app import service  # noqa: E402
 from batches import Batches  # noqa: E402
 from faults import Faults  # noqa: E402
+from flows import Flows  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
 from plan import JOBS_PER_SECOND, KINDS, OF_ONE_SERVER, OF_RABBITMQ, SHORTEST, SURVIVED, USUAL, Plan, again, draw  # noqa: E402
 from progress import Progress  # noqa: E402
@@ -85,6 +89,8 @@ TABLES = {
     "rota.run": "job_id",
     "rota.dead": "job_id",
     "rota.history": "job_id",
+    "rota.step": "job_id",
+    "rota.signal": "job_id",
     "demo_effect": "job",
     "demo_plain": "job",
     "demo_seen": "job",
@@ -122,6 +128,7 @@ class Run:
         self.canceller = Canceller(world, self.acks, self.amqp)
         self.releases = Releases(world, self.acks)
         self.batches = Batches(world.store_url, world.database.rows, plan.seed, plan.seconds)
+        self.flows = Flows(world.store_url, world.database.rows, plan.seed)
         self.faults = Faults(world, self.submit, self.releases.release)
         self.client = Client.open(world.store_url)
         self._redriving: set[str] = set()
@@ -140,6 +147,7 @@ class Run:
         finally:
             with signals.ignored():
                 self.world.stopping.set()
+                self.flows.end()
                 self.batches.stop(0.0)
                 for thread in self.threads:
                     thread.join(NOTICE)
@@ -161,6 +169,8 @@ class Run:
         for sender in self.senders.values():
             self._thread(sender.run)
         self._thread(self.canceller.run)
+        self._thread(self.flows.submit)
+        self._thread(self.flows.signal, self.world.stopping)
         self._thread(self._watch_limit)
         self._thread(self.faults.silences.watch)
         lanes = {kind.lane for kind in KINDS.values()}
@@ -220,6 +230,7 @@ class Run:
     def _settle(self) -> None:
         """Wait until all commands are answered and every schedule has ticked again, then redrive until all jobs have ended."""
         self.progress.log("no more faults: waiting for the remaining jobs")
+        self.flows.end()
         self.batches.stop(ANSWERED)
         if not self._reaches(lambda: all(sender.idle for sender in self.senders.values()), ANSWERED):
             self.acks.errors.append(f"some submissions were not answered within {ANSWERED:.0f} s")
@@ -235,6 +246,7 @@ class Run:
         self.releases.end()
         self._reaches(lambda: self._redrive() and self.batches.settled(), SETTLE)
         self.batches.cancel_schedules()
+        self._reaches(lambda: self._redrive() and self.flows.settled(), SETTLE)
         self._reaches(lambda: self._redrive() and self.accounts.settled(), SETTLE)
         self._reaches(self.faults.silences.settled, SETTLE)  # the drain would close their connections
         if (paid := self._bonuses()) != 1:
@@ -307,6 +319,7 @@ class Run:
         return {
             **self.accounts.figures(),
             **self.batches.figures(),
+            **self.flows.figures(),
             "seed": self.plan.seed,
             "parts": self.accounts.value("select count(*) from demo_part"),
             "ticks": self.accounts.ticks(),
@@ -344,7 +357,7 @@ class Run:
             "select distinct job::text from demo_part group by job, part having count(*) > 1"
         )
         gaps = {job: found for job in self.acks.schedules if (found := self.accounts.gaps(job))}
-        for job in [*self.accounts.lost_jobs(), *(job for (job,) in twice), *gaps]:
+        for job in [*self.accounts.lost_jobs(), *(job for (job,) in twice), *gaps, *self.flows.failed_jobs()]:
             self._print_traces(job)
         for job, found in gaps.items():
             self.progress.console.print(f"job {job}: no trace of the ticks {found[:20]} (epoch us)", soft_wrap=True)
@@ -373,7 +386,7 @@ def main() -> int:
             over = figures["most_limited"] > (service.running or 0) or figures["most_changing"] > MOST
             restarted = {*kinds} <= {*SURVIVED} and figures["restarts"]
             bad = bool(restarted or figures["lost"] or figures["duplicate_effects"] or world.crew.bad_exits or over)
-            problems = [*run.batches.problems(), *run.faults.silences.problems()]
+            problems = [*run.batches.problems(), *run.flows.problems(), *run.faults.silences.problems()]
             bad = bad or bool(problems)
             world.keep_logs = bad or options.keep_logs
             if bad:

@@ -1,15 +1,20 @@
 """Accounts detect lost jobs and duplicate effects."""
 
 import contextlib
+import json
 from datetime import UTC, datetime, timedelta
 
+import flow_app
 import psycopg
 import pytest
 from accounts import Accounts, Acknowledged
 from app import prepare
 from batch_app import TABLES
 from batches import FAILURES, Batches
+from flows import Flow, Flows
+from rota import Call, Client
 from rota.sched.base.ids import new_job_id
+from rota.sched.scheduler.simulated import SimulatedScheduler
 
 NOON = datetime(2026, 11, 30, 12, tzinfo=UTC)
 
@@ -147,3 +152,27 @@ def test_last_steps_and_ticks_that_ran_early_twice_or_never_are_found(store, sto
     cases = ["early: no effect", "twice", "never", "member", "pausing@7", "pausing@6"]
     assert batches.findings() == {name: [case] for name, case in zip(FAILURES, cases, strict=True)}
     assert len(batches.problems()) == len(FAILURES)
+
+
+def test_steps_that_are_lost_doubled_or_differ_from_their_results_and_runs_that_sleep_for_good_are_found(store, store_url):
+    store.execute(flow_app.TABLE)
+    flows = Flows(store_url, lambda sql: store.execute(sql).fetchall(), 1)
+    flows.flows = {key: Flow(key, signalled=True) for key in ("good", "lost", "twice", "token", "unsignalled", "asleep")}
+    flows.flows["late"] = Flow("late", patience=1.0)
+    notes = {(key, step): "t" for key in flows.flows for step in flow_app.STEPS}
+    notes |= {(key, "last"): json.dumps([*"ttt", key if key not in {"late", "unsignalled"} else None]) for key in flows.flows}
+    notes["token", "block"] = "another"
+    del notes["lost", "last"], notes["asleep", "last"]
+    rows = [("twice", "block", "t"), *((*where, note) for where, note in notes.items())]
+    store.cursor().executemany("insert into demo_flow values (%s, %s, %s)", rows)
+    with Client.open(store_url) as client:
+        client.submit(Call("flow", {"key": "asleep"}, "demo"))
+        SimulatedScheduler(client).claim()
+    store.execute("update rota.run set state = 'retrying', retry_at = claimed_at")
+    assert flows.findings() == {
+        "steps_lost": ["lost/last"],
+        "steps_twice": ["twice/block"],
+        "results_wrong": ['token: ["t", "t", "t", "token"]', 'unsignalled: ["t", "t", "t", null]'],
+        "asleep_for_good": ["asleep"],
+    }
+    assert flows.failed_jobs() == ["lost", "twice", "token", "unsignalled", "asleep"]

@@ -23,6 +23,7 @@ from app import prepare
 from batch_app import TABLES
 from crew import Crew, kill_leftovers
 from failover import Failovers
+from flow_app import TABLE
 from plan import ACK_TIMEOUT, LOSING, RECONCILE
 from proxy import Proxy
 from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, signals
@@ -126,7 +127,7 @@ class World:
         self.crew.rota("access", "allow", "*", "change,redrive")
         prepare(own_url)
         with psycopg.connect(own_url) as connection:
-            connection.execute(";".join(TABLES))
+            connection.execute(";".join([*TABLES, TABLE]))
         self.progress.log("starting the members")
         if not self.crew.start_all(self._clocks()) or not self.reaches(self._working, START):
             raise NotReady(f"the members did not start within {START:.0f} s: see {self.kept_logs}")
