@@ -1,6 +1,7 @@
 """The rules for handlers that have steps, in a sandbox. tests/store/test_steps.py tries each store."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import date
@@ -213,3 +214,31 @@ def test_an_invalid_signal_is_refused(start, name, value, cause):
     box, job = start(lambda ctx: ctx.wait_for("go"))
     with pytest.raises(UsageError, match=cause):
         box.client.signal(job, name, value)
+
+
+@pytest.mark.parametrize("fails", [False, True], ids=["returns", "raises"])
+def test_a_write_from_a_thread_that_is_not_inside_its_step_is_not_dropped_in_silence(start, fails):
+    def fan_out(ctx):
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(ctx.follow, other(ctx)).result()
+        if fails:
+            raise KeyError
+
+    def flow(ctx: Context):
+        with suppress(KeyError):
+            ctx.step("fan out", fan_out, ctx)
+
+    box, job = start(flow)
+    view = box.client.get(job)
+    assert ([(run.handler, run.outcome) for run in box.runs], view.steps) == ([("flow", "dead")], [])
+    assert "copy_context" in view.dead[0]["reason"]
+
+
+def test_a_submit_beside_a_wait_is_not_repeated_in_silence(start):
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.asleep("rest", "1d"), ctx.asubmit(other(ctx)))
+
+    box, job = start(flow)
+    box.advance("2d")
+    assert [run.handler for run in box.runs].count("other") <= 1
+    assert "each resume would do again" in box.client.get(job).dead[0]["reason"]

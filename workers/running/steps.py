@@ -41,6 +41,10 @@ if TYPE_CHECKING:
 IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
 """The `StepAttempt` whose function is running in this thread or task."""
 LOOK_SECONDS = 0.005
+_ACTED = (
+    "the handler has submitted a job or committed a transaction outside the steps, which each resume would do again: "
+    "move that into a step"
+)
 
 
 class StepAttempt:
@@ -92,7 +96,9 @@ class Steps:
             number, began, before = self._number(), time.monotonic(), IN_STEP.set(own)
             try:
                 try:
-                    text = self._dumped(name, returns, (yield _call(name, call, awaited=awaited)))
+                    with self._without_strays(name):
+                        returned = yield _call(name, call, awaited=awaited)
+                    text = self._dumped(name, returns, returned)
                     value = _loaded(name, returns, text)
                     own.step_end = self._end(name, number, text, began)
                     refuse_if_over(own, self._pools)
@@ -116,6 +122,23 @@ class Steps:
             return await run_awaited(self.step(name, function, call, awaited=True))
         with self._counted():
             return await asyncio.to_thread(run_now, self.step(name, function, call, awaited=False))
+
+    @contextmanager
+    def _without_strays(self, name: str) -> Iterator[None]:
+        """A thread without the step's context records its writes for the whole run. A resume would skip the step, and drop them."""
+        cause = None
+        try:
+            yield
+        except Exception as error:
+            if not self._attempt.pending:
+                raise
+            cause = error
+        if self._attempt.pending:
+            raise NoRetry(
+                f"step {name!r} cannot be stored, because another thread or task has called ctx.write or ctx.follow meanwhile, which "
+                "would not commit with it: start the step's threads with asyncio.to_thread or contextvars.copy_context().run, "
+                "and move other calls into a step"
+            ) from cause
 
     @contextmanager
     def _counted(self) -> Iterator[None]:
@@ -168,7 +191,10 @@ class Steps:
             yield asyncio.sleep(0)  # the tasks of a `gather` may not have begun
         while self._busy:  # a step beside this wait would be cut off
             yield (asyncio.sleep if awaited else time.sleep)(LOOK_SECONDS)
-        attempt.asleep = tuple(self._open)
+        with TURN:
+            if attempt.acted:  # a task or thread beside this wait
+                raise NoRetry(f"the run cannot sleep in step {name!r}, because {_ACTED}")
+            attempt.asleep = tuple(self._open)
         raise Suspend
 
     @contextmanager
@@ -197,8 +223,7 @@ class Steps:
             "a ctx.transaction() is open: open it inside the step's function": attempt.block is not None,
             "a ctx.write or ctx.follow outside the steps is pending, which each resume would record again: "
             "move it into a step, or below the last one": bool(attempt.pending),
-            "the handler has submitted a job or committed a transaction outside the steps, which each resume would do again: "
-            "move that into a step": attempt.acted,
+            _ACTED: attempt.acted,
         }
         return next((why for why, holds in causes.items() if holds), None)
 
