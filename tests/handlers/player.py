@@ -11,9 +11,9 @@ from contextvars import copy_context
 from pathlib import Path
 
 import sqlalchemy as sa
-from rota import App, Context, Refused, Retry, Snooze, Submission, after
+from rota import App, Context, NoRetry, Refused, Retry, Snooze, Submission, after
 
-from tests.handlers.programs import ATTEMPTS
+from tests.handlers.programs import ATTEMPTS, STORED
 
 app = App("player")
 RETRY = Retry(attempts=ATTEMPTS, base=0.01, cap=0.01)
@@ -48,6 +48,10 @@ class Player:
         for kind, *more in steps:
             if kind == "block":
                 await self.block(*more)
+            elif kind == "step":
+                await self.step(*more)
+            elif kind in STORED:
+                await self.wait(kind, *more)
             elif kind == "aside":
                 await self.aside(more)
             elif kind == "sql":
@@ -88,14 +92,39 @@ class Player:
                 connection = await stack.enter_async_context(block) if self.awaited else stack.enter_context(block)
                 await self.run(steps, connection)
 
+    async def step(self, n, steps, catches):
+        async def awaited():
+            await self.run(steps)
+            return n
+
+        def plain():
+            finish(self.run(steps))
+            return n
+
+        with suppress(*(KeyError, Refused, self.rejected, Player.rejected) * catches):
+            check(await self.ctx.astep(str(n), awaited) if self.awaited else self.ctx.step(str(n), plain), n)
+
+    async def wait(self, kind, n):
+        ctx = self.ctx
+        if kind == "sleep":
+            got = (ctx.asleep if self.awaited else ctx.sleep)(str(n), 0.01)
+        else:
+            got = (ctx.await_for if self.awaited else ctx.wait_for)(str(n), timeout=0.01, default=None)
+        check(await got if self.awaited else got, n if kind == "wait" else None)
+
     async def aside(self, steps):
-        """Lets a task or thread that does not belong to the block make a call."""
+        """Lets a task or thread that does not belong to the block or the step make a call."""
         with suppress(Refused):
             if self.awaited:
                 await asyncio.create_task(self.run(steps), context=self.outside.copy())
             else:
                 with ThreadPoolExecutor(1) as thread:
                     thread.submit(finish, self.run(steps)).result()
+
+
+def check(got, wanted):
+    if got != wanted:
+        raise NoRetry(f"the handler got {got!r} in place of {wanted!r}")
 
 
 def finish(coroutine):

@@ -1,6 +1,7 @@
-"""Draws handlers from a seed, and says what each has to leave behind by the rule in docs/guides/writes.md.
+"""Draws handlers from a seed, and says what each has to leave behind by the rules in docs/guides/writes.md and steps.md.
 
 A handler is a list of steps, which `player.py` carries out. Each step that stores something has a number of its own.
+The kinds `step`, `sleep`, `timeout` and `wait` are those that Rota stores. The signal of each `wait` comes before the job starts.
 """
 
 from __future__ import annotations
@@ -24,21 +25,34 @@ OUTSIDE = {
 }
 INSIDE = OUTSIDE | {"sql": 5, "aside": 2, "block": 0.2}
 
+STORED = {"step": 8, "sleep": 2, "timeout": 1, "wait": 1}
+MISPLACED = {"step": 0.1, "sleep": 0.1}
+BETWEEN = STORED | {kind: weight / 12 for kind, weight in OUTSIDE.items()} | {"raise": 2, "snooze": 0.3}
+IN_STEP = OUTSIDE | MISPLACED | {"block": 4, "aside": 0.2, "exit": 0.2}
 
-def draw(dice):
+
+def draw(dice, *, stored=False):
+    """With `stored`, the handler begins with stored steps and waits, and seldom does something else between them."""
     numbers, portions = count(1), count(1)
 
-    def step(kinds):
+    def step(kinds, *, in_step=False):
         (kind,) = dice.choices([*kinds], kinds.values())
         if kind in {"raise", "snooze", "exit"}:
-            return [kind, dice.choice([1, 1, 2])]  # in this try
+            return [kind, dice.choice([1, 1, 2, 3, 4] if stored else [1, 1, 2])]  # in this try
         if kind == "aside":
-            return [kind, step({"write": 1, "follow": 1, "submit": 2})]
+            return [kind, step({"write": 1, "follow": 1, "submit": 0 if in_step else 2})]
+        if kind == "step":
+            inside = [step(IN_STEP, in_step=True) for _ in range(dice.randint(0, 3))]
+            return [kind, next(numbers), inside, dice.random() < 0.3]
         if kind == "block":
-            portion = next(portions) if dice.random() < 0.65 else None
-            return [kind, portion, [step(INSIDE) for _ in range(dice.randint(0, 4))], dice.random() < 0.4]
+            portion = next(portions) if dice.random() < (0.03 if in_step else 0.65) else None
+            inside = INSIDE | MISPLACED | {"aside": 0.2} if stored else INSIDE
+            steps = [step(inside, in_step=in_step) for _ in range(dice.randint(0, 4))]
+            return [kind, portion, steps, dice.random() < 0.4]
         return [kind, 0 if kind == "again" else next(numbers)]
 
+    if stored:
+        return [step(kinds) for kinds in [BETWEEN] * dice.randint(1, 6) + [OUTSIDE] * dice.randint(0, 2)]
     return [step(OUTSIDE) for _ in range(dice.randint(1, 6))]
 
 
@@ -54,6 +68,14 @@ class ExitedError(Exception):
     pass
 
 
+class MisusedError(Exception):
+    """A mistake that fails the attempt, and that no handler of the player catches."""
+
+
+class DeadError(Exception):
+    pass
+
+
 class Model:
     """The `outcome`, `rows` and `jobs` of a handler. With `killed`, the first try loses its worker before its end is stored.
 
@@ -63,16 +85,20 @@ class Model:
     def __init__(self, steps, *, killed=False, exits=False):
         self.exits = exits
         self.rows, self.jobs, self.checkpoint, self.completed, failures = Counter(), Counter(), 0, False, 0
+        self.stored, self.in_step = set(), False
         for self.number in count(1):
+            self.acted = self.renewed = self.strayed = False
             self.writes, self.follows, self.submits = [], [], None
             lost = killed and self.number == 1
             try:
                 self.run(steps)
                 if not (self.completed or lost):
                     self.commit(None)
-                failed = False
-            except (FailedError, SnoozedError, ExitedError) as error:
-                failed = not lost
+                failed, failures = False, 0 if self.renewed else failures
+            except DeadError:
+                failed, failures = not lost, 0 if lost else ATTEMPTS
+            except (FailedError, MisusedError, SnoozedError, ExitedError) as error:
+                failed, failures = not lost, 0 if self.renewed else failures
                 failures += failed and not isinstance(error, SnoozedError)
             if self.completed or failures == ATTEMPTS:
                 self.outcome = "dead" if failed else "succeeded"
@@ -82,6 +108,8 @@ class Model:
         for kind, *more in steps:
             if kind == "block":
                 self.block(*more)
+            elif kind in STORED:
+                self.step(*more) if kind == "step" else self.wait(kind, *more)
             elif kind in {"raise", "snooze"}:
                 if more == [self.number]:
                     raise FailedError if kind == "raise" else SnoozedError
@@ -90,7 +118,10 @@ class Model:
                     raise ExitedError
             elif kind == "submit":
                 self.submit(*more)
-            elif kind != "aside":  # the calls of another thread or task are refused
+            elif kind == "aside":  # a block refuses the calls of another thread or task, and a step fails for them
+                self.strayed |= self.in_step
+                self.acted |= more[0][0] == "submit"
+            else:
                 self.refuse_if(self.completed)
                 (self.writes if kind in {"write", "sql", "bad"} else self.follows).append((kind, *more))
 
@@ -100,16 +131,59 @@ class Model:
             self.jobs[n] += 1
         else:
             self.submits.append(n)
+        self.acted |= not self.in_step
+
+    def begin_step(self):
+        self.refuse_if(self.completed)
+        if self.in_step or self.submits is not None or self.writes or self.follows or self.acted or self.strayed:
+            raise DeadError
+
+    def step(self, n, steps, catches):
+        try:
+            self.begin_step()
+            if n not in self.stored:
+                self.call(steps)
+                self.stored.add(n)
+                self.renewed = True
+        except FailedError:
+            self.refuse_if(not catches)
+
+    def call(self, steps):
+        """Runs the function of a step. Its job is still alive at the commit, and keeps its key from `again`."""
+        self.in_step = True
+        try:
+            try:
+                self.run(steps)
+            except (FailedError, SnoozedError, MisusedError):
+                if not self.strayed:
+                    raise
+            if self.strayed:
+                raise DeadError
+            self.follows = [each for each in self.follows if each[0] != "again"]
+            self.commit(None)
+        finally:
+            self.writes, self.follows, self.submits, self.in_step, self.completed = [], [], None, False, False
+
+    def wait(self, kind, n):
+        self.begin_step()
+        if kind != "wait" and n not in self.stored:
+            self.stored.add(n)
+            self.renewed = True
+            raise SnoozedError
 
     def block(self, portion, steps, catches):
         if portion and portion <= self.checkpoint:
             return
+        if portion and self.in_step:
+            raise MisusedError
         before = [*self.writes], [*self.follows], self.submits
         try:
             self.refuse_if(self.completed or self.submits is not None or "bad" in dict(self.writes))
             self.submits = []
             self.run(steps)
-            self.commit(portion)
+            if not self.in_step:  # there, it stays open until the function returns
+                self.commit(portion)
+                self.acted |= bool(portion)
         except FailedError:
             self.writes, self.follows, self.submits = before
             self.refuse_if(not catches)

@@ -28,7 +28,11 @@ def submit(client, handler, n, steps, folder):
     """Returns the job's id. Another job needs it, so that it can add members."""
     call = Call(handler, {"program": n, "steps": steps, "folder": str(folder)}, "player")
     member = Submission(call, key=f"program {n}", on_conflict="keep")
-    return next(client.members(client.submit(player.mark.call(-1, 0), player.LATER, needs=[member]))).job_id
+    job = next(client.members(client.submit(player.mark.call(-1, 0), player.LATER, needs=[member]))).job_id
+    for kind, *more in steps:
+        if kind == "wait":
+            client.signal(job, str(more[0]), more[0])
+    return job
 
 
 def outcome(client, job):
@@ -59,8 +63,8 @@ def test_the_sandbox_follows_the_rule(seed, tmp_path):
     with Sandbox(player.app) as sandbox:
         with sandbox.transaction() as connection:
             connection.execute(sa.text(player.TABLE))
-        for n in range(60):
-            steps, killed = draw(dice), n % 3 == 0
+        for n in range(100):
+            steps, killed = draw(dice, stored=n >= 60), n % 3 == 0
             job = submit(sandbox.client, ("in_thread", "in_task")[n % 2], n, steps, tmp_path)
             if killed:
                 sandbox.kill_worker()
@@ -82,9 +86,9 @@ def test_threads_tasks_isolated_processes_and_django_follow_the_rule(seed, store
         fleet.start("scheduler")
         fleet.program, fleet.env = (*DJANGO, "rota"), fleet.env | Till(tmp_path, store_url).env
         fleet.env["PYTHONPATH"] += f"{os.pathsep}{Path(__file__).parents[2]}"
-        fleet.start("worker", "tests.handlers.django_player:app", "--concurrency", "4")
-        for steps in [draw(dice) for _ in range(40)]:
+        for steps in [draw(dice, stored=n >= 40) for n in range(55)]:
             for handler in ("in_thread", "in_task", "in_process", "in_atomic"):
                 model = Model(steps, exits=handler == "in_process")
                 played.append((submit(client, handler, len(played), steps, tmp_path), steps, model))
+        fleet.start("worker", "tests.handlers.django_player:app", "--concurrency", "4")  # after the signals
         assert not findings(client, played, lambda: fleet.db.execute(ROWS).fetchall())
