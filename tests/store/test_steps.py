@@ -173,6 +173,21 @@ def test_a_timeout_is_decided_once_and_a_later_signal_stays_for_the_next_wait(sh
 
 
 @on_every_store
+def test_a_wait_that_a_deploy_has_removed_wakes_no_run_and_keeps_its_end_for_a_rollback(shop):
+    code = [waits]
+    job = shop.submit(lambda ctx: code[-1](ctx), handler={"name": "changes"})
+    assert shop.run() == ["sleep"]
+    code.append(lambda ctx: ctx.sleep("rest", "1d"))
+    assert shop.run(3 * DAY + 1) == ["sleep"]
+    assert [each.code for each in shop.client.explain(job) if each.code == "waits_for_signal"] == []
+    assert list(shop.client.runs(awaits="go")) == []
+    shop.client.signal(job, "go", "now")
+    assert shop.run() == []
+    code.pop()
+    assert (shop.run(DAY + 1), shop.client.wait(job, 0)) == (["succeeded"], "late")
+
+
+@on_every_store
 def test_a_sleeping_run_has_no_slot_and_a_cancel_ends_it_at_once(shop):
     first = shop.submit(waits, handler={"limit": Limit("one", running=1)})
     second = shop.client.submit(shop.app.handlers["waits"].call())

@@ -1,6 +1,9 @@
 """Decides the waits of runs, and sends signals (`sched/model/steps.py`). Every store uses this, and provides the statements.
 
 A signal, a wait and a run that falls asleep all lock the row of the run. So the run either sees the signal, or the signal wakes it.
+
+A run that falls asleep may have open waits which its code no longer has. These become *dormant*: the store sets their `signals` to None,
+so that no signal wakes the run for them. They keep their ends, in case a later deploy brings them back.
 """
 
 from __future__ import annotations
@@ -95,8 +98,9 @@ def send_signal(
 
 @transaction(reads=True)
 def shown(store: Stepping, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
-    """The steps and the signals for a job's view."""
+    """The steps and the signals for a job's view, without dormant waits."""
     steps, signals = yield from store.latest_steps(job_id, ticks)
+    steps = [row for row in steps if row["ended_at"] or row["signals"] is not None]
     for rows, name in ((steps, "result"), (signals, "value")):
         for row in rows:
             row[name] = row[name] and loads(row[name])

@@ -57,11 +57,13 @@ def keep_step(end: End, now: str) -> Steps[bool]:
 
 def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
     """A locked run that has just been returned sleeps until the first of its waits ends."""
-    times = []
-    for name in json.loads(str(end.sleeps)):
-        for wait in (each for each in (yield from steps_of(run.key, name)) if not each.ended_at):
+    times, names = [], json.loads(str(end.sleeps))
+    for wait in map(_step, (yield Query(sa.select(t.step).where(*_of(run.key), _s.ended_at.is_(None))))):
+        if wait.step_name in names:
             signalled = wait.signals and (yield Query(_open_signals(run.key, wait.signals)))
             times.append(now if signalled else str(wait.until))
+        elif wait.signals is not None:
+            yield Query(sa.update(t.step).where(*_of(run.key), _s.step_name == wait.step_name).values(signals=None))
     return run.sleeping_until(max(now, min(times, default=now)))
 
 

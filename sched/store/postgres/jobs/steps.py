@@ -48,12 +48,16 @@ _OPEN_SIGNAL = "g.job_id = {0} and g.taken_by is null and coalesce(g.scheduled_f
 # This follows the statement that has locked the runs, so it sees each signal that has not woken them. A run keeps only the gate of its job.
 FALL_ASLEEP = f"""
 with x as materialized (
-  select y.id, y.tick, greatest(clock_timestamp(), (
+  select y.id, y.tick, y.waits, greatest(clock_timestamp(), (
     select min(case when exists (
       select from rota.signal g where {_OPEN_SIGNAL.format("y.id", "y.tick")} and g.signal_name = any(s.signals)
     ) then '-infinity' else s.until end)
     from rota.step s where s.job_id = y.id and s.scheduled_for = y.tick and s.ended_at is null and y.waits ? s.step_name)) as at
   from unnest(%s::uuid[], %s::timestamptz[], %s::jsonb[]) y(id, tick, waits)
+),
+dormant as (
+  update rota.step s set signals = null from x
+  where s.job_id = x.id and s.scheduled_for = x.tick and s.ended_at is null and s.signals is not null and not x.waits ? s.step_name
 ),
 asleep as (
   update rota.run r set retry_at = x.at, ready_at = x.at, claimed_at = x.at, due_at = x.at, expires_at = null, attempt = 0, losses = 0,
