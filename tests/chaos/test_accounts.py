@@ -154,13 +154,19 @@ def test_last_steps_and_ticks_that_ran_early_twice_or_never_are_found(store, sto
     assert len(batches.problems()) == len(FAILURES)
 
 
-def test_steps_that_are_lost_doubled_or_differ_from_their_results_and_runs_that_sleep_for_good_are_found(store, store_url):
+def test_steps_that_are_lost_doubled_or_differ_from_their_results_and_runs_that_sleep_for_good_are_found(
+    store, store_url
+):
     store.execute(flow_app.TABLE)
     flows = Flows(store_url, lambda sql: store.execute(sql).fetchall(), 1)
-    flows.flows = {key: Flow(key, signalled=True) for key in ("good", "lost", "twice", "token", "unsignalled", "asleep")}
+    flows.flows = {
+        key: Flow(key, signalled=True) for key in ("good", "lost", "twice", "token", "unsignalled", "asleep")
+    }
     flows.flows["late"] = Flow("late", patience=1.0)
     notes = {(key, step): "t" for key in flows.flows for step in flow_app.STEPS}
-    notes |= {(key, "last"): json.dumps([*"ttt", key if key not in {"late", "unsignalled"} else None]) for key in flows.flows}
+    notes |= {
+        (key, "last"): json.dumps([*"ttt", key if key not in {"late", "unsignalled"} else None]) for key in flows.flows
+    }
     notes["token", "block"] = "another"
     del notes["lost", "last"], notes["asleep", "last"]
     rows = [("twice", "block", "t"), *((*where, note) for where, note in notes.items())]

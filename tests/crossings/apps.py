@@ -1,4 +1,4 @@
-"""The versions of three apps. Deploys start their workers in any order.
+"""The versions of four apps. Deploys start their workers in any order.
 
 The handlers only record writes, if anything: the machine decides when and how each attempt ends. `n` identifies the data of a job.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
 
 from rota import App, Breaker, Call, Context, DeadRun, Each, Limit, Retry, after, cron, every
 
@@ -82,7 +83,47 @@ def shop(version: int) -> App:
     return app
 
 
-VERSIONS = {"pay": [*map(pay, range(4))], "crm": [*map(crm, range(3))], "shop": [*map(shop, range(4))]}
+class Do(NamedTuple):
+    """A step with one write. With `block`, that is in a `ctx.transaction()`."""
+
+    name: str
+    block: bool = False
+
+
+class Wait(NamedTuple):
+    """A wait for signals, or a sleep. `seconds` is None without a timeout."""
+
+    name: str
+    seconds: float | None
+    signals: tuple[str, ...] = ()
+
+
+SIGNALS = ("yes", "no", "paid")
+SCRIPTS = (
+    (Do("a"), Wait("answer", 120, ("yes",)), Do("b", block=True), Wait("rest", 90), Do("c")),
+    (Do("new"), Do("b"), Do("a", block=True), Wait("answer", 600, ("yes", "no")), Wait("again", 45, ("yes",)), Do("c")),
+    (Wait("answer", 60, ("no",)), Do("b", block=True), Wait("rest", 20 * 86_400), Do("d"), Do("a")),
+    (Wait("rest", 30), Do("c"), Wait("payment", None, ("paid",)), Do("a"), Wait("peek", 0, SIGNALS)),
+)
+"""What the handlers of each version of `trip` do. The versions add, remove and reorder steps, and change the waits."""
+
+
+def trip(version: int) -> App:
+    """The machine plays the script of its handlers (flows.py). Version 2 adds a limit."""
+    app = App("trip")
+    app.handler(plain, name="book", retry=RETRY, limit=Limit("ledger", running=1))
+    app.handler(plain, name="tour", retry=RETRY, limit=Limit("api", rate="2/m"))
+    guides = Limit("guides", running=2, key="customer", each=Each(running=1))
+    app.handler(plain, name="visit", retry=RETRY, limit=guides if version >= 2 else None)
+    return app
+
+
+VERSIONS = {
+    "pay": [*map(pay, range(4))],
+    "crm": [*map(crm, range(3))],
+    "shop": [*map(shop, range(4))],
+    "trip": [*map(trip, range(len(SCRIPTS)))],
+}
 """The versions of each app, the oldest first. The latest one accepts the jobs of all others. An app's queue has its name."""
 WITH_SHOP = (
     [("shop", "charge")],
@@ -91,6 +132,18 @@ WITH_SHOP = (
     [("shop", "quote"), ("crm", "fetch")],
 )
 """The handlers of `shop` that programs submit, each with the one that shares its limit."""
+WITH_TRIP = (
+    [("trip", "visit")],
+    [("trip", "visit")],
+    [("trip", "book")],
+    [("trip", "book"), ("pay", "sync")],
+    [("trip", "tour"), ("crm", "fetch")],
+)
+"""The same for `trip`."""
+
+
+def script(app: App) -> list[Do | Wait]:
+    return [*SCRIPTS[VERSIONS["trip"].index(app)]] if app.name == "trip" else []
 
 
 def title(app: App) -> str:

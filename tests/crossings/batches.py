@@ -122,7 +122,7 @@ def add_member(world: World, dice: Dice) -> None:
     def awaited(member: Job) -> bool:
         return any(job.alive for job in waiters(member)) and all(job.waits for job in waiters(member))
 
-    attempt = dice.one(each for each in world.attempts if awaited(each.message.run.job))
+    attempt = dice.one(each for each in world.attempts if awaited(each.message.run.job) and not each.script)
     run, (job, call) = attempt.message.run, draft(world, dice, own=True)
     world.say(f"{run} adds the member {job} {job.args}")
     RunContext(attempt.attempt, world.place.pools, Trusted()).add_members([call])

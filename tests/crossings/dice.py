@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
-from tests.crossings.apps import CUSTOMERS, VERSIONS, WITH_SHOP
+from tests.crossings.apps import CUSTOMERS, VERSIONS, WITH_SHOP, WITH_TRIP
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -20,6 +20,8 @@ DEPTH = 400_000
 """The first seed that knows graphs of several levels, and redrives of jobs that have lost their key."""
 SHOP = 500_000
 """The first seed that knows the app `shop`, `on_dead`, busy workers and the consumers of queues."""
+TRIP = 600_000
+"""The first seed that knows steps, sleeps and signals. Two of three seeds then submit jobs of the app `trip`."""
 STEPS: dict[Step, tuple[float, bool, int]] = {}
 """Each step with its weight, whether every seed uses it, and the first seed that knows it."""
 
@@ -49,6 +51,9 @@ class Dice(random.Random):
         if seed >= SHOP:
             self.apps.append("shop")
             self.handlers[self.randint(0, 2) :] = self.choice(WITH_SHOP)
+        if seed >= TRIP and seed % 3:
+            self.apps.append("trip")
+            self.handlers[self.choice((0, 0, 1)) :] = self.choice(WITH_TRIP)
         self.customers = self.sample(CUSTOMERS, self.choice((2, 2, 4)))
         by_name = sorted(STEPS.items(), key=lambda item: item[0].__name__)
         self._weights = {

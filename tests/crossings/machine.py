@@ -13,6 +13,7 @@ from tests.crossings import (
     batches,
     causes,
     deaths,
+    flows,
     promises,
     steps_of_members,
     steps_of_operators,
@@ -35,6 +36,7 @@ PROMISES = (
     deaths.EachDeathIsHeardOfOnce,
     promises.OneEffectForEachTick,
     promises.WritesCommitWithTheirRun,
+    flows.StepsTakeEffectOnce,
     promises.NoTickIsLost,
     promises.NoJobDiesByItself,
     promises.OldDataNeverWins,
@@ -98,16 +100,22 @@ def _clear_the_way(world: World, apps: list[str]) -> None:
 def _run_the_rest(world: World) -> None:
     """Every run that is alive has to succeed. Under the tightest limit, one of them starts in each round."""
     left = world.model.runs("pending")
-    for _ in range(2 * len(left) + 5 + len(list(world.client.runs()))):  # the model does not know held ticks
+    rounds = 2 * len(left) + 5 + len(list(world.client.runs()))  # the model does not know held ticks
+    stalled = False
+    for _ in range(rounds * (3 if world.serves("trip") else 1)):  # its runs sleep twice
         if not left:
             return
+        flows.signal_the_rest(world)
         due = min((run.due for run in left if not run.job.waits), default=world.now)
+        if stalled:  # a run that is due may wait for a sleeping run of its schedule
+            due = min((run.due for run in flows.sleepers(world)), default=due)
         world.wait(max(timedelta(seconds=62), due - world.now))
         world.publish()
         world.tell("stepped")
         for message in list(world.messages):
             if takers := world.takers(message):
                 world.deliver(message, takers[0])
+        stalled = not world.attempts
         for attempt in list(world.attempts):
             world.end(attempt, None)
         left = [run for run in left if run.alive]

@@ -177,6 +177,42 @@ class Run:
         return self.state in {"succeeded", *FAILED}
 
 
+@dataclass
+class Stored:
+    """A step or a wait. The `value` of a wait is `Suspend` until it has ended."""
+
+    value: Any
+    until: datetime = NEVER
+    signals: tuple[str, ...] = ()
+
+
+@dataclass
+class Signal:
+    name: str
+    value: int
+    key: str | None
+    sent: datetime
+    taken: bool = False
+
+
+@dataclass
+class Flow:
+    """The steps and the signals of a tick, the oldest first. A backfill of a cancelled tick continues with them.
+
+    asleep: the wait that has ended the latest attempt, until the next one begins.
+    renewed: the current attempt follows a sleep, or has stored a step.
+    """
+
+    steps: dict[str, Stored] = field(default_factory=dict)
+    signals: list[Signal] = field(default_factory=list)
+    asleep: Stored | None = None
+    renewed: bool = False
+
+    def signal_for(self, wait: Stored) -> Signal | None:
+        fitting = (each for each in self.signals if each.name in wait.signals and each.sent <= wait.until)
+        return next((each for each in fitting if not each.taken), None)
+
+
 class Rule(NamedTuple):
     """The numbers of a limit for all its runs, or for those of one customer. `rate` counts per second."""
 
@@ -204,6 +240,7 @@ class Model:
     pauses: the ends of pauses, by limit and customer.
     opened: the breakers that may be open or half open.
     applied: the version whose schedules were stored last.
+    tokens: the writes of all steps that were stored, in order.
     """
 
     jobs: dict[str, Job] = field(default_factory=dict)
@@ -215,10 +252,15 @@ class Model:
     pauses: dict[Scope, datetime] = field(default_factory=dict)
     applied: App | None = None
     opened: set[Scope] = field(default_factory=set)
+    flows: dict[tuple[str, str], Flow] = field(default_factory=dict)
+    tokens: list[int] = field(default_factory=list)
     numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
 
     def runs(self, *states: str) -> list[Run]:
         return [run for job in self.jobs.values() for run in job.runs.values() if run.state in states]
+
+    def flow(self, run: Run) -> Flow:
+        return self.flows.setdefault((run.job.id, run.tick), Flow())
 
     def waiters(self, member: Job) -> list[Job]:
         return [job for job in self.jobs.values() if member in job.needs]

@@ -141,9 +141,9 @@ def redrive_kept_out(world: World, dice: Dice) -> None:
     run.state, run.due, run.last, run.losses, run.refused = "pending", world.now, False, 0, []
 
 
-def revive(world: World, run: Run) -> None:
-    world.say(f"redrive {run}")
-    world.client.redrive(run.job.id + (run.tick and f"@{run.tick}"))
+def revive(world: World, run: Run, from_step: str | None = None) -> None:
+    world.say(f"redrive {run}" + (f" from step {from_step}" if from_step else ""))
+    world.client.redrive(run.job.id + (run.tick and f"@{run.tick}"), from_step=from_step)
     if run.job.replaced:
         return
     run.state, run.job.paused = "pending", run.job.paused and run.job.recurring

@@ -83,6 +83,8 @@ def seeded_store(url: str, seed: int) -> Iterator[Sqlite | Postgres]:
         stack.callback(place.engine.dispose)
         place.pools = Pools(place.store, 1)
         stack.callback(place.pools.write_engine.dispose)
+        stack.callback(place.pools.engine.dispose)
         with place.engine.begin() as connection:
             connection.exec_driver_sql("create table effect (job text, fence bigint)")
+            connection.exec_driver_sql("create table step_effect (token bigint)")
         yield place

@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 from rota import Client, RetryAfter
 from rota.sched.base.ids import RunKey
+from rota.sched.handlers.exceptions import Suspend
 from rota.sched.scheduler.simulated import DEFAULTS, SimulatedScheduler
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.running.context import RunContext
 from rota.workers.simulated import SimulatedWorker, Trusted
 
-from tests.crossings.apps import START, VERSIONS
+from tests.crossings.apps import START, VERSIONS, script
 from tests.crossings.model import Model, expect
 
 if TYPE_CHECKING:
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from rota import App
     from rota.sched.model.attempts import Dispatch, End
 
+    from tests.crossings.apps import Do, Wait
     from tests.crossings.model import Run
     from tests.crossings.stores import Postgres, Sqlite
 
@@ -39,6 +41,9 @@ class Promise:
     def published(self, run: Run) -> None: ...
 
     def began(self, run: Run, attempt: Attempt) -> None: ...
+
+    def returning(self, attempt: Open) -> None:
+        """A handler runs to its end, unless a wait suspends it."""
 
     def ended(self, run: Run, error: Exception | None, end: End) -> None: ...
 
@@ -76,11 +81,13 @@ class Message:
 
 @dataclass(eq=False)
 class Open:
-    """An attempt that has begun and not ended."""
+    """An attempt that has begun and not ended. `script` has the steps and waits that its handler has not passed."""
 
     worker: SimulatedWorker
     attempt: Attempt
     message: Message
+    ctx: RunContext
+    script: list[Do | Wait]
 
 
 @dataclass(eq=False)
@@ -90,6 +97,7 @@ class World:
     consumers: schedulers report which queues have workers.
     busy: the workers that take no messages for now.
     staffed: when each queue last got its first worker, or lost its last.
+    lost: the attempts of killed workers.
     settled: the scheduler has published all that it can, and nothing has happened since.
     housekept: the time of the latest housekeeping.
     """
@@ -105,6 +113,7 @@ class World:
     staffed: dict[str, datetime] = field(default_factory=dict)
     messages: list[Message] = field(default_factory=list)
     attempts: list[Open] = field(default_factory=list)
+    lost: list[Open] = field(default_factory=list)
     settled: bool = False
     housekept: datetime = START
     log: list[str] = field(default_factory=list)
@@ -169,6 +178,7 @@ class World:
                 self.end(lost, None)
                 continue
             self.attempts.remove(lost)
+            self.lost.append(lost)
             self.messages.append(lost.message)
             run = lost.message.run
             run.state, run.losses = "cancelled" if run.last else "pending", run.losses + 1
@@ -220,15 +230,19 @@ class World:
         self.say(f"  worker {worker.member} began {run}")
         self.tell("began", run, attempt)
         run.state = "running"
-        self.attempts.append(Open(worker, attempt, message))
+        ctx = RunContext(attempt, self.place.pools, Trusted())
+        self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app)))
         try:
-            copy_context().run(RunContext(attempt, self.place.pools, Trusted()).call)
+            copy_context().run(ctx.call)
         except Exception as error:  # noqa: BLE001 - `judge` decides
             run.refused.append(self.now)
             self.end(self.attempts[-1], error, wanted=False)
 
     def end(self, attempt: Open, error: Exception | None, *, wanted: bool = True) -> None:
-        """Ends an attempt with success, or with an error that the machine has `wanted` or not."""
+        """Ends an attempt with success, or with an error that the machine has `wanted` or not. A suspended one falls asleep."""
+        if error is None:
+            self.tell("returning", attempt)
+        error = Suspend() if attempt.attempt.asleep else error
         self.tick()
         run, end = attempt.message.run, attempt.worker.end(attempt.attempt, None, error, defers=True)
         end = end._replace(kind="succeeded") if end.kind == "completed" else end
@@ -237,7 +251,9 @@ class World:
         self.tell("ended", run, error, end)
         if end.kind == "dead" and not wanted:
             self.tell("died", run, end.reason)
-        if end.kind in {"retry", "snooze"}:
+        if end.sleeps:
+            self._fall_asleep(run, attempt.script[0].name)
+        elif end.kind in {"retry", "snooze"}:
             run.state, run.due = "cancelled" if run.last else "pending", self.now + timedelta(seconds=end.seconds)
             if not end.redispatch:
                 self._defer(attempt.message, end.seconds)
@@ -249,6 +265,12 @@ class World:
         if isinstance(error, RetryAfter) and error.limit and (limit := attempt.attempt.handler.limit):
             scope = limit.name, run.job.args["customer"] if error.limit == "key" else None
             self.model.pause(scope, self.now + timedelta(seconds=error.seconds))
+
+    def _fall_asleep(self, run: Run, name: str) -> None:
+        flow = self.model.flow(run)
+        flow.asleep = wait = flow.steps[name]
+        run.state, run.losses, run.job.expires = "cancelled" if run.last else "pending", 0, None
+        run.due = self.now if flow.signal_for(wait) else max(self.now, wait.until)
 
     def _defer(self, message: Message, seconds: float) -> None:
         self.messages.append(Message(message.run, message.dispatch, self.now + timedelta(seconds=seconds)))

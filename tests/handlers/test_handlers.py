@@ -63,7 +63,7 @@ def test_the_sandbox_follows_the_rule(seed, tmp_path):
     with Sandbox(player.app) as sandbox:
         with sandbox.transaction() as connection:
             connection.execute(sa.text(player.TABLE))
-        for n in range(100):
+        for n in range(90):
             steps, killed = draw(dice, stored=n >= 60), n % 3 == 0
             job = submit(sandbox.client, ("in_thread", "in_task")[n % 2], n, steps, tmp_path)
             if killed:

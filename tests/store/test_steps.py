@@ -174,8 +174,11 @@ def test_a_timeout_is_decided_once_and_a_later_signal_stays_for_the_next_wait(sh
 
 @on_every_store
 def test_a_wait_that_a_deploy_has_removed_wakes_no_run_and_keeps_its_end_for_a_rollback(shop):
+    def changes(ctx: Context):
+        return code[-1](ctx)
+
     code = [waits]
-    job = shop.submit(lambda ctx: code[-1](ctx), handler={"name": "changes"})
+    job = shop.submit(changes)
     assert shop.run() == ["sleep"]
     code.append(lambda ctx: ctx.sleep("rest", "1d"))
     assert shop.run(3 * DAY + 1) == ["sleep"]
