@@ -383,7 +383,8 @@ class WriteMethods(Base):
     ) -> Plan[Signalled]:
         """Sends a signal to a job, which receives it with `ctx.wait_for`. The store keeps a signal that comes before the wait.
 
-            client.signal("refund-7", "approved", True)
+            job = client.submit(refresh.call(), after("1h"))
+            client.signal(job, "approved", True)
 
         Args:
             target: the job, in the forms of `get`. For a schedule, name one of its runs, as `JOB@TIME`.

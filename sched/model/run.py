@@ -128,6 +128,11 @@ class Run(NamedTuple):
         """Whether the run sleeps, or waits for a signal (`sched/model/steps.py`)."""
         return self.retry_at is not None and self.retry_at == self.claimed_at and self.state == "retrying"
 
+    @property
+    def asked_at(self) -> str:
+        """When the run's tick came, or somebody triggered or redrove it. Steps and sleeps move `due_at`, but not this time."""
+        return min(self.due_at, json.loads(self.lineage)[-1]["at"] if self.lineage else self.scheduled_for)
+
     def sleeping_until(self, at: str) -> Run:
         """A run that has no message sleeps, and then has all its attempts. It keeps only the gate of its job."""
         limits = self.limits if f'["{JOB}' in (self.limits or "") else None

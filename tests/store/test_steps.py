@@ -200,6 +200,30 @@ def test_a_sleeping_run_has_no_slot_and_a_cancel_ends_it_at_once(shop):
 
 
 @on_every_store
+def test_a_pause_stops_a_run_that_wakes_but_not_one_that_was_triggered_during_it(shop):
+    job = shop.submit(waits, every("30d"))
+    shop.client.trigger(job)
+    assert [*shop.run(), *shop.run()] == ["sleep"]
+    shop.client.pause(job)
+    shop.client.trigger(job)
+    assert [*shop.run(), *shop.run()] == ["sleep"]
+    earlier, later = sorted(run["scheduled_for"] for run in shop.client.get(job).runs)
+    for tick in (earlier, later):
+        shop.client.signal(f"{job.id}@{tick}", "go")
+    assert [*shop.run(), *shop.run()] == ["succeeded"]
+    assert [run["scheduled_for"] for run in shop.client.get(job).runs] == [earlier]
+    shop.client.resume(job)
+    assert [*shop.run(2), *shop.run(2)] == ["succeeded"]
+
+
+@on_every_store
+def test_the_signal_of_a_job_that_has_no_run_yet_is_shown(shop):
+    job = shop.submit(waits, after("1h"))
+    shop.client.signal(job, "go", 7)
+    assert [each["value"] for each in shop.client.get(job).signals] == [7]
+
+
+@on_every_store
 def test_the_signal_of_a_schedule_names_its_run(shop):
     job = shop.submit(waits, every("1h"), name="hourly")
     assert shop.run(3601) == ["sleep"]

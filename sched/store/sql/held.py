@@ -78,12 +78,12 @@ def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
 def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
     """Holds those of these locked runs that the pause of their job stops, and returns them.
 
-    Triggers and redrives during the pause are due after it, and go on. A change that has locked the schedule may be a resume which
+    Triggers and redrives during the pause go on. A change that has locked the schedule may be a resume which
     has not seen the run. The run then only waits for another turn.
     """
     since = dict((yield from in_portions(_PAUSED, {run.job_id for run in runs})))
     stopped = [
-        run for run in runs if run.paused_by or ((at := since.get(run.job_id)) and (run.due_at < at or run.backfill))
+        run for run in runs if run.paused_by or ((at := since.get(run.job_id)) and (run.asked_at < at or run.backfill))
     ]
     if not stopped:
         return {}

@@ -45,8 +45,10 @@ update rota.run r set queue = j.queue, args = j.args, policy = j.policy,
 from rota.job j where j.id = %(id)s and r.job_id = %(id)s and r.scheduled_for = any(%(ticks)s::timestamptz[])
 """
 
-_PAUSES = "j.paused_by is not null and j.paused and (r.due_at < j.paused_at or r.backfill is not null)"
-"""Whether the pause of schedule `j` stops its run `r`. Triggers and redrives during the pause are due after it."""
+_ASKED_AT = "least(r.due_at, coalesce((r.lineage -> -1 ->> 'at')::timestamptz, r.scheduled_for))"
+"""As `Run.asked_at`."""
+_PAUSES = f"j.paused_by is not null and j.paused and ({_ASKED_AT} < j.paused_at or r.backfill is not null)"
+"""Whether the pause of schedule `j` stops its run `r`. Triggers and redrives during the pause go on."""
 IS_PAUSED = f"(select {_PAUSES} from rota.job j where j.id = r.job_id) is true"
 NOTED = "(select p.{1} from rota.paused_run p where p.job_id = {0}.job_id and p.scheduled_for = {0}.scheduled_for)"
 """SQL for a column of the pause that a run has on its own. Null if it has none."""

@@ -95,7 +95,7 @@ def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
 
 _OF_TICKS = "scheduled_for = any(%(ticks)s::timestamptz[])"
 LATEST_STEPS = _latest("step", STEP_COLUMNS, "result", f"and {_OF_TICKS}", "ended_at is null, scheduled_for, number")
-LATEST_SIGNALS = _latest("signal", SIGNAL_COLUMNS, "value", f"and coalesce({_OF_TICKS}, true)", "sent_at")
+LATEST_SIGNALS = _latest("signal", SIGNAL_COLUMNS, "value", f"and (scheduled_for is null or {_OF_TICKS})", "sent_at")
 
 _KEPT = """coalesce((select true from rota.run r where r.job_id = k.job_id and {0} limit 1),
     (select true from rota.dead r where r.job_id = k.job_id and {0} limit 1),
