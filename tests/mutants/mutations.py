@@ -705,7 +705,7 @@ MUTATIONS = (
     Mutation(
         "isolated-processes-do-not-report-commits",
         0,
-        (Edit(CHILD, '("completed", "committing", "kept", "superseded", "progress")', '("progress",)'),),
+        (Edit(CHILD, '("completed", "committing", "kept", "superseded", "progress", ', '("progress", '),),
         (PROCESSES + "test_the_worker_knows_whether_a_dead_process_had_committed",),
     ),
     Mutation(
@@ -1150,7 +1150,7 @@ MUTATIONS = (
     Mutation(
         "job-follows-a-checkpoint",
         0,
-        (Edit(HANDOVER, ' if end.kind == "succeeded" for job', " for job"),),
+        (Edit(HANDOVER, ' if end.kind in {"succeeded", "step"} for job', " for job"),),
         ("tests/handlers/test_handlers.py::test_the_sandbox_follows_the_rule",),
     ),
     Mutation(

@@ -17,7 +17,7 @@ from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.policy import from_columns
-from rota.sched.model.states import OUTCOMES, STATES
+from rota.sched.model.states import OUTCOMES, STATES, is_idle, states_that
 from rota.sched.model.steps import SLEEPING
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
@@ -213,9 +213,7 @@ def status(store: Base) -> Steps[StatusView]:
     live = sa.select(t.shown_state(r).label("state"), r.begun_at).where(r.ended_at.is_(None)).subquery().c
     states = sa.select(live.state, sa.func.count(), sa.func.min(live.begun_at)).group_by(live.state)
     runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
-    waiting = (
-        sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(("waiting", "retrying"))).distinct()
-    )
+    waiting = sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(states_that(is_idle))).distinct()
     due = sa.case((sa.and_(~j.paused, j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
