@@ -38,6 +38,7 @@ BENCHES = (
     "balance",
     "weights",
     "needs",
+    "steps",
     "shards",
     "peers",
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 
 from rota import App, Context, Each, Limit, Retry
 from sqlalchemy import text
@@ -62,6 +63,19 @@ def steps(ctx: Context, n: int) -> None:
     """Insert a row in each step."""
     for step in range(STEPS):
         ctx.step(f"step {step}", write.function, ctx, n)
+
+
+@app.handler
+def now() -> float:
+    """Return the time."""
+    return time.time()
+
+
+@app.handler
+def waits(ctx: Context) -> float:
+    """Return the time at which a signal has resumed the run."""
+    ctx.wait_for("go", timeout="30d")
+    return time.time()
 
 
 @app.handler(retry=Retry(attempts=1))

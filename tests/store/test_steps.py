@@ -121,6 +121,7 @@ def test_signals_can_come_early_twice_and_in_a_transaction_and_each_is_taken_onc
         signal(job, "b", 2, key="first")
     signal(job, "a", 2)
     assert shop.run() == ["sleep"]
+    assert signal(f"{job.id}@{shop.client.get(job).runs[0]['scheduled_for']}", "b", 1, key="first").duplicate
     with shop.place.engine.connect() as connection:
         signal(job, "a", 0, connection=connection)
         connection.rollback()
@@ -134,6 +135,22 @@ def test_signals_can_come_early_twice_and_in_a_transaction_and_each_is_taken_onc
     assert signal(job, "b", 1, key="first").duplicate
     with pytest.raises(NotFound):
         signal("nobody", "a")
+
+
+@on(POSTGRES)
+def test_a_resume_reads_a_thousand_steps_in_one_go(shop, monkeypatch):
+    def long(ctx: Context):
+        total = sum(ctx.step(f"step {n}", int, n) for n in range(1000))
+        return total + ctx.wait_for("go")
+
+    job = shop.submit(long)
+    assert shop.run() == ["sleep"]
+    shop.client.signal(job, "go", 500)
+    read, steps_of = [], shop.place.store.steps_of
+    monkeypatch.setattr(
+        type(shop.place.store), "steps_of", lambda _, key, name=None: read.append(name) or steps_of(key, name)
+    )
+    assert (shop.run(), shop.client.wait(job, 0), read) == (["succeeded"], 500_000, [None, "go"])
 
 
 @on_every_store

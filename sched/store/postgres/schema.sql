@@ -894,7 +894,7 @@ begin
   loop
     select case
       when g.key is not null then
-        case when (g.scheduled_for, g.signal_name, g.value) is not distinct from (tick, add_signal.name, given) then 'duplicate' else 'conflict' end
+        case when (g.signal_name, g.value) = (add_signal.name, given) and coalesce(g.scheduled_for = tick, true) then 'duplicate' else 'conflict' end
       when tick is null and (j.schedule is not null or r.n > 1) then 'schedule'
       when r.n = 0 and (tick is not null or j.id is null) then
         case when exists (select from rota.history h where h.job_id = job and coalesce(h.scheduled_for = tick, true)) then 'ended' else 'unknown' end

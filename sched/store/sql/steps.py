@@ -97,8 +97,8 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
     runs = yield from store.lock_runs(unended if tick is None else t.run.c.scheduled_for == tick, job=job_id)
     same = sa.select(t.signal).where(_g.job_id == job_id, _g.signal_key == signal.key)
     for row in (yield Query(same.with_for_update(read=True))):
-        alike = (row.scheduled_for, row.signal_name, loads(row.value)) == (tick, signal.name, loads(signal.value))
-        return "duplicate" if alike else "conflict"
+        alike = (row.signal_name, loads(row.value)) == (signal.name, loads(signal.value))
+        return "duplicate" if alike and (None in {row.scheduled_for, tick} or row.scheduled_for == tick) else "conflict"
     if tick is None and (len(runs) > 1 or (jobs and jobs[0].recurring)):
         return "schedule"
     if not (any(run.live or run.state == "dead" for run in runs) or (jobs and tick is None)):
