@@ -1,6 +1,7 @@
 """The rules for handlers that have steps, in a sandbox. tests/store/test_steps.py tries each store."""
 
 import asyncio
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ from decimal import Decimal
 import pytest
 from rota import App, Context, NoSignal, Retry, UsageError
 from rota.testing import Sandbox
-from rota.workers.running import steps
+from rota.workers.running import branches, steps
 
 
 @pytest.fixture
@@ -18,9 +19,9 @@ def start():
     """Submits a job of a handler, and runs it. Returns the sandbox and the job."""
     boxes = []
 
-    def start(function):
+    def start(function, **options):
         app = App("shop")
-        handler = app.handler(name="flow", retry=Retry(attempts=3))(function)
+        handler = app.handler(name="flow", retry=Retry(attempts=3), **options)(function)
         app.handler(name="other")(lambda: None)
         boxes.append(box := Sandbox(app))
         job = box.client.submit(handler.call())
@@ -243,3 +244,118 @@ def test_a_submit_beside_a_wait_is_not_repeated_in_silence(start):
     box.advance("2d")
     assert [run.handler for run in box.runs].count("other") <= 1
     assert "each resume would do again" in box.client.get(job).dead[0]["reason"]
+
+
+async def after_a_while(value, seconds=0.02):
+    await asyncio.sleep(seconds)
+    if isinstance(value, Exception):
+        raise value
+    return value
+
+
+@pytest.mark.parametrize("way", ["wait first", "step first", "awaited later", "outside a step"])
+def test_an_error_beside_a_wait_fails_the_attempt(start, way):
+    async def flow(ctx: Context):
+        ask = after_a_while(KeyError()) if way == "outside a step" else ctx.astep("ask", after_a_while, KeyError())
+        if way == "awaited later":
+            task = asyncio.create_task(ask)
+            return [await ctx.await_for("answer"), await task]
+        return await asyncio.gather(*[ctx.await_for("answer"), ask][:: 1 if way == "wait first" else -1])
+
+    box, _ = start(flow)
+    box.advance("1d")
+    assert outcomes(box) == ["retry", "retry", "dead"]
+
+
+@pytest.mark.parametrize("join", ["gather", "TaskGroup", "wait", "as_completed"])
+def test_a_run_does_not_sleep_while_a_task_works_outside_the_steps(start, join):
+    calls = []
+
+    async def flow(ctx: Context):
+        async def branch():
+            await asyncio.sleep(0.05)
+            await ctx.astep("ask", calls.append, 1)
+
+        parts = [ctx.await_for("answer"), branch()]
+        if join == "TaskGroup":
+            async with asyncio.TaskGroup() as tasks:
+                return [tasks.create_task(part).get_name() for part in parts]
+        if join == "wait":
+            return len(await asyncio.wait(map(asyncio.create_task, parts)))
+        return (
+            await asyncio.gather(*parts) if join == "gather" else [await each for each in asyncio.as_completed(parts)]
+        )
+
+    box, _ = start(flow)
+    assert (outcomes(box), calls) == (["sleep"], [1])
+
+
+def test_a_task_that_never_lets_its_run_sleep_is_named(start, monkeypatch):
+    monkeypatch.setattr(branches, "PATIENCE", 0.05)
+
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.await_for("answer"), after_a_while(1, 3))
+
+    box, job = start(flow)
+    assert "after_a_while has worked outside the steps" in box.client.get(job).dead[0]["reason"]
+
+
+@pytest.mark.parametrize("kind", ["signals", "steps"])
+def test_a_race_has_the_same_winner_at_each_resume(start, kind):
+    winners = []
+
+    async def flow(ctx: Context):
+        if kind == "signals":
+            parts = [ctx.await_for("yes"), ctx.await_for("no")]
+        else:
+            parts = [ctx.astep("slow", after_a_while, "yes", 0.3), ctx.astep("fast", after_a_while, "no", 0)]
+        tasks = [asyncio.create_task(part) for part in parts]
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        winners.append([task.result() for task in done])
+        await ctx.asleep("rest", "2d")
+
+    box, job = start(flow)
+    for name in ("no", "yes"):
+        box.client.signal(job, name, name)
+        box.advance("1h")
+    box.advance("2d")
+    assert outcomes(box)[-1] == "succeeded"
+    assert winners == [["no"]] * max(2, len(winners))
+
+
+def test_a_step_that_ends_after_its_sibling_has_failed_is_stored(start):
+    calls = []
+
+    async def charge():
+        calls.append(await after_a_while(1, 0.05))
+
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.astep("charge", charge), ctx.astep("bad", after_a_while, KeyError(), 0))
+
+    box, _ = start(flow)
+    box.advance("1d")
+    assert (outcomes(box), calls) == (["retry", "retry", "dead"], [1])
+
+
+def test_no_step_begins_after_a_cancel(start):
+    calls = []
+
+    def flow(ctx: Context):
+        ctx.step("first", calls.append, 1)
+        ctx._whole.cancelled = True  # as the worker does when it hears of the cancel
+        ctx.step("second", calls.append, 2)
+
+    box, _ = start(flow)
+    assert (outcomes(box), calls) == (["cancelled"], [1])
+
+
+def test_no_step_begins_after_the_timeout(start):
+    calls = []
+
+    def flow(ctx: Context):
+        ctx.step("first", time.sleep, 0.02)
+        ctx.step("second", calls.append, 2)
+
+    box, job = start(flow, timeout=0.01)
+    assert (outcomes(box), calls) == (["retry"], [])
+    assert "did not end within its timeout" in box.client.get(job).runs[0]["errors"][0]["message"]

@@ -20,6 +20,7 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, Snooze, Suspend
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
+from rota.workers.running.branches import Branches
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
 from rota.workers.runtime.run_threads import RunThread
 
@@ -121,7 +122,7 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
 
 
 async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> Any:
-    depth = forks.depth
+    depth, branches = forks.depth, Branches()
     try:
         value = invoke(*args)
         if type(value) is CoroutineType:  # as nearly always
@@ -130,8 +131,14 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
             value = await lazy_results.awaited(value)
     except BaseException as error:
         _failed(attempt, depth, error)
+        if branches.running and isinstance(error, Exception):
+            await branches.finish()
         raise
+    finally:
+        branches.ended = True
     _keep_forks_in(depth)
+    if branches.running:
+        await branches.finish()
     if type(value) not in lazy_results.PLAIN:
         lazy_results.refuse(attempt.handler.name, value)
     return value

@@ -80,7 +80,7 @@ class RunContext:
     @property
     def _steps(self) -> RunSteps:
         with TURN:
-            self._own_steps = self._own_steps or RunSteps(self._whole, self._pools)
+            self._own_steps = self._own_steps or RunSteps(self._whole, self._pools, self._limit)
         return self._own_steps
 
     @property

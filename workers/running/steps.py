@@ -28,19 +28,20 @@ from rota.sched.store.transaction import run_awaited, run_now
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
+from rota.workers.running.branches import BRANCHES, LOOK_SECONDS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Awaitable, Callable, Iterator, Sequence
 
     from rota.sched.model.attempts import End
     from rota.sched.model.policy import Duration
     from rota.sched.store.transaction import Work
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
+    from rota.workers.running.branches import Branches
 
 IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
 """The `StepAttempt` whose function is running in this thread or task."""
-LOOK_SECONDS = 0.005
 _ACTED = (
     "the handler has submitted a job or committed a transaction outside the steps, which each resume would do again: "
     "move that into a step"
@@ -72,12 +73,16 @@ class StepAttempt:
 class Steps:
     """The steps of one attempt. Each method is a `Work`, which serves `def` and `async def` handlers."""
 
-    def __init__(self, attempt: Attempt, pools: Pools) -> None:
+    def __init__(self, attempt: Attempt, pools: Pools, deadline: float) -> None:
         if attempt.handler.hosted:
             raise UsageError("a task of Celery cannot have steps or waits: write a handler of Rota, and submit it")
         self._attempt, self._pools, self._store = attempt, pools, keeping_steps(pools.store)
         pools.step_commits = pools.step_commits or StepCommits(pools)
         self._stored: dict[str, Step] | None = None if attempt.run.returned else {}
+        self._deadline = deadline
+        """The attempt's timeout, on the monotonic clock."""
+        self._branches: Branches | None = None
+        self._reading = asyncio.Lock()
         self._used: set[str] = set()
         self._open: list[Step] = []
         """The waits that have not ended."""
@@ -92,6 +97,10 @@ class Steps:
             returns = _returns(function)
             if (stored := (yield from self._find(name, waits=False, awaited=awaited))) is not None:
                 return _loaded(name, returns, str(stored.result))
+            if self._attempt.cancelled:
+                raise asyncio.CancelledError
+            if time.monotonic() > self._deadline:
+                raise self._attempt.timed_out()
             own: Any = StepAttempt(self._attempt, name)
             number, began, before = self._number(), time.monotonic(), IN_STEP.set(own)
             try:
@@ -118,10 +127,28 @@ class Steps:
 
     async def astep(self, name: str, function: Callable[..., Any], call: Callable[[], Any]) -> Any:
         """A function that is not async runs in a thread together with its commit, because its transaction belongs to that thread."""
-        if inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__):
-            return await run_awaited(self.step(name, function, call, awaited=True))
-        with self._counted():
-            return await asyncio.to_thread(run_now, self.step(name, function, call, awaited=False))
+
+        async def run() -> Any:
+            is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+            if is_async or name in (self._stored or ()):
+                return await run_awaited(self.step(name, function, call, awaited=True))
+            with self._counted():
+                return await asyncio.to_thread(run_now, self.step(name, function, call, awaited=False))
+
+        return await self._among_branches(name, run)
+
+    async def _among_branches(self, name: str, run: Callable[[], Awaitable[Any]]) -> Any:
+        """Runs a step or a wait of an async handler when it is its turn."""
+        check_name(name, "the name of a step")
+        if (branches := BRANCHES.get()) is None:
+            return await run()
+        self._branches = branches
+        with branches.inside():
+            refuse_if_over(self._attempt, self._pools)
+            async with self._reading:
+                stored = await run_awaited(self._read(awaited=True))
+            await branches.take_turn(name, stored.get(name))
+            return await run()
 
     @contextmanager
     def _without_strays(self, name: str) -> Iterator[None]:
@@ -175,6 +202,11 @@ class Steps:
 
     def wait(self, name: str, signals: Sequence[str], duration: float | None, *, awaited: bool) -> Work[Step]:
         """Returns the wait once it has ended. Until then, it raises Suspend."""
+        work = partial(self._wait, name, signals, duration, awaited=awaited)
+        step: Step = (yield self._among_branches(name, lambda: run_awaited(work()))) if awaited else (yield from work())
+        return step
+
+    def _wait(self, name: str, signals: Sequence[str], duration: float | None, *, awaited: bool) -> Work[Step]:
         attempt = self._attempt
         with self._claim(name):
             step = yield from self._find(name, waits=True, awaited=awaited)
@@ -187,8 +219,12 @@ class Steps:
         if step.ended_at is not None:
             return step
         self._open.append(step)
-        if awaited:
-            yield asyncio.sleep(0)  # the tasks of a `gather` may not have begun
+        if awaited and self._branches:
+            try:
+                yield self._branches.until_idle(name, lambda: attempt.asleep)
+            except BaseException:
+                self._open.remove(step)
+                raise
         while self._busy:  # a step beside this wait would be cut off
             yield (asyncio.sleep if awaited else time.sleep)(LOOK_SECONDS)
         with TURN:
@@ -227,8 +263,8 @@ class Steps:
         }
         return next((why for why, holds in causes.items() if holds), None)
 
-    def _find(self, name: str, *, waits: bool, awaited: bool) -> Work[Step | None]:
-        """The stored step with this name. The first call reads all of them."""
+    def _read(self, *, awaited: bool) -> Work[dict[str, Step]]:
+        """The stored steps by name. Only the first call asks the store."""
         if (stored := self._stored) is None:
             rows = yield from self._pools.request(
                 self._attempt, stored_steps(self._store, self._attempt.run.key), awaited=awaited
@@ -237,7 +273,11 @@ class Steps:
             self._count = max(self._count, len(rows))
             self._last = max([self._last, *(step.number for step in rows)])
             self._bytes = max(self._bytes, sum(len(step.result or "") for step in rows))
-        if (step := stored.get(name)) and waits == (step.until is None):
+        return stored
+
+    def _find(self, name: str, *, waits: bool, awaited: bool) -> Work[Step | None]:
+        """The stored step with this name."""
+        if (step := (yield from self._read(awaited=awaited)).get(name)) and waits == (step.until is None):
             kind = "the result of a function" if waits else "a wait"
             raise NoRetry(f"step {name!r} is stored as {kind}: give the new step another name")
         return step
@@ -289,7 +329,8 @@ class Steps:
             value = loads(str(step.result))
             return (step.signal_name, value) if several else value
         if default is ...:
-            raise NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}")
+            remedy = f"to wait again, redrive the run with --from-step {step.step_name!r}"
+            raise NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}: {remedy}")
         return default
 
 

@@ -1,0 +1,162 @@
+"""Coordinates the tasks of an async handler, in which steps and waits can run side by side.
+
+- The run sleeps only when each task is in a wait, or awaits other tasks. Otherwise the sleep would cut off work, or hide an error.
+- Stored steps return in the order in which they have ended, so that a race has the same winner at each resume.
+- A step that is running when the handler ends is still stored.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import time
+from contextlib import contextmanager
+from contextvars import ContextVar
+from itertools import count
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+from rota.sched.base.errors import Refused
+from rota.sched.handlers.exceptions import NoRetry
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from rota.sched.model.steps import Step
+
+BRANCHES: ContextVar[Branches | None] = ContextVar("branches", default=None)
+"""Those of the handler whose code is running. None inside a step, whose tasks are its own business."""
+LOOK_SECONDS = 0.005
+PATIENCE = 30.0
+"""Seconds for which a wait lets another task work outside the steps."""
+HOPS = 6
+"""Turns of the event loop after which the end of a task has reached those that await it."""
+_AWAITING_OTHERS = {"_wait", "_wait_for_one", "wait_for", "__aexit__", "_aexit", "acquire"}
+"""The functions of asyncio in which a task waits for other tasks, and not for the outside world."""
+
+
+class _Noting:
+    """A task factory that tells a handler's `Branches` of each new task. It calls the factory that the loop had before."""
+
+    def __init__(self, before: Any) -> None:
+        self._before = before or (lambda loop, coroutine, **options: asyncio.Task(coroutine, loop=loop, **options))
+
+    def __call__(self, loop: Any, coroutine: Any, **options: Any) -> Any:
+        task = self._before(loop, coroutine, **options)
+        if (branches := BRANCHES.get()) is not None and not _module(coroutine).startswith("rota.sched."):
+            branches.note(task)
+        return task
+
+
+class Branches:
+    """The task of one attempt, and those that the handler has started outside its steps. Making one begins to note them."""
+
+    running = 0
+    """The number of steps and waits that have begun and not ended."""
+    ended = False
+    _tasks: WeakSet[asyncio.Task[Any]] | None = None
+    _turns: asyncio.Task[None] | None = None
+
+    def __init__(self) -> None:
+        loop = asyncio.get_running_loop()
+        if type(factory := loop.get_task_factory()) is not _Noting:
+            loop.set_task_factory(_Noting(factory))
+        self._first = asyncio.current_task()
+        self._waiting: set[object] = set()
+        self._line: list[tuple[tuple[bool, str, int], int, asyncio.Future[None]]] = []
+        self._arrivals = count()
+        BRANCHES.set(self)
+
+    def note(self, task: asyncio.Task[Any]) -> None:
+        if self._tasks is None:
+            self._tasks = WeakSet()
+        self._tasks.add(task)
+
+    @contextmanager
+    def inside(self) -> Iterator[None]:
+        """Surrounds a step or a wait."""
+        before = BRANCHES.set(None)
+        self.running += 1
+        try:
+            yield
+        finally:
+            self.running -= 1
+            BRANCHES.reset(before)
+
+    async def take_turn(self, name: str, stored: Step | None) -> None:
+        """Returns when the steps that have ended earlier have returned. One that has not ended comes after all that have."""
+        if self._tasks:
+            place = (False, stored.ended_at, stored.number) if stored and stored.ended_at else (True, "", 0)
+            turn = asyncio.get_running_loop().create_future()
+            heapq.heappush(self._line, (place, next(self._arrivals), turn))
+            if self._turns is None or self._turns.done():
+                self._turns = asyncio.create_task(self._give_turns())
+            await turn
+        if self.ended:
+            raise Refused(f"step {name!r} cannot begin, because its handler has ended: let the handler await its tasks")
+
+    async def _give_turns(self) -> None:
+        replayed = True
+        while self._line:
+            for _ in range(HOPS if replayed else 0):
+                await asyncio.sleep(0)
+            (new, _, _), _, turn = heapq.heappop(self._line)
+            replayed = not new
+            if not turn.done():
+                turn.set_result(None)
+
+    async def until_idle(self, name: str, asleep: Callable[[], object]) -> None:
+        """Returns to an open wait when the run can sleep. Raises the error of a task if nobody has seen it."""
+        self._waiting.add(me := asyncio.current_task())
+        try:
+            calm, since = 0, time.monotonic()
+            while calm < HOPS and not asleep():
+                if self.ended:
+                    raise asyncio.CancelledError
+                if self.running > len(self._waiting):
+                    since = time.monotonic()
+                elif (working := self._working()) is None:
+                    calm += 1
+                    await asyncio.sleep(0)
+                    continue
+                elif time.monotonic() - since > PATIENCE:
+                    raise NoRetry(
+                        f"the run cannot sleep in step {name!r}, because {getattr(working.get_coro(), '__qualname__', working)} has "
+                        f"worked outside the steps for {PATIENCE:g} s: move that work into a step, or end its task before the wait"
+                    )
+                calm = 0
+                await asyncio.sleep(LOOK_SECONDS)
+            for task in () if asleep() else self._tasks or ():
+                if getattr(task, "_log_traceback", False):  # nobody has asked for its exception
+                    task.result()
+            if me is not None:  # it will raise Suspend, which asyncio must not log as an error that nobody has seen
+                me.add_done_callback(lambda task: task.cancelled() or task.exception())
+        finally:
+            self._waiting.discard(me)
+
+    def _working(self) -> asyncio.Task[Any] | None:
+        tasks = (task for task in (self._first, *(self._tasks or ())) if task and task not in self._waiting)
+        return next((task for task in tasks if not (task.done() or _awaits_others(task))), None)
+
+    async def finish(self) -> None:
+        """Waits for the steps that are running."""
+        self.ended = True
+        while self.running:  # noqa: ASYNC110 - rare, and an event would cost each run
+            await asyncio.sleep(LOOK_SECONDS)
+
+
+def _module(coroutine: Any) -> str:
+    return str(frame.f_globals.get("__name__")) if (frame := getattr(coroutine, "cr_frame", None)) else ""
+
+
+def _awaits_others(task: Any) -> bool:
+    """Only private names of asyncio show this. If they change, a task counts as working, and the run ends with an error."""
+    if (awaited := getattr(task, "_fut_waiter", None)) is None or awaited.done():
+        return False
+    if isinstance(awaited, asyncio.Task) or type(awaited).__name__ == "_GatheringFuture":
+        return True
+    names, coroutine = [], task.get_coro()
+    while hasattr(coroutine, "cr_await"):
+        names.append(coroutine.__name__ if _module(coroutine).startswith("asyncio.") else "")
+        coroutine = coroutine.cr_await
+    return "_wait_for_one" in names or (bool(names) and names[-1] in _AWAITING_OTHERS)
