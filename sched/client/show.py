@@ -33,7 +33,7 @@ _WITHIN = (600.0, 86_400.0, None)
 """A series is searched among the rows that ended this many seconds after the tick, so that a long history is seldom read."""
 
 
-def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Plan[JobView]:
+def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: bool = True) -> Plan[JobView]:
     """As `Store.show`, but also knows ticks without a row: skipped ones, and due ones that wait behind the job's next tick."""
     try:
         view: JobView = yield store.show(job, tick, past)
@@ -46,11 +46,11 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Plan[Jo
         if whole.job and _is_to_come(whole.job, tick) and tick <= (yield store.status()).now:
             return JobView(whole.id, whole.job)
         raise
-    if lacks(store, KeptSteps):
+    if not steps or lacks(store, KeptSteps):
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
-    steps, signals = yield shown(keeping_steps(store), view.id, ticks)
-    return replace(view, steps=steps, signals=signals)
+    stored, signals = yield shown(keeping_steps(store), view.id, ticks)
+    return replace(view, steps=stored, signals=signals)
 
 
 def _skipped(store: Store, view: JobView, tick: str) -> Plan[Row | None]:

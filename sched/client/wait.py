@@ -85,7 +85,7 @@ class _Looks:
             self.view = JobView(job, None)
         tick = self._tick
         if self.which is None or (tick and self.view.job):  # a tick that is no run yet can be skipped within a series
-            self.view = yield from showing(self._store, self.view.id, tick, past=2)
+            self.view = yield from showing(self._store, self.view.id, tick, past=2, steps=False)
             self.which = _run_of(self.view, tick)
             if (self.view.job or self.view.runs) and not (self.view.dead or self.view.history):
                 return None

@@ -91,11 +91,13 @@ def test_a_submit_is_one_statement_with_a_plan_that_postgres_keeps(client, db, s
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_submit_in_a_transaction_tells_the_schedulers_from_where_to_read(client, db, store_url, size):
     db.execute(f"listen {WAKE_CHANNEL}")
-    due = datetime(2999, 1, 1, tzinfo=UTC)
     with psycopg.connect(store_url) as connection:
-        connection.execute("select 1")
-        client.submit_many([(CALL, at(due))] * size, connection=connection)
-    assert [note.payload for note in db.notifies(timeout=60, stop_after=1)] == [str(int(due.timestamp()))]
+        refs = client.submit_many([CALL] * size, connection=connection)
+        first = (
+            "select floor(extract(epoch from min(next_run_at)))::bigint::text from rota.job where id = any(%s::uuid[])"
+        )
+        (due,) = connection.execute(first, [[ref.id for ref in refs]]).fetchone()
+    assert [note.payload for note in db.notifies(timeout=60, stop_after=1)] == [due]
 
 
 def test_a_failed_submit_leaves_the_transaction_usable_and_no_savepoint(client, db):

@@ -23,11 +23,12 @@ from psycopg.types.json import set_json_dumps, set_json_loads
 from psycopg.types.string import TextLoader
 from rota import App, AsyncClient, Client, Submission, after, at, cron, every
 from rota.sched.base.errors import Conflict, NotFound, NotMigrated, UsageError
-from rota.sched.store.common.submit import BATCH
+from rota.sched.model.request import new_job
+from rota.sched.store.common.submit import BATCH, submit_jobs
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from tests.store.stores import MARIADB, POSTGRES, on
+from tests.store.stores import MARIADB, POSTGRES, on, on_every_store
 
 app = App("mail")
 TEXT = "Łódź 🙂 'a' \"b\" \\ \\N \\n \t\r\n %s %(id)s $1 ? :x {,} NULL --"
@@ -306,6 +307,17 @@ def test_an_extra_run_that_commits_after_minutes_is_recovered_from_a_lost_worker
     worker = house.join("worker")
     assert house.begin(worker, *house.claim(scheduler := house.join()))
     assert house.lose(scheduler, worker).requeued == 1
+
+
+@on_every_store
+@pytest.mark.parametrize("repeated", [False, True])
+@pytest.mark.parametrize("on_conflict", ["refuse", "keep", "replace"])
+def test_jobs_whose_keys_are_reserved_first_are_stored_in_a_new_queue(place, on_conflict, repeated):
+    jobs = [new_job(send.call(), after("1h"), key=key, queue="new", on_conflict=on_conflict) for key in "ab"]
+    jobs.append(new_job(send.call(), after("1h"), key="c", on_conflict="keep"))
+    refs = place.house.run(submit_jobs(place.store, jobs, repeated=repeated))
+    assert [(ref.id, ref.duplicate) for ref in refs] == [(job.id, False) for job in jobs]
+    assert place.house.stored() == 3
 
 
 @on(POSTGRES)

@@ -175,6 +175,7 @@ with input as materialized (
 
 
 # Finds the stored jobs that have the key, name or id of a new one. A name can belong to a job that the sender may not change.
+# A key that has expired, or is only reserved, stands for no job. Its row is still there if an unknown queue has stopped the insert.
 # If a schedule itself was cancelled, and not just one of its runs, its last row in history was never claimed.
 KNOWN = f"""
 select i.id::text, coalesce(k.job_id, j.id, (select o.id from rota.job o where o.id = i.id))::text,
@@ -186,7 +187,7 @@ select i.id::text, coalesce(k.job_id, j.id, (select o.id from rota.job o where o
   j.submitter is distinct from i.submitter and not {may("j", "array['change']", "i.submitter")}
 from unnest(%(id)s::uuid[], %(scope)s::text[], %(key)s::text[], %(name)s::text[], %(recurring)s::boolean[], %(submitter)s::text[])
   i(id, scope, key, name, recurring, submitter)
-left join rota.key k on k.scope = i.scope and k.key = i.key
+left join rota.key k on k.scope = i.scope and k.key = i.key and k.until >= clock_timestamp()
 left join rota.job j on j.name = i.name
 """
 
