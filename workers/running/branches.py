@@ -138,9 +138,13 @@ class Branches:
         tasks = (task for task in (self._first, *(self._tasks or ())) if task and task not in self._waiting)
         return next((task for task in tasks if not (task.done() or _awaits_others(task))), None)
 
+    def close(self) -> None:
+        """The handler has ended. Its tasks refer to this object, so a reference to them would keep the run's memory in a cycle."""
+        self.ended, self._first, self._turns = True, None, None
+
     async def finish(self) -> None:
         """Waits for the steps that are running."""
-        self.ended = True
+        self.close()
         while self.running:  # noqa: ASYNC110 - rare, and an event would cost each run
             await asyncio.sleep(LOOK_SECONDS)
 

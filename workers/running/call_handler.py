@@ -135,7 +135,7 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
             await branches.finish()
         raise
     finally:
-        branches.ended = True
+        branches.close()
     _keep_forks_in(depth)
     if branches.running:
         await branches.finish()
