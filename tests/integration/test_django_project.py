@@ -78,6 +78,10 @@ def test_migrate_creates_the_tables_and_catches_up_with_later_releases(empty):
 def test_migrate_goes_on_if_the_user_may_not_migrate_rotas_tables(store_url, tmp_path):
     setting = json.dumps({"STORE": trust.as_role("worker", store_url)})
     till = Till(tmp_path, store_url)
+    last_day = till.sql(
+        "select max(inhrelid::regclass::text) from pg_inherits where inhparent = 'rota.history'::regclass"
+    )[0]
+    till.sql(f"drop table {last_day}")  # as after each midnight, until a scheduler adds a day
     assert "Rota's tables are at version" in till.manage("migrate", TILL_ROTA=setting), "there is nothing to do"
     till.sql("update rota.migration set version_num = '0203'")
     assert "Run `rota migrate` as their owner" in till.manage("migrate", "--run-syncdb", TILL_ROTA=setting)

@@ -73,3 +73,11 @@ def make_days(first: int, last: int) -> Steps[None]:
 def make_history() -> Steps[None]:
     """Creates the tables for today and the next days."""
     yield from make_days(0, AHEAD)
+
+
+@transaction()
+def prepare_history() -> Steps[None]:
+    """`make_history` for a migration. A role that may not create tables leaves the next days to the schedulers."""
+    ((needed,),) = yield Query(f"select has_schema_privilege('rota', 'create') or ({TODAY_TABLE}) is null")
+    if needed:
+        yield from make_days(0, AHEAD)

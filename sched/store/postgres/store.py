@@ -27,7 +27,7 @@ from rota.sched.store.postgres.connections.link import (
 from rota.sched.store.postgres.connections.listener import Listener
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 from rota.sched.store.postgres.connections.watch_ends import EndWatcher
-from rota.sched.store.postgres.create_history_days import make_history
+from rota.sched.store.postgres.create_history_days import make_history, prepare_history
 from rota.sched.store.postgres.jobs import access, submit
 from rota.sched.store.postgres.jobs.base import Base
 from rota.sched.store.protocol import PATIENCE
@@ -437,7 +437,7 @@ class PostgresStore(Base):
 
         version = upgrade(self.url)
         with closing(self.link("migrate")) as link:
-            link.run(make_history())
+            link.run(prepare_history())
         return version
 
     def side_effects(self) -> list[Check]:
