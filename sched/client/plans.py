@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import NotMigrated, RotaError, Unreachable
 from rota.sched.client.alarm import Nap
+from rota.sched.handlers.context import CURRENT
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
 from rota.sched.store.transaction import Transaction, Work
 
@@ -93,6 +94,8 @@ def submitting(
     first: takes the place of the first try, for a single job.
     """
     refs: list[JobRef] = []
+    if note := getattr(type(run := CURRENT.get()), "_note_submit", None):
+        note(run)
     if connection is None:
         for batch in in_batches(jobs):
             refs += yield from surely(

@@ -116,6 +116,7 @@ async def later():
         (lambda ctx: ctx.step("a", ctx.sleep, "b", 1), "inside another step"),
         (lambda ctx: [ctx.follow(other(ctx)), ctx.sleep("a", 1)], "each resume would record again"),
         (lambda ctx: [ctx.submit(other(ctx)), ctx.sleep("a", 1)], "each resume would do again"),
+        (lambda ctx: [ctx.app.client.submit(other(ctx)), ctx.sleep("a", 1)], "each resume would do again"),
         (after_portion, "each resume would do again"),
         (in_block, "is open"),
         (lambda ctx: ctx.step("a", ctx.result, 1), "which a resume skips"),
@@ -359,3 +360,22 @@ def test_no_step_begins_after_the_timeout(start):
     box, job = start(flow, timeout=0.01)
     assert (outcomes(box), calls) == (["retry"], [])
     assert "did not end within its timeout" in box.client.get(job).runs[0]["errors"][0]["message"]
+
+
+@pytest.mark.parametrize("way", ["step", "sleep", "wait", "task", "sync handler"])
+def test_a_handler_that_forgets_to_await_a_step_does_not_succeed(start, way):
+    forgotten = []
+
+    def forget(ctx: Context):
+        calls = {"sleep": lambda: ctx.asleep("a", "1d"), "wait": lambda: ctx.await_for("a")}
+        forgotten.append(calls.get(way, lambda: ctx.astep("a", int))())
+
+    async def flow(ctx: Context):
+        forget(ctx)
+        if way == "task":
+            asyncio.create_task(forgotten.pop()).add_done_callback(lambda task: task.cancelled() or task.exception())
+
+    box, job = start(forget if way == "sync handler" else flow)
+    for coroutine in forgotten:
+        coroutine.close()
+    assert "step 'a' has not begun: await it" in box.client.get(job).dead[0]["reason"]

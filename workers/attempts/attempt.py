@@ -90,6 +90,7 @@ class Attempt:
     unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
     unknown_after: the run is dead if no worker has known its arguments for this many seconds.
     unreadable: why this worker cannot read the job's policy. It never runs the job with other rules.
+    to_await: the names and coroutines of the steps and waits that the handler has to await.
     acted: outside its steps, the handler has committed something that a resume would repeat.
     asleep: the waits for which the handler was suspended.
     log: what its handler has logged. None until there is a line.
@@ -129,6 +130,7 @@ class Attempt:
     provisional: Callable[[], str] | None = None
     log: LogBuffer | ReadLog | None = None
     acted: bool = False
+    to_await: list[tuple[object, Any]] | None = None
     asleep: tuple[Step, ...] = ()
 
     step = None

@@ -12,12 +12,14 @@ import sys
 from contextlib import AsyncExitStack, ExitStack
 from contextvars import Context as Variables
 from contextvars import ContextVar, copy_context
+from inspect import CORO_CREATED, getcoroutinestate
 from types import CoroutineType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import tracing
+from rota.sched.base.arguments import quoted
 from rota.sched.handlers.context import CURRENT
-from rota.sched.handlers.exceptions import Cancel, Snooze, Suspend
+from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
 from rota.workers.running.branches import Branches
@@ -118,7 +120,17 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
         if lazy_results.awaitable(value):
             return _WAIT.get()(attempt, _continue_in_loop(attempt, value))
         lazy_results.refuse(attempt.handler.name, value)
+    if attempt.to_await:
+        _refuse_forgotten_steps(attempt)
     return value
+
+
+def _refuse_forgotten_steps(attempt: Attempt) -> None:
+    for name, coroutine in attempt.to_await or ():
+        if getcoroutinestate(coroutine) == CORO_CREATED:
+            raise NoRetry(
+                f"the handler has returned, but step {quoted(name)} has not begun: await it in an async handler"
+            )
 
 
 async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> Any:
@@ -137,6 +149,8 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
     finally:
         branches.close()
     _keep_forks_in(depth)
+    if attempt.to_await:
+        _refuse_forgotten_steps(attempt)
     if branches.running:
         await branches.finish()
     if type(value) not in lazy_results.PLAIN:

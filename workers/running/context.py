@@ -32,7 +32,7 @@ from rota.workers.running.steps import IN_STEP
 from rota.workers.running.steps import Steps as RunSteps
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
     from typing import Unpack
 
     import sqlalchemy as sa
@@ -51,6 +51,11 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+
+async def _in_branch(work: Work[T]) -> T:
+    """`Branches` ignores a task whose coroutine is from `rota.sched`, such as `run_awaited`, because clients have such tasks."""
+    return await run_awaited(work)
 
 
 class RunContext:
@@ -145,14 +150,20 @@ class RunContext:
     def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         return run_now(self._steps.step(name, function, lambda: function(*args, **kwargs), awaited=False))
 
-    async def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        return await self._steps.astep(name, function, lambda: function(*args, **kwargs))
+    def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
+        return self._to_await(name, self._steps.astep(name, function, lambda: function(*args, **kwargs)))
+
+    def _to_await(self, name: object, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+        """Notes a step's coroutine, so that a handler which forgets to await it does not succeed."""
+        self._whole.to_await = noted = self._whole.to_await or []
+        noted.append((name, coroutine))
+        return coroutine
 
     def sleep(self, name: str, duration: Duration) -> None:
         run_now(self._steps.sleep(name, duration, awaited=False))
 
-    async def asleep(self, name: str, duration: Duration) -> None:
-        await run_awaited(self._steps.sleep(name, duration, awaited=True))
+    def asleep(self, name: str, duration: Duration) -> Coroutine[Any, Any, None]:
+        return self._to_await(name, _in_branch(self._steps.sleep(name, duration, awaited=True)))
 
     def wait_for(
         self,
@@ -164,15 +175,16 @@ class RunContext:
     ) -> Any:
         return run_now(self._steps.wait_for(signal, timeout, default, name, awaited=False))
 
-    async def await_for(
+    def await_for(
         self,
         signal: str | Sequence[str],
         *,
-        timeout: Duration | None = None,  # noqa: ASYNC109 - the store keeps it
+        timeout: Duration | None = None,
         default: Any = ...,
         name: str | None = None,
-    ) -> Any:
-        return await run_awaited(self._steps.wait_for(signal, timeout, default, name, awaited=True))
+    ) -> Coroutine[Any, Any, Any]:
+        waiting = self._steps.wait_for(signal, timeout, default, name, awaited=True)
+        return self._to_await(name or signal, _in_branch(waiting))
 
     def members(self) -> Iterator[BatchMember]:
         after = None
@@ -255,10 +267,8 @@ class RunContext:
                 f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
                 "use ctx.follow, which stores it together with them, or submit it first"
             )
-        if self._whole.asleep:
-            self._check_in_time()
+        self._note_submit()
         store = self._pools.store
-        self._whole.acted |= self._attempt.step is None
         for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
             txn = all_or_none(submit_jobs(store, batch, own_transaction=own))
             if block is None:
@@ -267,6 +277,12 @@ class RunContext:
                 txn = undone_if_refused(txn) if len(jobs) > 1 or jobs[0].needs else txn
                 refs += yield block.arun(txn) if awaited else block.run(txn)
         return refs
+
+    def _note_submit(self) -> None:
+        """Any client calls this, too. A submit outside the steps would repeat at each resume, so no step may follow it."""
+        if self._whole.asleep:
+            self._check_in_time()
+        self._whole.acted |= self._attempt.step is None
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if Rota has given up the attempt. What a handler does after its success still counts."""
