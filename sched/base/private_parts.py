@@ -101,7 +101,7 @@ PARTS = (
     Part("aiomysql.connection:Connection", "_request_authentication(self) _connect(self) server_capabilities client_flag", (_SQL, "aiomysql"),
          "Rota stops a login before it goes out in plain text to a server without TLS. `connect()` takes no subclass."),
     Part("asyncio.tasks:Task", "_fut_waiter _log_traceback", (_WORKER,),
-         "An async run sleeps only when its tasks wait for each other, and none has an error that nobody has seen."),
+         "Before an async run sleeps, Rota checks that its tasks are idle, and that none has an unhandled exception."),
     Part("asyncpg.connection:Connection", "_params", None,
          "Rota warns of a submit on a connection to another database. Asking the server would cost each submit a round trip."),
     Part("pika.connection:Connection", "_terminate_stream(self,error)", (_MEMBER,),

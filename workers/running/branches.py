@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rota.sched.model.steps import Step
 
 BRANCHES: ContextVar[Branches | None] = ContextVar("branches", default=None)
-"""Those of the handler whose code is running. None inside a step, whose tasks are its own business."""
+"""The branches of the handler that is running. None inside a step, so Rota does not track the tasks that a step starts."""
 LOOK_SECONDS = 0.005
 PATIENCE = 30.0
 """Seconds for which a wait lets another task work outside the steps."""
@@ -49,7 +49,7 @@ class _Noting:
 
 
 class Branches:
-    """The task of one attempt, and those that the handler has started outside its steps. Making one begins to note them."""
+    """The task of one attempt, and those that the handler has started outside its steps. Tracking begins at its creation."""
 
     running = 0
     """The number of steps and waits that have begun and not ended."""
@@ -106,7 +106,7 @@ class Branches:
                 turn.set_result(None)
 
     async def until_idle(self, name: str, asleep: Callable[[], object]) -> None:
-        """Returns to an open wait when the run can sleep. Raises the error of a task if nobody has seen it."""
+        """Waits until the run can sleep. Raises the unhandled exception of a task, because the sleep would hide it."""
         self._waiting.add(me := asyncio.current_task())
         try:
             calm, since = 0, time.monotonic()
@@ -154,7 +154,7 @@ def _module(coroutine: Any) -> str:
 
 
 def _awaits_others(task: Any) -> bool:
-    """Only private names of asyncio show this. If they change, a task counts as working, and the run ends with an error."""
+    """Whether a task only waits for other tasks. If asyncio renames these functions, the task counts as working, and the run dies."""
     if (awaited := getattr(task, "_fut_waiter", None)) is None or awaited.done():
         return False
     if isinstance(awaited, asyncio.Task) or type(awaited).__name__ == "_GatheringFuture":
