@@ -10,6 +10,9 @@
     limit_wide               a limit that is never reached                            noop
     limit_tenants            1,000 keys with 5 slots each, and 1,000 in all           noop
     limit_tight              5 slots                                                  noop
+    ordered                  jobs on 1,000 order keys                                 limit_tenants
+    ordered_tight            jobs on 5 order keys                                     limit_tight
+    ordered_beside           `ordered` beside --stored jobs behind one dead job       ordered
     write_failing            `write`, and one insert in a hundred fails               write
     bare_transaction         an insert and a fenced move to a history, without Rota
     transaction              one insert in `ctx.transaction()`                        bare_transaction
@@ -40,7 +43,9 @@ from __future__ import annotations
 import json
 import multiprocessing as mp
 import random
+import statistics
 import time
+import timeit
 import uuid
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -55,6 +60,7 @@ import everyday_app
 import psycopg
 from common import PATIENCE, ROTA, Bench, Report, Size, chosen, open_bench, parse, rounds, spread
 from rota import Client, Submission, cron
+from rota.sched.model.order import GAP
 from usage import peak_mb
 
 if TYPE_CHECKING:
@@ -70,7 +76,7 @@ SHARED_ROWS = 50
 WARM_UP = 100
 """The number of jobs or calls before the clock starts. They open connections and prepare statements."""
 EMPTY_TABLES = f"""
-truncate rota.job, rota.run, rota.history, rota.dead, rota.limits, rota.handler;
+truncate rota.job, rota.run, rota.history, rota.dead, rota.limits, rota.handler, rota.order_line, rota.order_place;
 drop table if exists effect, shared, bare_job, bare_run, bare_history;
 create table effect (n int check (n >= 0));
 create table shared (id int primary key, total int not null default 0);
@@ -96,6 +102,18 @@ COPY_SCHEDULE = """
 insert into rota.job (id, part, queue, handler, args, schedule, scheduled_for, next_run_at, created_at)
 select x.id, get_byte(uuid_send(x.id), 15) & 63, queue, handler, args, schedule, scheduled_for, next_run_at, created_at
 from rota.job, (select gen_random_uuid() as id from generate_series(2, %s)) x
+"""
+COPY_BEHIND = f"""
+with x as materialized (select encode(int8send(0) || int8send(n), 'hex')::uuid as id, n from generate_series(2::bigint, %s) n),
+places as (insert into rota.order_place select id, 'blocked', (n + 1) * {GAP}, false from x)
+insert into rota.job (id, part, queue, handler, args, scheduled_for, next_run_at, created_at, order_key)
+select x.id, n & 63, queue, handler, args, scheduled_for, next_run_at, created_at, order_key from rota.job, x
+"""
+ANY_IN_LINE = "select exists (select from rota.order_place where order_key < 'blocked')"
+SPAN = "select count(*), extract(epoch from max(ended_at) - min(claimed_at))::float8 from rota.history"
+OVERTAKEN = """
+select count(*) filter (where early) from (
+  select begun_at < lag(ended_at) over (partition by order_key order by (args ->> 'n')::int) as early from rota.history) x
 """
 FIRED = "select count(*), max(ended_at) from rota.history where outcome = 'succeeded' and scheduled_for = %s"
 LIVE = "select count(*) from rota.member where state = 'live'"
@@ -164,6 +182,37 @@ def stepped(bench: Bench, jobs: int) -> Figures:
 
     figures = handled(bench, jobs, handler="steps", verify=verify)
     return figures | {"per_s": figures["per_s"] * everyday_app.STEPS}
+
+
+def ordered(bench: Bench, jobs: int, *, keys: int, stored: int = 0) -> Figures:
+    """Measure jobs with order keys, and then the time of a status."""
+    call = everyday_app.noop.call
+    with fleet(bench, "noop"), Client.open(bench.store) as client:
+        run_jobs(bench, "noop", range(WARM_UP))
+        bench.db.execute("delete from rota.history")
+        if stored:
+            block_a_key(bench, client, stored)
+        with bench.db.transaction():
+            client.submit_many(
+                (Submission(call(n=n), order_key=str(n % keys)) for n in range(jobs)), connection=bench.db
+            )
+        bench.wait("the jobs", lambda: not bench.value(ANY_IN_LINE), 0.1)
+        seconds = timeit.repeat(client.status, number=1, repeat=9)
+    check("number of jobs that have overtaken another", bench.value(OVERTAKEN), 0)
+    count, span = bench.db.execute(SPAN).fetchall()[0]
+    check("number of ends", count, jobs)
+    return {"per_s": jobs / span, "status_ms": 1000 * statistics.median(seconds)}
+
+
+def block_a_key(bench: Bench, client: Client, stored: int) -> None:
+    """Store jobs behind a dead one."""
+    first = client.submit(everyday_app.write_failing.call(n=-1), order_key="blocked")
+    client.submit(everyday_app.noop.call(n=0), order_key="blocked")
+    bench.wait("the dead job", lambda: client.get(first).state == "dead")
+    bench.db.execute(COPY_BEHIND, [stored])
+    bench.db.execute("vacuum analyze rota.job, rota.order_place")
+    bench.db.execute("checkpoint")
+    check("number of jobs behind it", client.status().blocked_keys["longest"][0]["behind"], stored)
 
 
 def logging_lines(bench: Bench, jobs: int, *, handler: str, size: str) -> Figures:
@@ -293,6 +342,8 @@ def all_shapes(options: argparse.Namespace) -> dict[str, Shape]:
         "limit_wide": Shape(partial(keyed, handler="limit_wide"), many, "noop"),
         "limit_tenants": Shape(partial(keyed, handler="limit_tenants"), many, "noop"),
         "limit_tight": Shape(partial(keyed, handler="limit_tight"), few, "noop"),
+        "ordered": Shape(partial(ordered, keys=1000), many, "limit_tenants"),
+        "ordered_tight": Shape(partial(ordered, keys=5), few, "limit_tight"),
         "write": Shape(partial(handled, handler="write"), many, "noop"),
         "write_failing": Shape(partial(handled, handler="write_failing", draw=some_negative), many // 2, "write"),
         "bare_transaction": Shape(bare_transaction, few),
@@ -311,6 +362,7 @@ def all_shapes(options: argparse.Namespace) -> dict[str, Shape]:
             for end, size in (("_off", "off"), ("", "16kB"))
         },
         "cron_stored": Shape(partial(fired, stored=options.stored), many, "cron"),
+        "ordered_beside": Shape(partial(ordered, keys=1000, stored=options.stored), many, "ordered"),
         "cron_herd": Shape(fired, 10 * many, "cron"),
         **(before if options.before else {}),
         "isolated": Shape(isolated, options.isolated, "isolated_before" if options.before else None),
@@ -326,6 +378,8 @@ def summary(name: str, baseline: str | None, results: Sequence[dict[str, Figures
     if "worker_peak_mb" in own[0]:
         row["extra_attempts"] = sum(figures["extra_attempts"] for figures in own)
         row["worker_peak_mb"] = round(max(figures["worker_peak_mb"] for figures in own), 1)
+    if "status_ms" in own[0]:
+        row["status_ms"] = spread((figures["status_ms"] for figures in own), 1)
     if "scheduler_peak_mb" in own[0]:
         row["scheduler_peak_mb"] = round(max(figures["scheduler_peak_mb"] for figures in own), 1)
     return row
@@ -337,7 +391,7 @@ def main() -> None:
         __doc__,
         jobs=Size(20_000, 20_000, 400, "number of jobs for noop, cron, wide limits and write; write_failing gets half"),
         singles=Size(2_000, 2_000, 100, "number of jobs for the other shapes"),
-        stored=Size(1_000_000, 100_000, 1_000, "number of schedules that are not due"),
+        stored=Size(1_000_000, 100_000, 1_000, "number of schedules that are not due, and of jobs behind a dead one"),
         isolated=Size(200, 200, 20, "number of isolated runs"),
         rounds=Size(5, 1, 1, "number of rounds"),
         minutes=Size(20.0, 20.0, 20.0, "time limit: no round starts that would end later"),

@@ -11,7 +11,7 @@ from __future__ import annotations
 import statistics
 import time
 from contextlib import contextmanager
-from itertools import pairwise
+from itertools import pairwise, product
 from typing import TYPE_CHECKING
 
 from common import Bench, Report, Size, chosen, open_bench, own_postgres, parse, server_pids, spread
@@ -76,7 +76,10 @@ def batch(options: argparse.Namespace) -> dict[str, float]:
 
 
 def chain(options: argparse.Namespace) -> dict[str, float]:
-    """Compare the time from the end of one handler to the start of the next with the time from a submit to the start."""
+    """Compare the time from the end of one handler to the start of the next with the time from a submit to the start.
+
+    The jobs follow each other through `needs`, and then through one order key.
+    """
     figures = {}
     with open_bench() as bench, Client.open(bench.store) as client, members(bench):
         lags = []
@@ -84,10 +87,13 @@ def chain(options: argparse.Namespace) -> dict[str, float]:
             began = time.time()
             lags.append(client.wait(client.submit(times.call(0.0)))[0] - began)
         figures["live_ms"] = 1000 * statistics.median(lags)
-        for name, seconds, steps in (("empty", 0.0, options.steps), ("1s", 1.0, options.steps // 10)):
-            refs = [client.submit(times.call(0.0), after("1h"))]
+        lengths = (("empty", 0.0, options.steps), ("1s", 1.0, options.steps // 10))
+        for (length, seconds, steps), key in product(lengths, (None, "one")):
+            name = f"{length}_ordered" if key else length
+            refs = [client.submit(times.call(0.0), after("1h"), order_key=key)]
             for n in range(steps):  # lengths that differ, so that the ends do not keep step with the scheduler's looks
-                refs.append(client.submit(times.call(seconds * (0.8 + 0.4 * n / steps)), needs=[refs[-1]]))
+                step_call = times.call(seconds * (0.8 + 0.4 * n / steps))
+                refs.append(client.submit(step_call, order_key=key, needs=None if key else [refs[-1]]))
             client.update(refs[0].id, after(0))
             client.wait(refs[-1], 300)
             spans = [client.wait(ref) for ref in refs]

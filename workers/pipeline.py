@@ -130,7 +130,7 @@ class Pipeline:
         Their messages return every minute.
         """
         self._stuck: dict[Attempt, tuple[End, BaseException | None]] = {}
-        """The ends of attempts that were given up, and whose handlers work on. Their runs still count for limits, but take no slot here."""
+        """The ends of attempts that were given up, and whose handlers work on. Their runs keep their limits and order keys, but take no slot here."""
         self._outbox: list[tuple[Attempt, End]] = []
         self._filled = asyncio.Event()
         self._taken: deque[Begun] = deque(maxlen=BATCH)
@@ -296,7 +296,7 @@ class Pipeline:
                 end = value  # judged by the process of an isolated handler
             else:
                 end = judge(attempt, value, error, CHANCE.random(), now - attempt.began)
-            if attempt.given_up and attempt.run.limited:
+            if attempt.given_up and (attempt.run.limited or attempt.run.order_key):
                 self._stuck[attempt], attempt.progress = (end, error), _WORKS_ON
             else:
                 self._pass_on(attempt, end, error)
@@ -523,6 +523,8 @@ class Pipeline:
         """Ends the attempts that were given up, once their handlers have ended, or no other run has to wait for these."""
         for attempt in list(self._stuck):
             if attempt in self.executor.stuck and not attempt.dropped:
+                if attempt.run.order_key:
+                    continue
                 counts = self.end_link.run(keeps_others_out(self.store, attempt.run.key))
                 if await tolerant(log, "cannot read the limits of a run", counts) is not False:
                     continue

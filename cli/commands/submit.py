@@ -34,6 +34,7 @@ from rota.sched.model.filters import split_pairs
 from rota.sched.model.job import Call
 from rota.sched.model.names import find_handler
 from rota.sched.model.needs import NEVER
+from rota.sched.model.order import BEHIND
 from rota.sched.timing.advice import advice
 from rota.sched.timing.schedule import Schedule
 
@@ -66,6 +67,7 @@ NEEDS = {
 
 @command(
     "rota submit send_invoice --args '{\"invoice_id\": 7}' --key invoice-7",
+    "rota submit send_invoice --args '{\"invoice_id\": 8}' --order-key customer-3",
     "rota submit refresh --in 5m",
     "rota submit refresh --wait 30s",
     "rota submit refresh --at 2026-12-01T09:00:00+01:00",
@@ -88,6 +90,8 @@ NEEDS = {
         ),
         "queue": text("The queue. Default: the handler's.", "QUEUE"),
         "tenant": text("The tenant that the job belongs to.", "TENANT"),
+        "order_key": text("Run after the earlier jobs with this order key, one at a time.", "KEY"),
+        "release_on_dead": flag("--release-on-dead", "Let the later jobs of the order key go on if this one dies."),
         "wait": text("Wait up to this time for the run to end, and print its result instead of the job's id.", "D"),
         **NEEDS,
         **FILE,
@@ -121,7 +125,7 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
     if handler is None:
         raise UsageError("give the HANDLER of the job, or a file of jobs with --file")
     args = definition.pop("args") or {}
-    options = {option: definition.pop(option) for option in ("meta", "queue", "tenant")}
+    options = {option: definition.pop(option) for option in ("meta", "queue", "tenant", "order_key", "release_on_dead")}
     when, policy = defined(definition)
     for sentence in advice(when) if isinstance(when, Schedule) else ():
         output.complain(sentence)
@@ -254,7 +258,11 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
 
 def _edited(done: Edited) -> Iterator[str]:
     yield f"version {done.version}" if done.changed else f"nothing to change, version {done.version}"
-    yield "waits for other jobs" if done.due == rfc3339(NEVER) else f"next at {done.next}"
+    waits = {
+        rfc3339(NEVER): "waits for other jobs",
+        BEHIND: f"waits for its turn, and runs at {done.next} at the earliest",
+    }
+    yield waits.get(done.due, f"next at {done.next}")
     if done.runs or done.skipped:
         yield f"ticks that were already due: {done.runs} run" + (", the others are skipped" if done.skipped else "")
     if done.run:

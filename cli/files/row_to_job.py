@@ -31,12 +31,19 @@ if TYPE_CHECKING:
     from rota.sched.model.names import HandlerRow
     from rota.sched.timing.schedule import When
 
-OPTIONS = {folded(name): name for name in ("handler", "args", "meta", "key", "name", "queue", "tenant", *DEFINITION)}
+_AS_GIVEN = ("meta", "key", "name", "queue", "tenant", "order_key", "release_on_dead")
+"""The options that go to the submit unchanged."""
+OPTIONS = {folded(name): name for name in ("handler", "args", *_AS_GIVEN, *DEFINITION)}
 OPTIONS |= {"in": "after", "timezone": "tz"}
 """The options that a row can have, by their folded names."""
 _OF_ONE_JOB = ("needs", "regardless")
 """The options of a submit that no row can have."""
-_NOT_TEXT = {"args": {"type": "object"}, "meta": {"type": "object"}, "exclude": {"type": "array"}}
+_NOT_TEXT = {
+    "args": {"type": "object"},
+    "meta": {"type": "object"},
+    "exclude": {"type": "array"},
+    "release_on_dead": {"type": "boolean"},
+}
 
 
 class Layout(NamedTuple):
@@ -105,11 +112,12 @@ class RowJobs:
         when, policy = self._defined(json.dumps({each: options[each] for each in options if each in DEFINITION}))
         self._advise_queue(options.get("queue"))
         handler = self._known[name]
-        rest = {option: options[option] for option in ("key", "name", "queue", "tenant", "meta") if option in options}
+        rest = {option: options[option] for option in _AS_GIVEN if option in options}
         # The command's time, zone and policy are left out: a second try with `--at "$(date ...)"` or another `--tz` has the same keys.
         time = {"tz": "UTC"} | {each: own[each] for each in own if each in {*KINDS, "tz", "start", "end"}}
         own_time = self._defined(json.dumps(time))[0].to_json() if timed else None
         content = [handler.name, self._values(name, args), rest.get("tenant"), own_time]
+        content += [own["order_key"]] if "order_key" in own else []
         return Call(handler.name, args, handler.queue), when, rest | policy, content
 
     def _values(self, handler: str, args: Mapping[str, Any]) -> dict[str, Any]:

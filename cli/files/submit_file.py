@@ -29,7 +29,7 @@ from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.client import plans
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.model.needs import check_size
-from rota.sched.model.request import request_hash
+from rota.sched.model.request import request_of
 from rota.sched.store.common.submit import BATCH, submit_jobs
 
 if TYPE_CHECKING:
@@ -182,7 +182,7 @@ class _Spool:
                 self.twins += 1
                 self.twin = self.twin or f"row {number} equals row {first}"
             own = replace(job.policy, trace=None, meta=None)
-            request = request_hash(job.handler, job.args, job.queue, job.tenant, job.when, own)
+            request = request_of(job, own)
             job = job._replace(key=f"{_DERIVED}{digest.hex()}:{times}", request=request)
         self.rows += 1
         self._batch.append((number, job))

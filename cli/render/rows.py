@@ -15,6 +15,7 @@ from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.needs import is_waiting
+from rota.sched.model.order import COUNTED, is_behind
 from rota.sched.model.policy import stored_field
 
 if TYPE_CHECKING:
@@ -52,9 +53,14 @@ def _policy(name: str, value: object) -> str:
     return f"{name} {value:g}{unit}" if isinstance(value, float) else f"{name} {value}{unit}"
 
 
+def awaited_text(job: Row) -> str:
+    """Names what a job without a due time waits for. Empty for all other jobs."""
+    return "other jobs" if is_waiting(job["policy"]) else "its turn" if is_behind(job) else ""
+
+
 def next_run(job: Row) -> str:
-    """The time of a job's next run. A job that waits for other jobs has none yet."""
-    return "" if is_waiting(job["policy"]) else output.when(job["next_run_at"])
+    """The time of a job's next run. A job that waits for other jobs, or for its turn, has none yet."""
+    return "" if awaited_text(job) else output.when(job["next_run_at"])
 
 
 def member_states(needs: Row) -> str:
@@ -68,8 +74,8 @@ def job_state(job: Row) -> str:
         return output.paused_text(job["paused_by"], job["paused_at"], job["paused_reason"])
     if job["queue_paused"]:
         return "paused: its queue is paused"
-    if is_waiting(job["policy"]):
-        return "waits for other jobs"
+    if awaited := awaited_text(job):
+        return f"waits for {awaited}"
     return "waits until its run has ended" if job["held"] else "scheduled"
 
 
@@ -184,6 +190,8 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
     runs = [*view.runs, *view.dead, *view.history]
     whole = view.job is None and len(runs) == 1
     failed = next((run for run in runs if any(error.get("traceback") for error in run["errors"] or [])), None)
+    if order := order_text(view):
+        yield f"  order key {order}"
     if view.job:
         yield from _future(view, view.job)
     for run in view.runs:
@@ -197,10 +205,22 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
     yield from left_out(view)
 
 
+def order_text(view: JobView) -> str:
+    """The order key of a job, and its place in the line. Empty if it has no order key."""
+    key = next(
+        (row["order_key"] for row in (view.job, *view.runs, *view.dead, *view.history) if row and row.get("order_key")),
+        "",
+    )
+    if not (order := view.order):
+        return str(key)
+    numbers = (f"{'~' * (order[side] > COUNTED)}{order[side]:,} {side}" for side in ("ahead", "behind"))
+    return f"{order['order_key']}: {', '.join(numbers)}{', released if it dies' * order['release_on_dead']}"
+
+
 def _future(view: JobView, job: Row) -> Iterator[str]:
 
     named = f"{job['name']}, " if job["name"] else ""
-    start = "after other jobs" if is_waiting(job["policy"]) else f"next at {job['next_run_at']}"
+    start = "after other jobs" if awaited_text(job) else f"next at {job['next_run_at']}"
     yield f"  {named}{job['handler']} on {job['queue']}, {start}, version {job['version']}"
     if view.needs:
         yield f"  {waits_text(view)} ({member_states(view.needs)})"

@@ -76,7 +76,7 @@ PANES = (
         JOB_FILTERS,
         [
             ("NAME", 24, lambda job: job["name"] or short(job["id"])),
-            ("NEXT RUN (UTC)", 19, lambda job: output.when(job["next_run_at"])),
+            ("NEXT RUN (UTC)", 19, rows.next_run),
             ("SCHEDULE", 20, rows.schedule),
             ("STATE", 0, rows.listed_state),
         ],

@@ -18,7 +18,7 @@ from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.limits.held import is_paused
-from rota.sched.model.needs import is_waiting
+from rota.sched.model.order import behind_text
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.steps import SHOWN_BYTES
 from rota.sched.store.views import JOB_STATES, Filter
@@ -211,7 +211,9 @@ _ALL: dict[str, Callable[..., Any]] = {
     "target": target,
     "task": task_of,
     "took": took,
-    "waiting": lambda job: is_waiting(job["policy"]),
+    "waiting": rows.awaited_text,
+    "behind": behind_text,
+    "order": rows.order_text,
     "wakes_at": steps.wakes_at,
 }
 FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}

@@ -51,7 +51,7 @@ class SharedCommits:
     def accepts(self, job: NewJob) -> bool:
         """Whether a job cannot hold up others. A user's open transaction may hold its key, and a handler may wait for a connection."""
         simple = isinstance(job.when, Once) and job.on_conflict == "refuse" and not job.needs and len(job.args) <= LARGE
-        return simple and (job.plain or self._shares_keys) and CURRENT.get() is None
+        return simple and (job.plain or self._shares_keys) and not job.order_key and CURRENT.get() is None
 
     @cached_property
     def _shares_keys(self) -> bool:

@@ -15,6 +15,7 @@ from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.job import JobRef
+from rota.sched.store.common.order import keeping_order, place_in_line
 from rota.sched.store.common.steps import keeping_steps, shown
 from rota.sched.store.optional import KeptSteps, lacks
 from rota.sched.store.views import Filter, JobView
@@ -46,6 +47,8 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
         if whole.job and _is_to_come(whole.job, tick) and tick <= (yield store.status()).now:
             return JobView(whole.id, whole.job)
         raise
+    if steps and any(row.get("order_key") for row in (view.job or {}, *view.runs, *view.dead, *view.history)):
+        view = replace(view, order=(yield place_in_line(keeping_order(store), view.id)))
     if not steps or lacks(store, KeptSteps):
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]

@@ -70,6 +70,9 @@ class WriteMethods(Base):
                 runs once all have succeeded. It waits while one is dead, and is cancelled if one is cancelled, expires or is discarded.
                 The other options do not apply to the members.
             regardless: run the job once its members have ended or died, whatever the outcomes were.
+            order_key: jobs with the same order key run one at a time, in the order in which their submits have committed. Other
+                submits of this key wait for the commit. A dead job blocks the later ones until you redrive or discard it.
+            release_on_dead: let the later jobs of the order key go on if this one dies.
             name: a unique name for a schedule. It works like a key, but for as long as the schedule exists.
             queue: the queue of the job. Default: the handler's.
             tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.

@@ -44,6 +44,10 @@ class Void(RotaError):  # noqa: N818 - not an error
     """This process must stop working on a batch, because the broker has requeued its messages or should get them back."""
 
 
+class Locked(RotaError):  # noqa: N818 - not an error
+    """Another transaction has a lock that a request needs. Nothing was stored."""
+
+
 class Inbox(ABC):
     """Consumes `queue` and passes one batch at a time to `flush`. Use it only in the event loop.
 
@@ -102,10 +106,13 @@ class Inbox(ABC):
         self._side.add(task)
         task.add_done_callback(self._side.discard)
 
-    async def patiently(self, txn: Transaction[T], delivery: Delivery, again: Transaction[T] | None = None) -> T:
+    async def patiently(
+        self, txn: Transaction[T], delivery: Delivery, again: Transaction[T] | None = None, *, lock_waits: bool = True
+    ) -> T:
         """Runs a transaction, and retries it until the store answers.
 
         again: the transaction to use after an attempt with an unknown outcome.
+        lock_waits: if false, raise Locked instead of waiting for a lock, unless an earlier try has an unknown outcome.
 
         Raises Void if the epoch of `delivery` has ended meanwhile, or if its batch has been held for too long. Raises all errors
         of the store except Unreachable.
@@ -113,8 +120,11 @@ class Inbox(ABC):
         backoff, repeated = Backoff(), False
         while True:
             try:
-                return await self._link.run(again if repeated and again else txn)
+                chosen = again if repeated and again else txn
+                return await self._link.run(chosen if lock_waits else self._store.without_lock_waits(chosen))
             except Unreachable as error:
+                if not (lock_waits or repeated) and self._store.is_contention(error):
+                    raise Locked(str(error)) from error
                 if not repeated:
                     log.warning("%s: keeping the batch until the store is back; %s", self.queue, error)
                 repeated = True

@@ -12,8 +12,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import traceback
+from collections import deque
 from contextlib import contextmanager
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import deprecation
@@ -22,7 +23,7 @@ from rota.sched.base.sizes import HIGHEST_LIMIT
 from rota.sched.broker.topology import COMMAND_QUEUE
 from rota.sched.gateway import commands
 from rota.sched.gateway.commands import SubmitCommand
-from rota.sched.gateway.inbox import Inbox, Void
+from rota.sched.gateway.inbox import Inbox, Locked, Void
 from rota.sched.store.common.submit import submit_jobs
 
 if TYPE_CHECKING:
@@ -33,6 +34,9 @@ if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
 
 log = logging.getLogger(__name__)
+
+LOCKED_SECONDS = 0.5
+"""The pause before a submit tries again to lock its order key."""
 
 
 class Ingest(Inbox):
@@ -95,19 +99,58 @@ class Ingest(Inbox):
             with self._alone(delivery):
                 jobs.append((delivery, commands.job_of(command, known)))
         submits.clear()
+        await self._keep_each(jobs)
+
+    async def _keep_each(self, jobs: Sequence[tuple[Delivery, NewJob]]) -> None:
+        """Stores jobs together, or else one by one. A job whose order key is locked waits without holding up other keys."""
+        jobs = [each for each in jobs if not self._joins_waiting(*each)]
         try:
             await self._keep(jobs)
         except (Void, Unreachable):
             raise
         except Exception:  # noqa: BLE001 - the store rejects a value: storing each job separately finds it
             for delivery, job in jobs:
-                with self._alone(delivery):
-                    await self._keep([(delivery, job)])
+                if not (self._joins_waiting(delivery, job) or await self._keep_alone(delivery, job)):
+                    self._locked_out[job.order_key or job.id] = deque([(delivery, job)])
+                    self.aside(self._keep_later(job.order_key or job.id))
+
+    async def _keep_alone(self, delivery: Delivery, job: NewJob) -> bool:
+        """Stores or rejects a job. Returns False if a user's open transaction has locked its order key."""
+        with self._alone(delivery):
+            try:
+                await self._keep([(delivery, job)])
+            except Locked:
+                return False
+        return True
+
+    def _joins_waiting(self, delivery: Delivery, job: NewJob) -> bool:
+        """Puts a job behind the submits that wait for the lock of its order key, if there are any."""
+        if (waiting := self._locked_out.get(job.order_key or job.id)) is not None:
+            waiting.append((delivery, job))
+        return waiting is not None
+
+    async def _keep_later(self, order_key: str) -> None:
+        """Stores the waiting submits of an order key once it is free. Meanwhile, the other commands go on."""
+        waiting = self._locked_out[order_key]
+        try:
+            while waiting:
+                if waiting[0][0].epoch != self._consumer.epoch or await self._keep_alone(*waiting[0]):
+                    waiting.popleft()
+                else:
+                    await asyncio.sleep(LOCKED_SECONDS)
+        finally:
+            for delivery, _ in self._locked_out.pop(order_key):
+                self._consumer.nack(delivery)
+
+    @cached_property
+    def _locked_out(self) -> dict[str, deque[tuple[Delivery, NewJob]]]:
+        """The submits that wait for the lock of each order key. A job of which only members have one waits under its id."""
+        return {}
 
     async def _submit_with_members(self, delivery: Delivery, command: SubmitCommand) -> None:
         with self._alone(delivery):
             known = await self.patiently(self._store.handlers(sorted(command.handlers)), delivery)
-            await self._keep([(delivery, commands.job_of(command, known))])
+            await self._keep_each([(delivery, commands.job_of(command, known))])
 
     async def _keep(self, jobs: Sequence[tuple[Delivery, NewJob]]) -> None:
         """Stores jobs in one transaction, and answers their senders. If the store raises an error, nothing is stored."""
@@ -116,7 +159,9 @@ class Ingest(Inbox):
         new, submit = [job for _, job in jobs], partial(submit_jobs, self._store)
         # With keep and replace, only the job's id shows that a copy of the message came before.
         first = submit(new, repeated=any(job.on_conflict != "refuse" for job in new))
-        answers = await self.patiently(first, jobs[0][0], again=submit(new, repeated=True))
+        again = submit(new, repeated=True)
+        ordered = any(each.order_key for job in new for each in job.family)
+        answers = await self.patiently(first, jobs[0][0], again=again, lock_waits=not ordered)
         for (delivery, _), answer in zip(jobs, answers, strict=True):
             if isinstance(answer, Refused):
                 self._refuse(delivery, answer)

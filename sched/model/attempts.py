@@ -57,6 +57,7 @@ class Begun(NamedTuple):
     unknown_at: str | None = None
     returned: bool = False
     paced: bool = False
+    order_key: str | None = None
 
 
 class Standing(NamedTuple):

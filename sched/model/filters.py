@@ -71,6 +71,7 @@ class Selection:
         str | None, About("HANDLER", "Only this handler. Write APP.HANDLER if several apps have it.")
     ] = None
     tenant: Annotated[str | None, About("TENANT", "Only this tenant.")] = None
+    order_key: Annotated[str | None, About("KEY", "Only this order key.", "account-7")] = None
     job: Annotated[str | None, About("ID", "Only this job, by id, unique prefix of the id, name or key.")] = None
     args: Annotated[
         Mapping[str, str] | None,
@@ -121,6 +122,7 @@ class JobKeywords(TypedDict, total=False):
     queue: str | None
     handler: str | None
     tenant: str | None
+    order_key: str | None
     job: str | None
     arg: Mapping[str, str | float | bool] | None
     since: datetime | None

@@ -58,6 +58,8 @@ class Options(TypedDict, total=False):
     meta: Mapping[str, Any] | None
     needs: Iterable[Any] | None
     regardless: bool | None
+    order_key: str | None
+    release_on_dead: bool | None
 
 
 class ResultType(Protocol):
@@ -157,6 +159,7 @@ SUBMITTED = {
     "submitter": "text",
     "args": "jsonb",
     "policy": "jsonb",
+    "order_key": "text",
 }
 """The fields of `NewJob` that its runs have, too, with their types in Postgres. docs/contributing/changes.md shows how to add one."""
 INHERITED = {**SUBMITTED, "app": "text", "predecessor": "uuid", "reported_death": "text", "reported_handler": "text"}
@@ -177,6 +180,8 @@ class NewJob(NamedTuple):
     returns: the type of the job's results, for the reference that the submit returns. It is not stored.
     needs: its members: new jobs, and texts that name stored ones. `submit_jobs` stores them, and a store's `submit` does not.
     joins: the job whose waiters get this one as a further member.
+    order_key, release_on_dead: the options of these names. `submit_jobs` gives the job its place in the line.
+    continues: the running job right behind which it gets that place (`rota.sched.model.order.Continuing`).
     """
 
     id: str
@@ -195,6 +200,9 @@ class NewJob(NamedTuple):
     returns: ResultType | None = None
     needs: tuple[Any, ...] = ()
     joins: str | None = None
+    order_key: str | None = None
+    release_on_dead: bool = False
+    continues: str | None = None
 
     @property
     def family(self) -> list[NewJob]:
@@ -206,8 +214,9 @@ class NewJob(NamedTuple):
 
     @property
     def plain(self) -> bool:
-        """Whether the job runs once and has neither a key nor a name, nor members, so that it is due and no duplicate."""
-        return self.key is None and self.name is None and not self.needs and not isinstance(self.when, Schedule)
+        """Whether the job runs once and has no key, name, members or order key, so that it is due and no duplicate."""
+        free = self.key is None and self.name is None and self.order_key is None
+        return free and not self.needs and not isinstance(self.when, Schedule)
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,6 +261,7 @@ def repetition(
     if request not in {None, job.request} and known != job.id:  # with the same id, the job may have been updated since
         remedy = "use another key, or send the same handler, args, queue, tenant and time"
         remedy += ", with the same needs and regardless" if job.needs else ""
+        remedy += ", with the same order_key and release_on_dead" if job.order_key else ""
         if job.name is not None:
             remedy = (
                 f"change that job with `rota update {argument(job.name or '')}`, cancel it first, or use another name"

@@ -26,6 +26,7 @@ from rota.sched.model.inheritance import INHERITANCE, carried
 from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
 from rota.sched.model.job_graph import JobGraph, Known
+from rota.sched.model.order import order_fields
 from rota.sched.model.policy import NO_POLICY, OWN, Policy, given, policy
 from rota.sched.model.submission import Submission as Submission  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0414 - as `Options`
@@ -116,15 +117,22 @@ def new_job(
     if app is not None:
         own = replace(own, app=app)
     check_expect(own, when)
-    request = request_hash(call.handler, args, queue, tenant, when, own) if key or name else ""
-    own = _with_context(own, call, when, options.get("meta"))
-    identity = (request, tenant, name, key, scope)
-    return NewJob(new_job_id(), queue, call.handler, args, when, *identity, own, submitter, on_conflict, call.returns)
+    order = order_fields(options.get("order_key"), options.get("release_on_dead"), when)
+    whole, identity = _with_context(own, call, when, options.get("meta")), ("", tenant, name, key, scope)
+    job = NewJob(
+        new_job_id(), queue, call.handler, args, when, *identity, whole, submitter, on_conflict, call.returns, **order
+    )
+    return job._replace(request=request_of(job, own)) if key or name else job
+
+
+def request_of(job: NewJob, own: Policy) -> str:
+    """Returns the `request_hash` of a job. `own` is the part of its policy that belongs to the request."""
+    order = None if job.order_key is None else (job.order_key, job.release_on_dead)
+    return request_hash(job.handler, job.args, job.queue, job.tenant, job.when, own, order)
 
 
 def _member_request(job: NewJob) -> str:
-    own = Policy(**{name: getattr(job.policy, name) for name in (*OWN, "needs")})
-    return request_hash(job.handler, job.args, job.queue, job.tenant, job.when, own)
+    return request_of(job, Policy(**{name: getattr(job.policy, name) for name in (*OWN, "needs")}))
 
 
 def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
@@ -266,13 +274,19 @@ def _simple_text(args: Mapping[str, Any], room: int) -> str:
 
 
 def request_hash(  # noqa: PLR0913, PLR0917 - the whole request
-    handler: str, args: str, queue: str, tenant: str | None, when: When, own: Policy = NO_POLICY
+    handler: str,
+    args: str,
+    queue: str,
+    tenant: str | None,
+    when: When,
+    own: Policy = NO_POLICY,
+    order: tuple[str, bool] | None = None,
 ) -> str:
     """Returns a hash that is the same for a repeated request, and different for any other request.
 
-    It is the SHA-256 of the handler, its canonical args, queue, tenant and time, and of the job's own policy if it has one.
+    It is the SHA-256 of the handler, its canonical args, queue, tenant and time, and of the job's own policy and order key if it has any.
     """
-    request = [handler, queue, tenant, when.to_json(), *([own.to_json()] if own else [])]
+    request = [handler, queue, tenant, when.to_json(), *([own.to_json()] if own else []), *([order] if order else [])]
     text = f"[{_dumps(request)},{args}]"
     return hashlib.sha256(text.encode()).hexdigest()
 

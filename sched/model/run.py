@@ -18,6 +18,7 @@ from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import JOB, only_alone
+from rota.sched.model.order import BEHIND
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import STATES, Outcome, State, is_idle, is_pending, lose
 
@@ -103,6 +104,7 @@ class Run(NamedTuple):
     predecessor: str | None = None
     reported_death: str | None = None
     reported_handler: str | None = None
+    order_key: str | None = None
 
     @property
     def key(self) -> RunKey:
@@ -210,6 +212,7 @@ class Run(NamedTuple):
             self.limits is not None,
             errors[-1].get("unknown_at") if errors and isinstance(errors[-1], dict) else None,
             self.errors is not None or self.backfill is not None,
+            order_key=self.order_key,
         )
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:
@@ -402,7 +405,7 @@ class Run(NamedTuple):
         retry, ready = self.retry_at, self.ready_at
         if retry and retry > failed > now:
             retry = ready = shifted(now, seconds_between(failed, retry))
-        elif ready and self.state == "waiting":
+        elif ready and self.state == "waiting" and ready != BEHIND:
             ready = min(ready, now)
         sent = self.dispatched_at and min(self.dispatched_at, now)
         return self._replace(

@@ -27,6 +27,8 @@ class KeywordOptions(TypedDict, total=False):
     meta: Mapping[str, Any] | None
     needs: Iterable[Any] | None
     regardless: bool | None
+    order_key: str | None
+    release_on_dead: bool | None
 
 
 _NOT_GIVEN: Any = object()
@@ -57,7 +59,7 @@ class Submission:
     Args:
         call: the handler and its arguments, from `handler.call(...)`.
         when: the time or schedule. Default: now.
-        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta, needs, regardless: as for `Client.submit`.
+        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta, needs, regardless, order_key, release_on_dead: as for `Client.submit`.
     """
 
     call: Call
@@ -74,6 +76,8 @@ class Submission:
     meta: _Option[Mapping[str, Any]] = _Option()
     needs: _Option[Iterable[Any]] = _Option()
     regardless: _Option[bool] = _Option()
+    order_key: _Option[str] = _Option()
+    release_on_dead: _Option[bool] = _Option()
 
     __hash__ = object.__hash__  # two equal submissions are two jobs, so a set has to keep both
 

@@ -174,6 +174,7 @@ class FullStore(BaseStore, _Checked):
     dead_filters = on_first_use(_run_filters)
     keeps_needs = True
     reacts_to_deaths = True
+    swept_line = ""
 
     @abstractmethod
     def write_handlers(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
     from rota.sched.model.limits.held import HeldRun
     from rota.sched.model.names import Clash, HandlerRow
+    from rota.sched.model.order import Place
     from rota.sched.model.steps import Step
     from rota.sched.store.user_writes import Patience, Write
     from rota.sched.store.values import Event, EventView
@@ -299,6 +300,15 @@ class KeptSteps(Protocol):
         return []
 
 
+class OrderKeys(Protocol):
+    """A store that keeps jobs in order also has the statements of `rota.sched.store.common.order.Lines`."""
+
+    def places_of(self, ids: Sequence[str]) -> Steps[list[Place]]:
+        """The places of those of these jobs that are in a line."""
+        yield from ()
+        return []
+
+
 class KeyOrder(Protocol):
     """Without this, two large submits that have the same keys in different orders can deadlock."""
 
@@ -434,6 +444,7 @@ class Capabilities(
     Mailboxes,
     Starts,
     KeptSteps,
+    OrderKeys,
     KeyOrder,
     LockWaits,
     SideEffects,

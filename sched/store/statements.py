@@ -9,6 +9,7 @@ from rota.sched.store.common.limits.declarations import Declaring
 from rota.sched.store.common.limits.find_turns import Looking
 from rota.sched.store.common.limits.pauses import Pausing
 from rota.sched.store.common.needs.waiters import Waiting
+from rota.sched.store.common.order import Lines
 from rota.sched.store.common.overdue import Watching
 from rota.sched.store.common.redrive import Burying
 
@@ -17,5 +18,5 @@ class Statements(Changing, Pausing, Protocol):
     """The statements that a store provides for `BaseStore`."""
 
 
-class AllStatements(Statements, Looking, Declaring, Burying, Waiting, Watching, Protocol):
+class AllStatements(Statements, Looking, Declaring, Burying, Waiting, Watching, Lines, Protocol):
     """The statements for all rules in `common`."""

@@ -92,6 +92,10 @@ DEGRADED = {
         "a day of history should have been dropped and still exists",
         "run `rota doctor` to see why",
     ),
+    "order_blocked": (
+        "a dead job blocks its order key, so the later jobs of that key wait",
+        "redrive the job, or discard it to let the next one go",
+    ),
     "parked": ("Rota could not use some messages and parked them", "`rota parked list` shows them with their reasons"),
     "no_consumers": ("a queue has messages but no worker", "start one with `rota worker --queue`"),
 }
@@ -118,6 +122,8 @@ class StatusView:
     history: how long a day is kept (`keep_s`), the `oldest` day, and the days that are `late`.
     causes: what a member has said about a code in `degraded`.
     broker: the broker that the latest member has used. Only a Postgres store knows it.
+    blocked_keys: the `count` of the order keys that dead jobs block, which stops at 1,001. `longest` has the 20 with the most jobs, each
+    with its `order_key`, the `job_id` of the dead job, and the number of jobs `behind` it. Numbers above 1,000 are estimates.
     """
 
     now: str
@@ -142,6 +148,7 @@ class StatusView:
     history: Row = field(default_factory=dict)
     causes: dict[str, str] = field(default_factory=dict)
     broker: str | None = None
+    blocked_keys: Row = field(default_factory=lambda: {"count": 0, "longest": []})
 
     def problem(self, code: str) -> tuple[str, str]:
         """The meaning of a code in `degraded`, with its cause if a member has named one, and the remedy."""
@@ -262,6 +269,8 @@ def _degraded(view: StatusView, due_s: dict[str, float]) -> Iterable[str]:
     yield from (f"no_{kind}" for kind in ("scheduler", "worker") if kind not in kinds)
     if view.parked:
         yield "parked"
+    if view.blocked_keys["count"]:
+        yield "order_blocked"
     if view.history["late"]:
         yield "history_late"
     if any(queue["ready"] and not queue["consumers"] for queue in view.queues):

@@ -37,18 +37,18 @@ RECENT = 20_000
 
 _JOB = (
     "id name handler queue tenant submitter args schedule policy scheduled_for next_run_at runs_left held paused paused_reason"
-    " paused_by paused_at queue_paused version created_at changes overdue"
+    " paused_by paused_at queue_paused version created_at changes overdue order_key"
 )
 _PAST = (
     "job_id scheduled_for handler queue tenant submitter args attempt losses fence owner due_at claimed_at begun_at errors"
-    " lineage redrives backfill reason"
+    " lineage redrives backfill reason order_key"
 )
 COLUMNS: dict[RowKind, str] = {
     "job": _JOB,
     "schedule": _JOB,
     "run": "job_id scheduled_for state handler queue tenant submitter args attempt losses dispatch fence scheduler owner due_at"
     " claimed_at begun_at retry_at ready_at expires_at unknown_since policy progress checkpoint cancel_requested"
-    " cancel_reason errors lineage redrives catchup missed backfill paused_by paused_reason paused_at limits",
+    " cancel_reason errors lineage redrives catchup missed backfill paused_by paused_reason paused_at limits order_key",
     "dead": f"{_PAST} died_at",
     "cause": "queue handler cause reason runs first_at last_at",
     "history": f"{_PAST} outcome ended_at result late_result",
@@ -93,6 +93,7 @@ class JobRow(TypedDict):
     created_at: str
     changes: list[dict[str, Any]]
     overdue: dict[str, Any] | None
+    order_key: str | None
 
 
 class RunRow(TypedDict):
@@ -121,6 +122,7 @@ class RunRow(TypedDict):
     lineage: list[dict[str, Any]] | None
     redrives: int
     backfill: str | None
+    order_key: str | None
     dispatch: NotRequired[int]
     scheduler: NotRequired[int | None]
     retry_at: NotRequired[str | None]
@@ -252,6 +254,8 @@ class JobView:
     steps: the latest 100 steps of these runs, with the keys scheduled_for, step_name, number, begun_at, ended_at, result and bytes. A
         wait also has `signals`, `until` if it has an end, and the `signal_name` that has ended it. A result over 2,000 bytes is None.
     signals: the latest 100 signals, with signal_name, value, bytes, key, sent_at, sent_by, and the wait that it was `taken_by`.
+    order: None unless the job is in the line of an order key. It then has the `order_key`, the id of the `first` job of the line, the
+        numbers of jobs `ahead` of it and `behind` it, and its `release_on_dead`. Numbers above 1,000 are estimates.
     """
 
     id: str
@@ -262,6 +266,7 @@ class JobView:
     needs: Row | None = None
     steps: list[Row] = field(default_factory=list)
     signals: list[Row] = field(default_factory=list)
+    order: Row | None = None
 
     @property
     def state(self) -> str:
@@ -277,6 +282,6 @@ class JobView:
         return str(self.history[0]["outcome"]) if self.history else "unknown"
 
     def to_json(self) -> Row:
-        """The keys are id, state, job, runs, dead and history, and needs, steps and signals if the job has any."""
-        rare = {"needs", "steps", "signals"}
+        """The keys are id, state, job, runs, dead and history, and needs, steps, signals and order if the job has any."""
+        rare = {"needs", "steps", "signals", "order"}
         return {"id": self.id, "state": self.state} | {k: v for k, v in asdict(self).items() if k not in rare or v}

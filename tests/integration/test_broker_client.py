@@ -146,9 +146,24 @@ async def test_a_job_is_the_same_as_one_from_the_client_of_the_store(store_url, 
                 assert (ours.duplicate, ours.returns) == (False, theirs.returns)
 
 
+async def test_a_locked_order_key_holds_up_only_its_own_commands(store_url, broker_url, user):
+    async with scheduler(store_url, broker_url), client_of(user()) as client:
+        with Client.open(store_url) as direct, psycopg.connect(store_url) as db:
+            first = direct.submit(CALL, at(SOON), order_key="a", connection=db)
+            waiting = []
+            for other in ("b", None):
+                waiting.append(asyncio.create_task(client.submit(CALL, at(SOON), order_key="a")))
+                await asyncio.sleep(0)
+                await client.submit(CALL, at(SOON), order_key=other)
+            assert not any(task.done() for task in waiting)
+            db.commit()
+            line = [ref.id for ref in (first, *await asyncio.gather(*waiting))]
+            assert [job["id"] for job in direct.jobs(order_key="a", limit=10)] == line
+
+
 def test_every_option_of_a_submit_reaches_the_command():
     options = {"key": "k", "queue": "q", "tenant": "t", "retry": {"attempts": 1}, "timeout": 1, "expires": 1}
-    options |= {"needs": [CALL], "regardless": True}
+    options |= {"needs": [CALL], "regardless": True, "order_key": "o", "release_on_dead": True}
     once = client_requests.submit(CALL, after(1), {**options, "on_conflict": "keep", "meta": {"a": 1}})
     schedule = client_requests.submit(CALL, every(1), {"name": "n", "expect": 1})
     assert once.body.keys() | schedule.body.keys() == {"handler", "args", "when", *Options.__annotations__}

@@ -71,8 +71,11 @@ def test_the_types_of_rows_have_the_listed_columns():
 
 
 def submitted(house, **fields):
-    """Submits a job with its own value in each text column. Returns its id and the values that the list of jobs shows."""
-    texts = {name: f"my-{name}" for name, kind in SUBMITTED.items() if kind == "text"}
+    """Submits a job with its own value in each text column. Returns its id and the values that the list of jobs shows.
+
+    A schedule cannot have an order key, so test_order.py follows that column.
+    """
+    texts = {name: f"my-{name}" for name, kind in SUBMITTED.items() if kind == "text" and name != "order_key"}
     job = house.job(**texts | {"submitter": None, "policy": TIED} | fields)
     house.submit(job)
     row = house.future(job.id)

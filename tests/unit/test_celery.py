@@ -422,6 +422,27 @@ def test_an_odd_name_becomes_a_valid_one_of_its_own(name):
 # Retries and failures
 
 
+def test_tasks_with_an_order_key_keep_their_place_through_each_kind_of_retry(celery, start):
+    @celery.task(bind=True, shared=False)
+    def step(self, name):
+        celery.calls.append(name)
+        if name == "retries" and not self.request.retries:
+            raise self.retry(countdown=60)
+        if name == "retries":
+            raise self.retry(countdown=60, args=["with other arguments"])
+        if name == "with other arguments":
+            return self.replace(step.s("fails"))
+        return {"last": None}[name]
+
+    box = start()
+    step.apply_async(["retries"], order_key="a", release_on_dead=True)
+    step.apply_async(["last"], order_key="a")
+    box.advance("10m")
+    assert celery.calls == ["retries", "retries", "with other arguments", "fails", "last"]
+    with pytest.raises(UsageError, match="order_key"):
+        step.apply_async(["last"], order_key=7)
+
+
 def test_retries_are_attempts_of_one_run_and_other_errors_get_none(celery, start):
     @celery.task(bind=True, shared=False, autoretry_for=[KeyError], max_retries=3, default_retry_delay=60)
     def flaky(self, errors):

@@ -116,6 +116,20 @@ async def test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not
     assert [end.kind for _, end in pipeline._outbox] == ["retry"]
 
 
+async def test_a_run_keeps_its_order_key_until_its_handler_has_really_ended():
+    bench = Bench()
+    pipeline, attempt = bench.pipeline, bench.attempt
+    attempt.run, attempt.given_up = attempt.run._replace(order_key="a"), True
+    bench.run(attempt)
+    pipeline.executor.stuck = {attempt}
+    pipeline._judge([(attempt, attempt.end("retry"), None)])
+    await pipeline.end_stuck()
+    assert pipeline._outbox == []
+    pipeline.executor.stuck.clear()
+    await pipeline.end_stuck()
+    assert [end.kind for _, end in pipeline._outbox] == ["retry"]
+
+
 @pytest.mark.parametrize("draining", [False, True])
 async def test_a_run_that_is_a_moment_too_early_for_its_rate_waits_in_the_worker(draining):
     bench = Bench()

@@ -16,6 +16,7 @@ from rota.sched.base.ids import id_range, key_or_run, short, split_run
 from rota.sched.client.explain.ended import dead, forgotten, past
 from rota.sched.client.explain.live import full_gates, of_run, stuck_before
 from rota.sched.client.explain.needs import of_member, of_waiter, with_dead_member
+from rota.sched.client.explain.order import of_blocker, of_turn, with_first
 from rota.sched.client.explain.reasons import Reason as Reason
 from rota.sched.client.explain.reasons import trouble
 from rota.sched.client.explain.upcoming import blocked, not_due
@@ -26,6 +27,7 @@ from rota.sched.model.celery_tasks import task_of
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.model.needs import is_waiting
+from rota.sched.model.order import is_behind
 from rota.sched.store.common.needs.waiters import summary
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
@@ -59,7 +61,10 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     schedule: the row of the job, if `view` has only one of its runs.
     """
     job = view.job
-    found = [reason for run in view.runs[:MOST] for reason in of_run(run, job, status, view.steps)]
+    behind = view.order is not None and any(map(is_behind, (job or {}, *view.runs)))
+    found = [
+        reason for run in view.runs[:MOST] if not is_behind(run) for reason in of_run(run, job, status, view.steps)
+    ]
     if len(view.runs) > MOST:
         more = count_text(len(view.runs) - MOST, "more run is", "more runs are")
         found.append(Reason("more_runs", f"{more} alive.", f"rota runs --job {short(view.id)}"))
@@ -68,10 +73,14 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     if any(each.code == "due" for each in stopped) or any(_needs_others(run, status) for run in view.runs):
         found += trouble(status)
     found += [dead(run) for run in view.dead[:MOST]]
+    if view.order and view.dead:
+        found.append(of_blocker(view, found[-1]))
     found += past(view, status, job or schedule)
     if view.needs:
         found.append(of_waiter(view, status))
-    elif job and not stopped:
+    if view.order and (behind or (view.needs and view.order["ahead"])):
+        found.append(of_turn(view.order, status))
+    elif job and not (stopped or view.needs):
         found.append(not_due(job, status.now, live=bool(view.runs)))
     if job and job["overdue"]:
         text = overdue_text(job["overdue"])
@@ -133,6 +142,11 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         running = yield store.find("run", Filter(state="running", limit=SEARCHED))
         reasons += islice(stuck_before(gates, running.rows), MOST)
     reasons += yield from _of_members(store, view, status)
+    if view.order and view.order["ahead"]:
+        with suppress(NotFound):
+            first = yield from _judged(store, (yield from showing(store, view.order["first"], None, 1)))
+            its = explain(first, status, first.id)[0]
+            reasons = [with_first(each, first, its) if each.code == "order" else each for each in reasons]
     for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
         member = yield from _judged(store, (yield store.show(job_id, None, 1)))
         reasons = [with_dead_member(each, member) for each in reasons]

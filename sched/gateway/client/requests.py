@@ -98,6 +98,8 @@ class _Writer:
             "queue": options.get("queue") or call.queue,
             "tenant": job.tenant,
             "key": job.key,
+            "order_key": job.order_key,
+            "release_on_dead": job.release_on_dead or None,
             "name": job.name,
             "on_conflict": None if job.on_conflict == "refuse" else job.on_conflict,
             **{name: policy.get(name) for name in (*OWN, "meta")},

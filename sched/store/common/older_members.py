@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
+from rota.sched.model.job import NewJob
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rota.sched.model.edits import Definition
-    from rota.sched.model.job import NewJob
     from rota.sched.store.optional import MemberFigures
     from rota.sched.store.transaction import Steps
 
@@ -23,7 +24,7 @@ class Feature(NamedTuple):
     used_by: Callable[[NewJob | Definition], bool]
 
 
-FEATURES: list[Feature] = []
+FEATURES = [Feature("order_key", (0, 5), lambda job: isinstance(job, NewJob) and job.order_key is not None)]
 """The features that are newer than the oldest member that can join. After an upgrade with a stop, there are none."""
 
 
@@ -32,11 +33,17 @@ def refuse_new_features(store: MemberFigures, jobs: Sequence[NewJob | Definition
     for feature in FEATURES:
         if any(map(feature.used_by, jobs)):
             members = yield from store.live_members()
-            if older := [each for each in members if tuple(map(int, each[3].split(".")[:2])) < feature.since]:
+            if older := [each for each in members if _is_before(each[3], feature.since)]:
                 raise Refused(
                     f"{feature.name} needs Rota {feature.since[0]}.{feature.since[1]}, but these members are older: "
                     f"{_names(older)}. Upgrade them, and try again"
                 )
+
+
+def _is_before(version: str, release: tuple[int, int]) -> bool:
+    """The members of a sandbox or a test have no real version. They run the code of their client."""
+    numbers = re.match(r"(\d+)\.(\d+)", version)
+    return numbers is not None and tuple(map(int, numbers.groups())) < release
 
 
 def refuse_if_live(members: Sequence[Any]) -> None:

@@ -26,6 +26,7 @@ from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
+from rota.sched.store.common.order import after_redrive
 from rota.sched.store.common.steps import keeping_steps
 from rota.sched.store.views import Filter
 
@@ -58,6 +59,7 @@ class DeadRow(NamedTuple):
     revived: bool
     spoiled: bool = False
     args: str = "{}"
+    order_key: str | None = None
 
 
 class Burying(Keys, Protocol):
@@ -157,6 +159,7 @@ def _take(
         yield from keeping_steps(store).forget_steps_from(key, repeated[key])
     for key in written.keys() & back:
         yield from store.give_key_back(key.job_id)
+    yield from after_redrive(store, [row for row in rows if how and row[:2] in written])
     if written and store.keeps_needs:
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from pass_on_end(store, ids if alive else [])

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import LARGE, divided, weight
 from rota.sched.store.common.older_members import FEATURES, refuse_new_features
+from rota.sched.store.common.order import keeping_order, reserve_places
 from rota.sched.store.transaction import Query, Steps, Transaction
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ def submit_jobs(
 ) -> Transaction[list[JobRef | Refused]]:
     """`Requests.submit` for any number of any jobs, in one transaction.
 
-    Each statement locks its keys and names in one order. That order has to hold across the statements, too, or two submits deadlock.
+    It locks the lines of order keys first. Each statement then locks its keys and names in one order. That order has to hold across the statements, too, or two submits deadlock.
     """
     how, ordered = {"repeated": repeated, "own_transaction": own_transaction}, _names_in_order(jobs)
     if any(job.needs or job.joins for job in jobs):
@@ -35,26 +36,30 @@ def submit_jobs(
 
         submits = [with_members(keeping_needs(store), ordered, **how)]  # it makes its own batches
         everyone: Sequence[NewJob] = [each for job in jobs for each in job.family]
-    elif len(jobs) < 2 and not FEATURES:
+    elif len(jobs) < 2 and not any(job.order_key or any(each.used_by(job) for each in FEATURES) for job in jobs):
         return store.submit(jobs, **how)
     else:
         submits, everyone = [store.submit(batch, **how) for batch in in_batches(ordered) or [jobs]], jobs
     keyed = [job for job in everyone if job.key is not None]
     at_once = len(submits) == 1 and everyone is jobs and all(job.on_conflict == "refuse" for job in keyed)
+    lines = keeping_order(store) if any(job.order_key for job in everyone) else None
 
     def steps() -> Steps[list[JobRef | Refused]]:
         yield from refuse_new_features(store, everyone)
+        places = (yield from reserve_places(lines, jobs)) if lines else []
         if len(keyed) > 1 and not at_once:
             yield from store.reserve_keys(keyed)
         answers: list[JobRef | Refused] = []
         for submit in submits:
             answers += yield from submit.steps()
+        if lines:
+            yield from lines.add_places(places)
         if ordered is jobs:
             return answers
         by_id = {job.id: answer for job, answer in zip(ordered, answers, strict=True)}
         return [by_id[job.id] for job in jobs]
 
-    return replace(submits[0], steps=steps, single=submits[0].single and len(submits) == 1)
+    return replace(submits[0], steps=steps, single=submits[0].single and len(submits) == 1 and not lines)
 
 
 def _names_in_order(jobs: Sequence[NewJob]) -> Sequence[NewJob]:

@@ -37,6 +37,7 @@ def conditions(
         "queue": "queue = %(queue)s",
         "handler": OF_HANDLER,
         "tenant": "tenant = %(tenant)s",
+        "order_key": "order_key = %(order_key)s",
         "job": f"{key} = %(job)s",
         "args": " and ".join(f"args ->> %(name_{n})s = %(value_{n})s" for n in range(len(which.args or ()))),
         "cause": HAS_CAUSE,

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
+from rota.sched.model import order
 from rota.sched.model.attempts import KEPT, LOG, NO_RESULT, SPOILED, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
@@ -154,6 +155,9 @@ SHOWN_STATE = f"case when claimed_at = retry_at then '{SLEEPING}' else state end
 
 HELD = "timestamptz '9999-12-31 00:00+00'"
 """The `ready_at` of a held run, which waits until its limits have room."""
+
+BEHIND = f"timestamptz '{order.BEHIND}'"
+"""The due time of a job that waits for its turn, and the `ready_at` of a run that does."""
 
 CANCELLED_FOR = (
     "(select c.reason from rota.cancelled_run c where c.job_id = {0}.job_id and c.scheduled_for = {0}.scheduled_for)"

@@ -5,7 +5,7 @@
 -- comment only where it first appears. A job id and a `scheduled_for` identify a run. A *block* is a handler's `ctx.transaction()`.
 --
 -- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; the broker; mailboxes and starts;
--- events; on dead; needs; waiting clients; submits from SQL; older programs; first rows.
+-- events; on dead; needs; order keys; waiting clients; submits from SQL; older programs; first rows.
 
 create schema rota;
 
@@ -28,6 +28,7 @@ create table rota.job (
   policy jsonb,                             -- its own retry, timeout, expires and expect; and the meta and trace of its submit
   tenant text,
   submitter text,                           -- the AMQP user; empty for a message without user_id, null for other submits
+  order_key text,                           -- its line in the table `order_place`
   -- What it is tied to.
   app text,                                 -- the app whose code declares the schedule; `rota apply` changes only these
   needs text,                               -- success or end, while it waits for that of its members in the table `need`
@@ -37,7 +38,8 @@ create table rota.job (
   -- When it runs.
   schedule jsonb,                           -- null for one-off jobs
   scheduled_for timestamptz not null,       -- the nominal time of the next run
-  next_run_at timestamptz not null,         -- when that run is due (jitter moves it); 9999-12-30 while the job waits for others
+  next_run_at timestamptz not null,         -- when that run is due (jitter moves it); 9999-12-30 while the job waits for others,
+                                            -- and 9999-12-29 while it waits for its turn
   runs_left integer,                        -- ticks that may still become runs; null for any number
   missed integer default 0,                 -- ticks skipped since the last one that became a run; null if too many to count
   held boolean not null default false,      -- the schedule waits for the end of one of its runs
@@ -105,6 +107,7 @@ create table rota.run (
   policy jsonb,
   tenant text,
   submitter text,
+  order_key text,
   app text,
   predecessor uuid,
   reported_death text,
@@ -121,7 +124,7 @@ create table rota.run (
   paced boolean not null default false,     -- one of them had a rate at the admission, so the begin has to count its start
   -- The message.
   ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held;
-                                            -- null if it needs none
+                                            -- 9999-12-29 while it waits for its turn after a redrive; null if it needs none
   dispatch bigint not null,                 -- the number in the run's one valid message
   scheduler bigint,                         -- the member that gave this number
   dispatched_at timestamptz,                -- when the run got a later number; the first one dates from claimed_at
@@ -181,6 +184,7 @@ create table rota.history (
   args jsonb not null,
   tenant text,
   submitter text,
+  order_key text,
   due_at timestamptz not null,
   claimed_at timestamptz,
   owner bigint,
@@ -210,6 +214,7 @@ create table rota.dead (
   policy jsonb,
   tenant text,
   submitter text,
+  order_key text,
   app text,
   predecessor uuid,
   reported_death text,
@@ -632,11 +637,16 @@ create index need_open on rota.need (waiter, place, member) where outcome is nul
 create index need_member on rota.need (member);
 create index need_checked on rota.need (checked_at) where checked_at is not null;
 
-create function rota.keep_waiting() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+create function rota.keep_waiting() returns trigger language plpgsql security definer
+set search_path = pg_catalog, pg_temp set enable_seqscan = off as $$
 begin
   if exists (select from rota.need where waiter = new.id and outcome is null) then
     raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('job ', new.id,
       ' waits for other jobs, so it cannot become due: see `rota explain`, or cancel it and submit it without needs');
+  elsif new.order_key is not null and new.id <> (
+      select p.job_id from rota.order_place p where p.order_key = new.order_key order by p.position, p.job_id limit 1) then
+    raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('job ', new.id,
+      ' waits for its turn, so it cannot become due: see `rota explain`, and upgrade this client to change its time');
   end if;
   return null;
 end $$;
@@ -645,6 +655,78 @@ revoke execute on function rota.keep_waiting from public;
 
 create trigger keep_waiting after update of next_run_at on rota.job for each row
 when (old.next_run_at > '9999-01-01 00:00+00' and new.next_run_at <= '9999-01-01 00:00+00') execute function rota.keep_waiting();
+
+
+-- ORDER KEYS
+
+create table rota.order_line (              -- one row for each order key in use; sched/model/order.py has the rules
+  order_key text collate "C" primary key,   -- a submit locks this row until its commit
+  last bigint not null                      -- the latest position that the line has given out
+) with (fillfactor = 50, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+create table rota.order_place (             -- one row for each job with an order key, until it leaves its line
+  job_id uuid primary key,
+  order_key text collate "C" not null,
+  position bigint not null,
+  release_on_dead boolean not null,         -- the job leaves its line if it dies
+  died boolean not null default false       -- the job is dead, and blocks its line
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+create index order_place_line on rota.order_place (order_key, position, job_id);
+create index order_place_died on rota.order_place (order_key) where died;
+
+create table rota.order_note (              -- the lines that have changed; a scheduler makes their first jobs due
+  order_key text collate "C" not null,
+  due_at timestamptz not null default clock_timestamp()
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0, vacuum_truncate = false);
+alter table rota.order_note replica identity full;
+create index order_note_due on rota.order_note (due_at);
+
+-- Takes a job out of its line, unless it is dead and has to keep its place. Returns whether the next job may go.
+create function rota.leave_line(job uuid, dead boolean) returns boolean language plpgsql set enable_seqscan = off as $$
+begin
+  with gone as (delete from rota.order_place where job_id = job and (release_on_dead or not dead) returning order_key)
+  insert into rota.order_note (order_key) select order_key from gone;
+  if found then
+    return true;
+  elsif dead then
+    update rota.order_place set died = true where job_id = job;
+  end if;
+  return false;
+end $$;
+
+grant execute on function rota.leave_line to public;
+
+create function rota.end_in_line() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  if not rota.leave_line(new.job_id, tg_argv[0] = 'dead') then
+    return null;
+  elsif new.fence is null then  -- a job that has not begun may end in a user's transaction
+    perform rota.notify_at_commit(floor(extract(epoch from clock_timestamp()))::bigint::text);
+  else
+    perform pg_notify('rota_wake', '');
+  end if;
+  return null;
+end $$;
+
+revoke execute on function rota.end_in_line from public;
+
+create trigger leave_line after insert or update of goes_on on rota.history for each row
+when (new.order_key is not null and not new.goes_on) execute function rota.end_in_line('ended');
+create trigger leave_line after insert or update of fence on rota.dead for each row
+when (new.order_key is not null) execute function rota.end_in_line('dead');
+
+-- Older clients would drop the order key of a dead run, and run it out of turn.
+create function rota.check_order() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  if exists (select from rota.run where job_id = old.job_id and order_key is null) then
+    raise exception using errcode = 'check_violation', message = 'this client is too old to redrive run ' || old.job_id || ': upgrade it';
+  end if;
+  return null;
+end $$;
+
+revoke execute on function rota.check_order from public;
+
+create trigger check_order after delete on rota.dead for each row when (old.order_key is not null) execute function rota.check_order();
 
 
 -- WAITING CLIENTS
@@ -736,7 +818,9 @@ create function rota.submit(
   queue text default null,                  -- the handler's by default
   key text default null,
   tenant text default null,
-  after interval default null               -- a delay, instead of `at`
+  after interval default null,              -- a delay, instead of `at`
+  order_key text default null,
+  release_on_dead boolean default false
 ) returns uuid language plpgsql as $$
 #variable_conflict use_column
 declare
@@ -752,6 +836,8 @@ declare
   body text;
   hash text;
   known record;
+  older text;
+  place bigint;
 begin
   if jsonb_typeof(submit.args) is distinct from 'object' then
     raise exception using errcode = 'invalid_parameter_value',
@@ -772,6 +858,12 @@ begin
   elsif length(submit.key) not between 1 and 200 then
     raise exception using errcode = 'invalid_parameter_value',
       message = concat('key has ', length(submit.key), ' characters: give 1 to 200, or leave it out');
+  elsif length(submit.order_key) not between 1 and 200 or submit.order_key ~ '^[\s\u0085\u00a0\u2007\u202f]|[\s\u0085\u00a0\u2007\u202f]$' then
+    raise exception using errcode = 'invalid_parameter_value', message = concat('order_key is ',
+      quote_literal(left(submit.order_key, 210)), ': give text of 1 to 200 characters, without spaces at its ends');
+  elsif submit.release_on_dead and submit.order_key is null then
+    raise exception using errcode = 'invalid_parameter_value',
+      message = 'release_on_dead is for jobs that run in order: give an order_key, or leave it out';
   end if;
 
   -- The latest announcement of the handler, and all apps that have lately announced it.
@@ -794,12 +886,24 @@ begin
     end if;
   end if;
 
+  if submit.order_key is not null then
+    select string_agg(format('%s %s:%s (%s)', m.kind, m.host, m.pid, m.version), ', ' order by m.id) into older
+    from rota.member m where m.state = 'live' and m.version ~ '^0[.][0-4][.]';
+    if older is not null then
+      raise exception using errcode = 'object_not_in_prerequisite_state',
+        message = concat('order_key needs Rota 0.5, but these members are older: ', older, '. Upgrade them, and try again');
+    end if;
+    insert into rota.order_line as l (order_key, last) values (submit.order_key, 1000000)
+    on conflict (order_key) do update set last = l.last + excluded.last returning l.last into place;
+  end if;
+
   if submit.key is not null then
     body := case when submit.at is not null
         then concat('{"at":"', to_char(submit.at at time zone 'utc', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"'), '"}')
       when delay is not null then concat('{"after":', delay, case when delay = trunc(delay) then '.0' end, '}')
       else '{}' end;
-    body := concat('[[', to_json(short_name), ',', to_json(target), ',', coalesce(to_json(submit.tenant)::text, 'null'), ',', body, '],',
+    body := concat('[[', to_json(short_name), ',', to_json(target), ',', coalesce(to_json(submit.tenant)::text, 'null'), ',', body,
+      ',[' || to_json(submit.order_key)::text || ',' || (submit.release_on_dead is true)::text || ']', '],',
       rota.canonical_json(submit.args), ']');
     hash := encode(sha256(convert_to(body, 'UTF8')), 'hex');
     loop
@@ -819,10 +923,15 @@ begin
     end loop;
   end if;
 
-  insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, args, created_at)
-  values (job, get_byte(uuid_send(job), 15) & 63, target, greatest(due, moment), due, short_name, submit.tenant, submit.args, moment);
+  insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, args, created_at, order_key)
+  values (job, get_byte(uuid_send(job), 15) & 63, target, case when place is null then greatest(due, moment) else '9999-12-29 00:00+00' end,
+    due, short_name, submit.tenant, submit.args, moment, submit.order_key);
+  if place is not null then
+    insert into rota.order_place values (job, submit.order_key, place, submit.release_on_dead is true);
+    insert into rota.order_note (order_key) values (submit.order_key);
+  end if;
   -- A claim may have passed this time before the caller commits. The schedulers then read again from there.
-  perform rota.notify_at_commit(floor(extract(epoch from greatest(due, moment)))::bigint::text);
+  perform rota.notify_at_commit(floor(extract(epoch from greatest(case when place is null then due end, moment)))::bigint::text);
   return job;
 end $$;
 
@@ -999,7 +1108,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0504');
+insert into rota.migration values ('0505');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -57,6 +57,7 @@ if TYPE_CHECKING:
         needs,
         notifications,
         on_conflict,
+        order,
         rates,
         redrive,
         steps,
@@ -84,6 +85,7 @@ else:  # a submit needs none of these parts, so each loads on first use
     needs = Part("rota.sched.store.postgres.jobs.needs")
     notifications = Part("rota.sched.store.postgres.jobs.notifications")
     on_conflict = Part("rota.sched.store.postgres.jobs.on_conflict")
+    order = Part("rota.sched.store.postgres.jobs.order")
     rates = Part("rota.sched.store.postgres.jobs.rates")
     redrive = Part("rota.sched.store.postgres.jobs.redrive")
     steps = Part("rota.sched.store.postgres.jobs.steps")
@@ -260,6 +262,18 @@ class PostgresStore(Base):
     add_signal = staticmethod(steps.add_signal)
     latest_steps = staticmethod(steps.latest_steps)
     forget_steps_from = staticmethod(steps.forget_steps_from)
+
+    lock_lines = staticmethod(order.lock_lines)
+    add_places = staticmethod(order.add_places)
+    places_of = staticmethod(order.places_of)
+    revive_places = staticmethod(order.revive_places)
+    leave_lines = staticmethod(order.leave_lines)
+    note_lines = staticmethod(order.note_lines)
+    lines_after = staticmethod(order.lines_after)
+    first_jobs = staticmethod(order.first_jobs)
+    drop_lines = staticmethod(order.drop_lines)
+    count_places = staticmethod(order.count_places)
+    dead_places = staticmethod(order.dead_places)
 
     keep_mailbox = staticmethod(mailboxes.keep_mailbox)
     drop_mailbox = staticmethod(mailboxes.drop_mailbox)

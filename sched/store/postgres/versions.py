@@ -10,10 +10,10 @@ from __future__ import annotations
 from rota.sched.base.errors import NotMigrated
 from rota.sched.base.version import __version__
 
-LATEST = "0504"
+LATEST = "0505"
 """The last migration in this package."""
 
-REQUIRED = "0504"
+REQUIRED = "0505"
 """The last migration without which this code fails."""
 
 STOP = "0403"

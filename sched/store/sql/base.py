@@ -65,6 +65,8 @@ class Base(FullStore):
     """The queues that the latest claim skipped."""
     paces = True
     """Whether `begin` checks rates. In a sandbox, each run begins at the instant of its admission."""
+    latest_turn: str | None = None
+    """When a claim of this process last made a job with an order key due."""
     adjust: Callable[[datetime], datetime] = staticmethod(lambda now: now)
     """Replaces the time that the clock shows. Only for tests."""
 
@@ -129,6 +131,8 @@ class Base(FullStore):
         """Replaces the rows of changed runs. Adds an event for each that has died, and the job for its `on_dead`."""
         runs = list(runs)
         yield from self.replace_rows(runs)
+        if ordered := [run for run in runs if run.order_key is not None]:
+            yield from self.after_ends(ordered)
         if dead := [run for run in runs if run.state == "dead"]:
             numbers = yield from Base.numbers(len(dead))
             yield Query(_ADD_EVENTS, [_death(run, number) for run, number in zip(dead, numbers, strict=True)])
@@ -140,6 +144,11 @@ class Base(FullStore):
     @abstractmethod
     def react(self, dead: Sequence[Run]) -> Steps[None]:
         """Stores the jobs for the `on_dead` of runs that have just died."""
+
+    @staticmethod
+    @abstractmethod
+    def after_ends(runs: Sequence[Run]) -> Steps[None]:
+        """Takes those of these runs out of the lines of their order keys that have ended."""
 
     def dispatch(self, runs: Sequence[Run], member: int, now: str) -> Steps[list[Run]]:
         """Gives each run a new dispatch number."""

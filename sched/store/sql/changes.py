@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import FORMER_SECONDS
+from rota.sched.model.order import BEHIND
 from rota.sched.model.policy import from_columns, to_columns
 from rota.sched.model.run import claimed, never_ran
 from rota.sched.store.common.changes import Paused, StoredJob
@@ -40,8 +41,10 @@ def cancel_job(store: Base, job_id: str, why: str, now: str) -> Steps[bool]:
     rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
     yield from end_jobs([job_id], now)
     for row in rows:
-        tick = row.scheduled_for if row.needs else None
-        yield from store.add([never_ran(row, "cancelled", why, now, tick)])
+        tick = row.scheduled_for if row.needs or row.next_run_at == BEHIND else None
+        ended = yield from store.add([never_ran(row, "cancelled", why, now, tick)])
+        if row.order_key is not None:
+            yield from store.after_ends(ended)
     return bool(rows)
 
 

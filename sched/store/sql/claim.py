@@ -19,6 +19,7 @@ from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, next_starts
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.large_args import args_of, brief
 from rota.sched.store.sql.limits import hold
+from rota.sched.store.sql.order import give_turns, without_early
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Claimed
 
@@ -67,6 +68,7 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
     yield from store.check_live(member)
     store.closed = closed
     now = yield from store.now()
+    notes_s = yield from give_turns(store, now)
     caps = dict((yield Query(GOING)))
     queues = [name for name in caps if name not in closed and NAME.fullmatch(name)]
     next_due = yield from _due_times(queues)
@@ -88,7 +90,7 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
     firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
     firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
     later = min((seconds_between(now, at) for at in next_due.values()), default=POLL_SECONDS)
-    wait = 0.0 if claims or firing or regating else min(POLL_SECONDS, turns.wait, max(later, 0.02))
+    wait = 0.0 if claims or firing or regating else min(POLL_SECONDS, turns.wait, notes_s, max(later, 0.02))
     return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing or bool(turns.states), caps)
 
 
@@ -107,7 +109,7 @@ def _due_times(queues: Sequence[str]) -> Steps[dict[tuple[str, str], str]]:
 
 def _claim_jobs(store: Base, queue: str, now: str, limit: int) -> Steps[list[Run]]:
     rows = yield Query(_DUE_JOBS, {"queue": queue, "now": now, "limit": max(0, limit)})
-    if not rows:
+    if not (rows := (yield from without_early(rows))):
         return []
     runs = yield from _few_whole(rows, lambda row: claimed(row, row.scheduled_for, row.next_run_at, now), job=True)
     yield from in_portions(_CLAIMED, (run.job_id for run in runs))

@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.needs import ADDED, UNKNOWN, Branch, Edge, Failure, OpenEdge
+from rota.sched.model.order import BEHIND
 from rota.sched.model.states import STATES, is_admitted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
@@ -210,9 +211,11 @@ def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
 
 def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
     now, due = (yield from store.now()), []
-    jobs = sa.select(_j.id, _j.scheduled_for)
-    for job_id, tick in (yield from _by_ids(lambda ids: jobs.where(_j.id.in_(ids)), waiters)):
-        due.append({"its_id": job_id, "needs": None, "next_run_at": max(tick, now)})
+    jobs = sa.select(_j.id, _j.scheduled_for, _j.order_key)
+    rows = yield from _by_ids(lambda ids: jobs.where(_j.id.in_(ids)), waiters)
+    for job_id, tick, order_key in rows:
+        due.append({"its_id": job_id, "needs": None, "next_run_at": BEHIND if order_key else max(tick, now)})
+    yield from store.note_lines({row.order_key for row in rows if row.order_key})
     yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)
 
 

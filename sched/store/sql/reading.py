@@ -22,6 +22,7 @@ from rota.sched.model.steps import SLEEPING
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
+from rota.sched.store.common.order import blocked_lines
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.drivers import MYSQL
@@ -111,6 +112,8 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
         where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
     order = [c.next_run_at] if jobs else [*[t.asleep(c)] * (kind == "run"), at.desc(), c.scheduled_for.desc()]
+    if jobs and which.order_key is not None:
+        order = [sa.select(t.order_place.c.position).where(t.order_place.c.job_id == c.id).scalar_subquery()]
     if which.error is not None and which.error.isascii() and kind != "dead":  # all databases agree about this case
         text = sa.func.lower(
             sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.backfill, "") + sa.func.coalesce(c.errors, "")
@@ -249,6 +252,7 @@ def status(store: Base) -> Steps[StatusView]:
         clashes=(yield from store.clashes()),
         waiting={queue for (queue,) in (yield Query(waiting))},
         limits=(yield from limits_in_use(store)),
+        blocked_keys=(yield from blocked_lines(store)),
     )
 
 

@@ -128,6 +128,7 @@ def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
     """
     where = [columns.queue == which.queue] if which.queue is not None else []
     where += [columns.tenant == which.tenant] if which.tenant is not None else []
+    where += [columns.order_key == which.order_key] if which.order_key is not None else []
     if which.backfilled is not None:
         where.append(columns.backfill.is_not(None) if which.backfilled else columns.backfill.is_(None))
     where += [awaiting(columns, which.awaits)] if which.awaits is not None else []
@@ -160,6 +161,7 @@ def passes(row: Any, which: Selection, args: str) -> bool:
     return (
         which.queue in {None, row.queue}
         and which.tenant in {None, row.tenant}
+        and which.order_key in {None, row.order_key}
         and (which.handler is None or split_handler(which.handler)[1] == row.handler)
         and (
             which.error is None
@@ -178,4 +180,4 @@ def _dead_rows(runs: Sequence[Run], which: DeadFilter) -> Steps[list[DeadRow]]:
 def _dead_row(run: Run, *, matches: bool) -> DeadRow:
     redrives = len(json.loads(run.lineage or "[]"))
     died_at = datetime.fromisoformat(str(run.ended_at))
-    return DeadRow(*run.key, died_at, run.handler, matches, redrives, revived=False, spoiled=run.spoiled, args=run.args)
+    return DeadRow(*run.key, died_at, run.handler, matches, redrives, False, run.spoiled, run.args, run.order_key)

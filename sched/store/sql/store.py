@@ -34,6 +34,7 @@ from rota.sched.store.sql import (
     needs,
     notifications,
     on_conflict,
+    order,
     overdue,
     reading,
     redrive,
@@ -240,6 +241,19 @@ class SqlStore(Base):
     add_signal = steps.add_signal
     latest_steps = staticmethod(steps.latest_steps)
     forget_steps_from = staticmethod(steps.forget_steps_from)
+
+    lock_lines = order.lock_lines
+    add_places = order.add_places
+    places_of = staticmethod(order.places_of)
+    revive_places = staticmethod(order.revive_places)
+    leave_lines = staticmethod(order.leave_lines)
+    note_lines = staticmethod(order.note_lines)
+    lines_after = staticmethod(order.lines_after)
+    first_jobs = staticmethod(order.first_jobs)
+    drop_lines = staticmethod(order.drop_lines)
+    count_places = staticmethod(order.count_places)
+    dead_places = staticmethod(order.dead_places)
+    after_ends = staticmethod(order.after_ends)
 
     keep_mailbox = mailboxes.keep_mailbox
     drop_mailbox = staticmethod(mailboxes.drop_mailbox)

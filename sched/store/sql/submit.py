@@ -10,6 +10,7 @@ from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.access import Sender
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, repetition
 from rota.sched.model.needs import NEVER
+from rota.sched.model.order import BEHIND
 from rota.sched.model.planning import first_due
 from rota.sched.model.policy import to_columns
 from rota.sched.store.common.on_conflict import take_over
@@ -185,7 +186,7 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
     }
     if isinstance(job.when, Once):
         tick = rfc3339(job.when.at) if job.when.at else shifted(now, job.when.after or 0.0)
-        start = rfc3339(NEVER) if job.policy.needs else max(tick, now)
+        start = rfc3339(NEVER) if job.policy.needs else BEHIND if job.order_key else max(tick, now)
         return row | {"recurring": False, "scheduled_for": tick, "next_run_at": start}
     first, due, mark = first_due(job.when, job.id, datetime.fromisoformat(now))
     return row | {

@@ -10,6 +10,7 @@ from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.base.sizes import LEFT_OUT_JSON
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.limits.declarations import settle_limits
+from rota.sched.store.common.order import sweep_lines
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.large_args import args_of
 from rota.sched.store.sql.on_conflict import without_stopped
@@ -41,6 +42,7 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
     recent = yield Query(sa.select(m.id).where(m.state != "live", m.ended_at > shifted(scanned or now, -10)).limit(1))
     scan = scanned is None or bool(recent) or not shifted(now, -after / 4) < scanned <= now
     yield Query(sa.update(t.store).values(swept_at=now, **({"scanned_at": now} if scan else {})))
+    yield from sweep_lines(store)
     if scan:
         yield from settle_limits(store)
     return (yield from _recover(store, dead, now, empty, after)) if scan else Swept()

@@ -41,7 +41,7 @@ _TYPES = {
     **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job", "predecessor"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
     **dict.fromkeys(("state", "outcome", "needs"), sa.String(20)),
-    **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by"), sa.String(200)),
+    **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by", "order_key"), sa.String(200)),
     "version_num": sa.String(32),
     "limits": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "username", "reported_handler"), sa.String(255)),
@@ -52,7 +52,7 @@ _TYPES = {
         ("options", "args_schema", "declarations", "trends", "memories", "value", "body", "signals"), _JSON
     ),
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
-    "number": sa.BigInteger(),
+    **dict.fromkeys(("number", "position"), sa.BigInteger()),
     **dict.fromkeys(
         ("attempt", "attempts", "losses", "audits", "missed", "runs_left", "version", "pid", "cap", "place"),
         sa.Integer(),
@@ -64,7 +64,7 @@ _TYPES = {
     **dict.fromkeys(("lease_s", "keep_s"), sa.Float()),
     **dict.fromkeys(("expect", "began", "matters"), sa.Double()),
     **dict.fromkeys(("scope", "lease", "exchange"), sa.String(36)),
-    **dict.fromkeys(("members_paused", "leaf"), sa.Boolean()),
+    **dict.fromkeys(("members_paused", "leaf", "release_on_dead", "died"), sa.Boolean()),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
 }
 
@@ -232,6 +232,25 @@ signal = _table(
     sa.Index("rota_signal_checked", "checked_at"),
 )
 """`sched/store/postgres/schema.sql` explains these two."""
+
+order_line = _table("order_line", "order_key", "last")
+order_place = _table(
+    "order_place",
+    "job_id",
+    "order_key position release_on_dead died",
+    "",
+    sa.Index("rota_order_place_line", "order_key", "position", "job_id"),
+    sa.Index("rota_order_place_died", "died"),
+)
+order_note = _table(
+    "order_note",
+    "",
+    "",
+    "",
+    sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
+    _column("order_key", nullable=False),
+)
+"""`sched/store/postgres/schema.sql` explains these three."""
 
 queue = _table("queue", "name", "paused cap", "paused_by paused_reason paused_at")
 handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")

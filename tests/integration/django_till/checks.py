@@ -264,6 +264,13 @@ class Tasks(TestCase):
             result = tasks.context.enqueue()
         assert self.ended(result).return_value == ["acme", {"region": "north", "user": 7}]
 
+    def test_tasks_with_an_order_key_wait_for_each_other(self):
+        with task_options(order_key="till-1"):
+            first = tasks.echo.using(run_after=timezone.now() + timedelta(minutes=90)).enqueue()
+            second = tasks.echo.enqueue()
+        assert [self.ended(second).status, self.ended(second).status] == ["READY", "SUCCESSFUL"]
+        assert self.ended(first).finished_at < second.started_at
+
     def test_an_async_task_sees_the_data_of_the_test(self):
         jobs.write("a")
         assert self.ended(tasks.count.enqueue()).return_value == 1

@@ -26,6 +26,8 @@ from rota.sched.handlers.context import current_run
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
+from rota.sched.model.order import Continuing, is_behind
+from rota.sched.model.policy import given
 from rota.sched.model.submission import Submission
 from rota.sched.timing.schedule import Once, at
 
@@ -51,6 +53,8 @@ class Sent:
     task_id: str
     eta: datetime | None
     timeout: float | None
+    order_key: str | None = None
+    release_on_dead: bool | None = None
 
     @classmethod
     def of(cls, celery: Any, message: Mapping[str, Any], queue: str) -> Sent:
@@ -58,9 +62,9 @@ class Sent:
         task = celery.tasks.get(headers["task"]) if celery.finalized or celery.autofinalize else None
         arguments = messages.pack(message, () if task is None else parameters(task))
         call = Call(name_of(headers["task"]), arguments, name_of(queue))
-        return cls(
-            call, str(headers["id"]), instant(headers.get("eta")), (headers.get("timelimit") or [None])[0] or None
-        )
+        timeout = (headers.get("timelimit") or [None])[0] or None
+        order = {name: message["properties"].get(name) for name in ("order_key", "release_on_dead")}
+        return cls(call, str(headers["id"]), instant(headers.get("eta")), timeout, **order)
 
     @property
     def when(self) -> Once:
@@ -68,7 +72,8 @@ class Sent:
 
     @property
     def options(self) -> dict[str, Any]:
-        return {"timeout": self.timeout, "meta": messages.checksum(self.call.args)}
+        order = given({"order_key": self.order_key, "release_on_dead": self.release_on_dead})
+        return {"timeout": self.timeout, "meta": messages.checksum(self.call.args), **order}
 
 
 @dataclass
@@ -107,6 +112,13 @@ class Sender:
     def repeats(self) -> bool:
         """Whether an earlier try of this attempt may have sent the same messages."""
         return bool(self.request["delivery_info"]["redelivered"] or self.attempt.checkpoint)
+
+    def in_its_place(self, sent: Sent) -> Sent:
+        """A retry with other arguments, or a replacement, is another job. It keeps the task's place in the line of its order key."""
+        run = self.attempt.run
+        if run.order_key is None or sent.order_key not in {None, run.order_key}:
+            return sent
+        return replace(sent, order_key=Continuing.of(run.order_key, run.key.job_id))
 
 
 SENDER: ContextVar[Sender | None] = ContextVar("celery", default=None)
@@ -179,7 +191,7 @@ def send(*batch: Sent) -> None:
         sender.later += others
     else:
         submit(others, repeated=sender.repeats)
-    sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
+    sender.own += [sender.in_its_place(sent) for sent in batch if sent.task_id == sender.task_id]
 
 
 def transaction() -> tuple[object, ...]:
@@ -255,7 +267,9 @@ def purge(queue: str) -> int:
     """Cancels what waits in a queue, but no delay, retry or schedule. Returns the number."""
     client, now = default.clients_of(None).blocking, datetime.now(UTC)
     jobs = [job for job in client.jobs(queue=queue) if "id" in messages.headers_of(job["args"])]
-    due = [job["id"] for job in jobs if (instant(job["next_run_at"]) or now) <= now]
+    due = [
+        job["id"] for job in jobs if (instant(job["scheduled_for" if is_behind(job) else "next_run_at"]) or now) <= now
+    ]
     ended = sum(bool((done := client.cancel(job, reason="purged")).job or done.runs) for job in due)
     return ended + sum(client.cancel(queue=queue, state=state, reason="purged").runs for state in ("held", "waiting"))
 

@@ -111,13 +111,20 @@ def depth() -> int:
 
 
 @contextmanager
-def task_options(*, tenant: str | None = None, meta: Mapping[str, Any] | None = None) -> Iterator[None]:
+def task_options(
+    *,
+    tenant: str | None = None,
+    meta: Mapping[str, Any] | None = None,
+    order_key: str | None = None,
+    release_on_dead: bool | None = None,
+) -> Iterator[None]:
     """Gives the tasks of `django.tasks` that the block enqueues these options of `submit`, for which `enqueue` has no place.
 
     with task_options(tenant="acme"):
         count_orders.enqueue()
     """
-    token = _TASK_OPTIONS.set(_TASK_OPTIONS.get({}) | given({"tenant": tenant, "meta": meta}))
+    options = {"tenant": tenant, "meta": meta, "order_key": order_key, "release_on_dead": release_on_dead}
+    token = _TASK_OPTIONS.set(_TASK_OPTIONS.get({}) | given(options))
     try:
         yield
     finally:

@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from rota.sched.base.errors import Conflict, NotFound
-from rota.sched.base.ids import check_name, key_or_run
+from rota.sched.base.ids import RunKey, check_name, key_or_run
 from rota.sched.model import edits
+from rota.sched.model.dead import DeadFilter
 from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, Resume, Update
 from rota.sched.store.common.changes.locked_job import LockedJob, note_declared, set_pause
 from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits.held import pause_runs, take_back
 from rota.sched.store.common.needs.graph import Edges, pass_on_end
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps
 
-__all__ = ["Changing", "Paused", "StoredJob", "carry_out", "note_declared"]
+__all__ = ["Changing", "Paused", "StoredJob", "carry_out", "discard_if_blocking", "note_declared"]
 
 
 def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
@@ -53,9 +56,21 @@ def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> S
     done = yield from store.cancel(job_id, tick, change)
     if done.nothing and tick is None:
         done = yield from store.cancel(job_id, tick, change)
+    if done.nothing and (yield from discard_if_blocking(store, job_id, tick, change.why)):
+        return replace(done, runs=1)
     if (done.job or done.runs) and store.keeps_needs:
         yield from pass_on_end(cast("Edges", store), [job_id])
     return done
+
+
+def discard_if_blocking(store: Any, job_id: str, tick: str | None, why: str) -> Steps[bool]:
+    """Discards a dead job that blocks its line, because a cancel has to let the next job go. Returns whether it did."""
+    if not any(place.died for place in (yield from store.places_of([job_id]))):
+        return False
+    runs = [
+        RunKey(job_id, run["scheduled_for"]) for run in (yield from store.rows("dead", Filter(job=job_id, tick=tick)))
+    ]
+    return bool(runs and (yield from store.discard(DeadFilter(keys=runs), why).steps()).runs)
 
 
 def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[Any]:

@@ -28,6 +28,7 @@ from rota.sched.model.edits import (
     Triggered,
     Update,
 )
+from rota.sched.model.order import BEHIND
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import stored_text
@@ -255,7 +256,8 @@ class LockedJob:
         if isinstance(new.when, Once):
             at = new.when.at
             assert at is not None
-            return Amended(Advance((), (), at, max(at, now) if at != place.cursor else place.due, place.missed))
+            stays = at == place.cursor or rfc3339(place.due) == BEHIND
+            return Amended(Advance((), (), at, place.due if stays else max(at, now), place.missed))
         assert new.when is not None
         old = self.old.when
         return amend(

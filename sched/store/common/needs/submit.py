@@ -21,6 +21,7 @@ from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.common.needs.graph import Edges, abandoned, above, reached
+from rota.sched.store.common.order import refuse_later_members
 from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import Transaction
 
@@ -113,6 +114,11 @@ class _Submit:
         known = {ref.id for ref in self.refs.values() if isinstance(ref, JobRef) and ref.duplicate}
         if known := known.union(self.stored.values()).intersection(edge.member for edge in (*edges, *added)):
             yield from self._check_known(known, [*edges, *added], {edge.waiter for edge in added})
+        if joined := {edge.waiter for edge in added}:
+            new = [each for job in jobs if job.joins for each in job.family]
+            if known or any(job.order_key for job in new):
+                higher = {edge.waiter for edge in (yield from above(self.store, joined))}
+                yield from refuse_later_members(self.store, joined | higher, new, known)
         yield from self.store.add_edges([*edges, *added])
         return [self.refs[job.id] for job in jobs]
 

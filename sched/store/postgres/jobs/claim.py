@@ -3,6 +3,7 @@
 `claim` runs up to three statements, each its own transaction. POLL finds out what is due now and when something is due next.
 CLAIM turns due jobs into runs. READY gives new dispatch numbers to redriven runs, retries and runs that lost their worker. Both
 hold runs that have limits. `fire` starts them (admission.py). pacing.py decides when to poll.
+While an order key is in use, GIVE_TURNS comes before these three (order.py).
 
 Holding a run and starting it later doubles its cost. So a busy scheduler first looks whether the limits of its last claim have room for
 a whole claim. It does so under the lock of admission, and CLAIM then starts their runs in the same transaction.
@@ -43,6 +44,7 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.postgres.jobs import pacing
 from rota.sched.store.postgres.jobs.lanes import START, LaneBook, Walk, share
 from rota.sched.store.postgres.jobs.limits import REGATING
+from rota.sched.store.postgres.jobs.order import GIVE_TURNS
 from rota.sched.store.transaction import Query, Steps, Transaction
 from rota.sched.store.values import Claimed
 
@@ -111,7 +113,8 @@ select now(), extract(epoch from next.at - clock_timestamp())::float8,
    from head where least(due, ready) <= now()),
   (select json_object_agg(name, cap) from rota.queue where not paused),
   array(select id from rota.member where kind = 'scheduler' and state = 'live'),
-  exists (select from rota.member where state = 'live' and stats -> 'running' > '0')
+  exists (select from rota.member where state = 'live' and stats -> 'running' > '0'),
+  exists (select from rota.order_line), exists (select from rota.order_note where due_at <= now())
 from me, next
 """
 
@@ -201,6 +204,8 @@ def _claim(store: Base, me: SchedulerState, closed: Collection[str], limit: int)
     if not me.set_lanes(closed) and (rest := pacing.wait_without_poll(me)) is not None:
         return Claimed([], rest, firing=not rest, queues=None)  # only slots have become free
     told, me.told = me.told, False
+    if me.any_line:
+        yield Query(GIVE_TURNS, [array(me.parts)])
     if told and me.idle and me.next_at and limit:
         me.next_at = 0.0  # so the next claim polls, however many notifications follow
         yield from _walk(me, me.due, CLAIM, limit)
@@ -243,6 +248,9 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[t
     poll, ended = pacing.Poll(*rows[0]), time.monotonic()
     me.latest, me.any_held, me.any_free = poll.now, poll.any_held, poll.any_free
     pacing.plan_polls(me, poll, began, ended, deaf=deaf, any_closed=bool(closed))
+    me.any_line = poll.any_line or poll.any_note
+    if poll.any_note:  # the next claim reads the notes, and then polls for the jobs that have got their turn
+        me.poll_at = me.quiet_at = 0.0
     pacing.move_watermarks(me, poll, names.queues)
     me.queues, me.parts = poll.queues or {}, share(me.member, poll.schedulers)
     if me.set_lanes(closed):  # the new lanes have not been read yet

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.model.needs import ADDED, MOST_MEMBERS, UNKNOWN, Branch, Edge, Failure, OpenEdge
 from rota.sched.model.states import is_admitted
 from rota.sched.store.postgres.fragments import (
+    BEHIND,
     JOB_TO_HISTORY,
     NEEDS_NOTE,
     RESULT_MAY_COME,
@@ -158,10 +159,12 @@ returning e.waiter::text
 # Claims may pass the due time before the commit, so the notification has it.
 RELEASE = f"""
 with due as (
-  update rota.job j set needs = null, next_run_at = greatest(j.scheduled_for, clock_timestamp())
-  from {_IDS} where {SAME_JOB} returning j.next_run_at
-)
-select rota.notify_at_commit({late("min(next_run_at)", "true")}) from due
+  update rota.job j set needs = null,
+    next_run_at = case when j.order_key is null then greatest(j.scheduled_for, clock_timestamp()) else {BEHIND} end
+  from {_IDS} where {SAME_JOB} returning j.next_run_at, j.order_key
+),
+noted as (insert into rota.order_note (order_key) select order_key from due where order_key is not null returning due_at)
+select rota.notify_at_commit({late("least(min(next_run_at), (select min(due_at) from noted))", "true")}) from due
 """
 
 GIVE_UP = f"""

@@ -69,6 +69,8 @@ class SchedulerState:
     any_held: bool = False
     any_free: bool = False
     """Whether a schedule can continue, because its runs have ended."""
+    any_line: bool = False
+    """Whether an order key is in use."""
     turn_at: float = 0.0
     """The time when held runs may start next."""
     bookmarks: Bookmarks = field(default_factory=Bookmarks)
@@ -168,6 +170,7 @@ class Poll(NamedTuple):
     queues: the queues that are not paused, with their caps.
     schedulers: the ids of the live schedulers.
     any_running: whether a worker executes a run.
+    any_line, any_note: whether an order key is in use, and whether the line of one has changed.
     """
 
     now: datetime
@@ -179,6 +182,8 @@ class Poll(NamedTuple):
     queues: dict[str, int] | None
     schedulers: list[int]
     any_running: bool
+    any_line: bool = False
+    any_note: bool = False
 
 
 def reads_from(me: SchedulerState, began: float) -> datetime | None:

@@ -47,7 +47,7 @@ select d.job_id::text, {tick("d.scheduled_for")}, d.died_at, d.handler,
     and (%(cause)s::text is null or {HAS_CAUSE}),
   coalesce(jsonb_array_length(d.lineage), 0),
   exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {IS_SPOILED},
-  {brief("d.args", "text")}
+  {brief("d.args", "text")}, d.order_key
 from ({rows}) d order by {_ORDER}
 """
 

@@ -18,6 +18,7 @@ from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, repetition
 from rota.sched.model.needs import NEVER
+from rota.sched.model.order import BEHIND
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
     WAKE_CHANNEL,
@@ -51,7 +52,7 @@ _WRITTEN: dict[str, Callable[[Any], object]] = {
     **dict.fromkeys(("queue", "handler", "scope", "request"), quoted),
     "args": lambda texts: quoted([for_jsonb(text) for text in texts]),
     "policy": lambda policies: quoted_or_null([_dumps(each.to_json()) if each else None for each in policies]),
-    "key": quoted_or_null,
+    **dict.fromkeys(("key", "order_key"), quoted_or_null),
 }
 """Faster ways to write arrays."""
 INSERT = f"insert into rota.job (id, part, next_run_at, scheduled_for, {columns(SUBMITTED)}, created_at"
@@ -311,7 +312,9 @@ def _store(
 ) -> Steps[dict[str, JobRef | Refused]]:
     """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
-    parts["recurring"] |= any(job.policy.needs for job in jobs)  # a waiter has a due time of its own, too
+    parts["recurring"] |= any(
+        job.policy.needs or job.order_key for job in jobs
+    )  # these have a due time of their own, too
     text = submit_text(**parts, new_queues=new_queues, always_wake=always_wake)
     rows = yield Query(text, _arrays(jobs, _given(**parts), now))
     answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id in _ids(rows)}
@@ -330,6 +333,7 @@ def _arrays(jobs: Sequence[NewJob], names: Iterable[str], now: datetime | None =
     return {name: _WRITTEN.get(name, sparse)(values[name]) for name in names}
 
 
+_BEHIND = datetime.fromisoformat(BEHIND)
 _TIMING = ("recurring", "tick", "delay", "schedule", "due", "zone_data")
 
 
@@ -337,7 +341,7 @@ def _timing(job: NewJob, now: datetime | None) -> tuple[Any, ...]:
     """The columns `_TIMING` of a job. `tick` is None if the store's clock sets it."""
     when = job.when
     if isinstance(when, Once):
-        return False, when.at, when.after or 0, None, NEVER if job.policy.needs else None, None
+        return False, when.at, when.after or 0, None, NEVER if job.policy.needs else job.order_key and _BEHIND, None
     from rota.sched.model.planning import first_due
 
     first, due, mark = (None, None, None) if now is None else first_due(when, job.id, now)

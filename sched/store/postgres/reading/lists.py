@@ -14,6 +14,7 @@ from rota.sched.model.states import STATES
 from rota.sched.model.steps import SLEEPING
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
+from rota.sched.store.common.order import blocked_lines
 from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import (
@@ -81,6 +82,11 @@ _JOBS = _List(
     paged=("id",),
     state="case when paused or queue in (select name from rota.queue where queue.paused) then 'paused' else 'scheduled' end",
 )
+_LINE = _JOBS._replace(
+    table="(select j.*, p.position from rota.order_place p join rota.job j on j.id = p.job_id where p.order_key = %(order_key)s) job",
+    order="position",
+)
+"""The jobs of one order key, in the order in which they run."""
 LISTS = {
     "job": _JOBS,
     "schedule": _JOBS._replace(table="(select * from rota.job where schedule is not null) job"),
@@ -217,7 +223,7 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
         return (yield from _page(which.day, which.after or ""))
     if which.page is not None:
         return (yield from _next_page(kind, which))
-    if not which.recent or which.job or which.jobs:
+    if not which.recent or which.job or which.jobs or (kind == "job" and which.order_key):
         return Page((yield from list_rows(kind, which)))
     return (yield from _recent(kind, which))
 
@@ -280,6 +286,7 @@ def status(store: Base) -> Steps[StatusView]:
         clashes=clashes,
         waiting={queue for state, _, _, names in alive if state not in {"running", SLEEPING} for queue in names},
         limits=(yield from limits_in_use(store)),
+        blocked_keys=(yield from blocked_lines(store)),
     )
 
 
@@ -296,7 +303,7 @@ def _read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | Non
 
 def list_rows(kind: RowKind, which: Filter, table: str | None = None) -> Steps[list[Row]]:
     """Lists rows of `table`. Default: the whole table of this kind."""
-    of = LISTS[kind]
+    of = _LINE if kind == "job" and which.order_key is not None and table is None else LISTS[kind]
     rest = f"{_tests(of, which)} order by {of.order} limit %(limit)s"
     rows = f"select * from {table or of.table} where {rest}"
     if which.jobs is not None:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from rota.sched.model.run import DOUBTS, LOST_MESSAGES, STEP_SECONDS
 from rota.sched.model.states import lose
 from rota.sched.store.common.limits.declarations import unsettled
+from rota.sched.store.common.order import sweep_lines
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     DEAD,
@@ -88,9 +89,10 @@ took as (
       order by r.claimed_at limit 1)) else d.low end
   from turn where d.name = 'recovery'
 )
-select turn.scan, array(select id from dead order by id) from turn
+select turn.scan, array(select id from dead order by id), exists (select from rota.order_line) from turn
 """
-"""Returns whether to scan the runs, and the newly dead members. Returns no row if another scheduler is running this statement.
+"""Returns whether to scan the runs, the newly dead members, and whether an order key is in use. Returns no row if another scheduler is
+running this statement.
 
 - If the last sweep was more than a lease ago, members may have been unable to send heartbeats. All members whose last heartbeat
   is old, or in the future, get a new lease.
@@ -218,7 +220,9 @@ _MOVES = {
 def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
     """Nothing else declares members dead. If there is nothing to do, a sweep is a single statement."""
     turn = yield Query(TURN, {"lease": lease, "after": after})
-    scan, dead = turn[0] if turn else (False, [])
+    scan, dead, any_line = turn[0] if turn else (False, [], False)
+    if any_line:
+        yield from sweep_lines(store)
     if not (scan or dead):
         return Swept()
     found = yield Query(LOST, {"empty": list(empty), "after": after})

@@ -1,0 +1,111 @@
+"""Order keys: the jobs of one key run one at a time, in the order in which their submits have committed. Pure.
+
+The jobs of a key form a *line*, and each job has a *place* in it. A submit locks the line until its commit, so the positions of the
+places follow the order of the commits. Every new job is due BEHIND, which no claim reaches. A scheduler makes the first job of a line
+due, and that job keeps its place until it has ended. So claims, retries and limits need to know nothing about order.
+
+A submit, and the end of a job, store a *note* for the line in their own transaction. A scheduler that finds a note looks at the first
+job of that line. If a submit and an end race, the note of the later commit shows both to the scheduler. So the end of a job never waits
+for a submitter's lock.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from rota.sched.base.arguments import check_flags, quoted
+from rota.sched.base.errors import UsageError
+from rota.sched.model.steps import check_name
+from rota.sched.timing.schedule import Once
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.sched.timing.schedule import When
+
+BEHIND = "9999-12-29T00:00:00.000000Z"
+"""The due time of a job that waits for its turn, and the `ready_at` of a redriven run that does."""
+GAP = 1_000_000
+"""The distance between the positions of two submits. A job that continues another one gets a position in between."""
+COUNTED = 1000
+"""Counts of the jobs in a line, and of blocked lines, are exact up to this number."""
+LISTED = 20
+"""The status names this many blocked lines."""
+RETRY_SECONDS = 0.2
+"""If a user's transaction has locked the first job of a line, a scheduler tries again after this time at the earliest."""
+
+
+class Place(NamedTuple):
+    """The place of a job in its line.
+
+    release_on_dead: the job leaves the line if it dies.
+    died: the job is dead, and blocks the line.
+    """
+
+    job_id: str
+    order_key: str
+    position: int
+    release_on_dead: bool = False
+    died: bool = False
+
+
+class First(NamedTuple):
+    """The first job of a line.
+
+    last: the latest position that the line has given out.
+    job_id: None if the line is empty.
+    state: `behind` until a scheduler has made the job due. It is `busy` from then on, until its handler has ended.
+    """
+
+    order_key: str
+    last: int
+    job_id: str | None
+    state: Literal["behind", "busy", "dead", "ended"]
+    died: bool
+
+
+class Continuing(str):
+    """An order key whose job continues the running job `job_id`, as a retry of Celery with other arguments does. It comes next."""
+
+    __slots__ = ("job_id",)
+    job_id: str
+
+    @classmethod
+    def of(cls, order_key: str, job_id: str) -> Continuing:
+        key = cls(order_key)
+        key.job_id = job_id
+        return key
+
+
+def order_fields(order_key: object, release_on_dead: object, when: When) -> dict[str, Any]:
+    """Returns the fields of a `NewJob` for these options. Raises UsageError if they are invalid."""
+    check_flags(release_on_dead=False if release_on_dead is None else release_on_dead)
+    if order_key is None:
+        if release_on_dead:
+            raise UsageError("release_on_dead is for jobs that run in order: give an order_key, or leave it out")
+        return {}
+    key = check_name(order_key, "order_key")
+    if not isinstance(when, Once):
+        raise UsageError(
+            f"order_key {quoted(key)} is for jobs that run once, because a schedule would hold it for good: let the schedule's "
+            'handler submit the job with ctx.follow, or give the schedule overlap="wait"'
+        )
+    continues = order_key.job_id if isinstance(order_key, Continuing) else None
+    return {"order_key": key, "release_on_dead": bool(release_on_dead), "continues": continues}
+
+
+def is_behind(row: Mapping[str, Any]) -> bool:
+    """Whether a job or a live run waits for its turn."""
+    return BEHIND in (row.get("next_run_at"), row.get("ready_at"))
+
+
+def jobs_between(counted: int, low: int, high: int) -> int:
+    """The number of places from position `low` to `high`. Above COUNTED it is an estimate, which includes cancelled jobs."""
+    return counted if counted <= COUNTED else max(counted, (high - low) // GAP + 1)
+
+
+def behind_text(number: int) -> str:
+    """Says how many jobs wait behind another one."""
+    if number < 2:
+        return f"{'one job waits' if number else 'no job waits yet'}"
+    return f"{'about ' * (number > COUNTED)}{number:,} jobs wait"

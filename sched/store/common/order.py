@@ -1,0 +1,217 @@
+"""Keeps the lines of order keys (`sched/model/order.py`). Every store uses this, and provides the statements.
+
+A store does the rest in its own statements: it removes the place of a job that ends, and its claims give the first job of each noted
+line its turn.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, Any, Protocol
+
+from rota.sched.base.errors import Refused, UsageError
+from rota.sched.model.job import NewJob
+from rota.sched.model.order import COUNTED, GAP, LISTED, Place, jobs_between
+from rota.sched.store.optional import OrderKeys, lacks
+from rota.sched.store.transaction import transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+    from rota.sched.model.order import First
+    from rota.sched.store.common.redrive import DeadRow
+    from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row
+
+SWEPT = 2000
+"""The most lines that one sweep checks. The next sweep continues after them."""
+ROUNDS = 50
+"""The most places that one sweep removes from a line."""
+_END = 2**63 - 1
+
+
+class Lines(OrderKeys, Protocol):
+    """The statements that a store provides for order keys."""
+
+    swept_line: str
+    """The key after which the next sweep of this process continues."""
+
+    def lock_lines(self, added: Mapping[str, int]) -> Steps[dict[str, int]]:
+        """Locks lines in the order of their keys, and adds these numbers to their last positions. Returns the new last positions."""
+
+    def add_places(self, places: Sequence[Place], *, redriven: bool = False) -> Steps[None]:
+        """Stores the places of those jobs that have a row and no place yet, and notes their lines.
+
+        redriven: the jobs have a run instead, which then waits for its turn.
+        """
+
+    def revive_places(self, ids: Sequence[str]) -> Steps[set[str]]:
+        """Stores that these jobs are dead no more. Returns those that have a place."""
+
+    def leave_lines(self, ids: Sequence[str], *, dead: bool) -> Steps[None]:
+        """Deletes the places of ended jobs. With `dead`, it only marks the places that do not have `release_on_dead`."""
+
+    def note_lines(self, keys: Collection[str]) -> Steps[None]:
+        """Makes a scheduler look at these lines after the commit."""
+
+    def lines_after(self, key: str, most: int) -> Steps[list[str]]:
+        """The keys of the next lines, in order."""
+
+    def first_jobs(self, keys: Collection[str]) -> Steps[list[First]]:
+        """The first job of each line. One statement reads all places of the job, because it moves between the tables."""
+
+    def drop_lines(self, lasts: Mapping[str, int]) -> Steps[None]:
+        """Deletes the empty lines that still have these last positions. Skips those that a submit has locked."""
+
+    def count_places(self, key: str, above: int, below: int) -> Steps[tuple[int, int, int]]:
+        """The number of places between two positions, but COUNTED + 1 at most, and the lowest and the highest of their positions."""
+
+    def dead_places(self, most: int) -> Steps[list[tuple[Place, int]]]:
+        """Some places of dead jobs, each with the last position of its line."""
+
+
+def keeping_order(store: Any) -> Lines:
+    """Returns the store. Raises UsageError if it cannot keep jobs in order."""
+    if lacks(store, OrderKeys):
+        raise UsageError("this store cannot keep jobs in order: leave out order_key, or use a store of Rota")
+    return store  # type: ignore[no-any-return]
+
+
+# Submits.
+
+
+def reserve_places(store: Lines, jobs: Sequence[NewJob]) -> Steps[list[Place]]:
+    """Locks the lines of new jobs until the commit, and returns their places. A duplicate leaves its position unused."""
+    ordered = [job for job in _members_first(jobs) if job.order_key is not None]
+    places = yield from _at_the_end(
+        store, [Place(job.id, str(job.order_key), 0, job.release_on_dead) for job in ordered]
+    )
+    continued = [job.continues for job in ordered if job.continues]
+    running = {place.job_id: place for place in (yield from store.places_of(continued))} if continued else {}
+    return [
+        before._replace(job_id=job.id, position=before.position + 1, died=False)
+        if (before := running.get(job.continues or ""))
+        else place
+        for job, place in zip(ordered, places, strict=True)
+    ]
+
+
+def _at_the_end(store: Lines, places: Sequence[Place]) -> Steps[list[Place]]:
+    left = Counter(place.order_key for place in places)
+    last = yield from store.lock_lines({key: number * GAP for key, number in left.items()})
+    found = []
+    for place in places:
+        left[place.order_key] -= 1
+        found.append(place._replace(position=last[place.order_key] - left[place.order_key] * GAP))
+    return found
+
+
+def _members_first(jobs: Sequence[NewJob]) -> list[NewJob]:
+    """The jobs in the order of the calls, each after its new members. So no job ever waits for a later one."""
+    found: dict[str, NewJob] = {}
+
+    def visit(job: NewJob) -> None:
+        if job.id not in found:
+            for member in job.needs:
+                if isinstance(member, NewJob):
+                    visit(member)
+            found[job.id] = job
+
+    for each in jobs:
+        visit(each)
+    return list(found.values())
+
+
+def refuse_later_members(
+    store: Any, waiters: Collection[str], new: Sequence[NewJob], stored: Collection[str]
+) -> Steps[None]:
+    """Raises Refused if a member that is added to a batch could have to wait for that batch.
+
+    Only `ctx.add_members` makes a job wait for a later one, so only it can close a cycle through a line.
+
+    waiters: the jobs that are to wait for the added members, at all depths.
+    new, stored: the added members with their own members, and the ids of those that were stored before.
+    """
+    if lacks(store, OrderKeys):
+        return
+    ids = sorted(stored)
+    may_wait = any(job.order_key for job in new) or (
+        ids and ((yield from store.places_of(ids)) or (yield from store.with_edges(ids)))
+    )
+    for place in (yield from store.places_of(sorted(waiters))) if may_wait else ():
+        raise Refused(
+            f"job {place.job_id} needs this batch and has order key {place.order_key!r}, so an added member that has an order key, "
+            "or that already waits for other jobs, could close a cycle: use ctx.follow for that job, or leave out its order_key"
+        )
+
+
+# Dead jobs.
+
+
+def after_redrive(store: Any, runs: Sequence[DeadRow]) -> Steps[None]:
+    """A redriven job keeps its place. One that has left its line at its death goes to the end."""
+    keys = {run.job_id: run.order_key for run in runs if run.order_key is not None}
+    kept = (yield from keeping_order(store).revive_places(list(keys))) if keys else set()
+    if left := [Place(job_id, key, 0, release_on_dead=True) for job_id, key in keys.items() if job_id not in kept]:
+        yield from store.add_places((yield from _at_the_end(store, left)), redriven=True)
+
+
+# Sweeps.
+
+
+def sweep_lines(store: Lines) -> Steps[None]:
+    """Deletes empty lines, and mends those for which no note will come.
+
+    That happens if a worker dies between a handler's transaction and the handler's end, or if an older release ends a job.
+    """
+    keys = yield from store.lines_after(store.swept_line, SWEPT)
+    store.swept_line = keys[-1] if len(keys) == SWEPT else ""
+    for _ in range(ROUNDS):
+        if not keys:
+            return
+        firsts = yield from store.first_jobs(keys)
+        if empty := {first.order_key: first.last for first in firsts if first.job_id is None}:
+            yield from store.drop_lines(empty)
+        if stalled := [first.order_key for first in firsts if first.state == "behind"]:
+            yield from store.note_lines(stalled)
+        over = [first for first in firsts if first.job_id and first.state in {"dead", "ended"}]
+        over = [first for first in over if not (first.died and first.state == "dead")]
+        for state in {first.state for first in over}:
+            yield from store.leave_lines(
+                [str(each.job_id) for each in over if each.state == state], dead=state == "dead"
+            )
+        keys = [first.order_key for first in over]
+
+
+# Reading.
+
+
+@transaction(reads=True, pinned=True)
+def place_in_line(store: Lines, job_id: str) -> Steps[Row | None]:
+    """The `order` of a `JobView`."""
+    for place in (yield from store.places_of([job_id])):
+        for first in (yield from store.first_jobs([place.order_key])):
+            return {
+                "order_key": place.order_key,
+                "first": first.job_id or job_id,
+                "ahead": jobs_between(*(yield from store.count_places(place.order_key, 0, place.position))),
+                "behind": (yield from _behind(store, place)),
+                "release_on_dead": place.release_on_dead,
+            }
+    return None
+
+
+def blocked_lines(store: Lines) -> Steps[Row]:
+    """The `blocked_keys` of a `StatusView`."""
+    dead = yield from store.dead_places(COUNTED + 1)
+    longest = sorted(dead, key=lambda each: (each[0].position - each[1], each[0].order_key))[:LISTED]
+    listed = []
+    for place, _ in longest:
+        behind = yield from _behind(store, place)
+        listed.append({"order_key": place.order_key, "job_id": place.job_id, "behind": behind})
+    listed.sort(key=lambda row: -row["behind"])
+    return {"count": len(dead), "longest": listed}
+
+
+def _behind(store: Lines, place: Place) -> Steps[int]:
+    return jobs_between(*(yield from store.count_places(place.order_key, place.position, _END)))

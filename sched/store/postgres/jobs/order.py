@@ -1,0 +1,176 @@
+"""Statements for order keys (`sched/store/common/order.py`). The trigger `leave_line` removes the place of a job that ends."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.model.order import COUNTED, RETRY_SECONDS, First, Place
+from rota.sched.store.postgres.fragments import (
+    BEHIND,
+    RESULT_MAY_COME,
+    SAME_JOB,
+    SAME_RUN,
+    WAKE_CHANNEL,
+    array,
+    late,
+    quoted,
+    text_array,
+)
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+NOTES = 1000
+"""The most notes that one claim reads."""
+
+_PLACE = "p.job_id::text, p.order_key, p.position, p.release_on_dead, p.died"
+_WAKE = f"rota.notify_at_commit({late('clock_timestamp()', 'true')})"
+_ITS_PLACE = "p.job_id >= x.id and p.job_id <= x.id"
+_FIRST = "select * from rota.order_place p where p.order_key = l.order_key order by p.position, p.job_id limit 1"
+
+LOCK_LINES = """
+insert into rota.order_line as l (order_key, last) select * from unnest(%s::text[], %s::bigint[]) x(order_key, last)
+order by order_key collate "C" on conflict (order_key) do update set last = l.last + excluded.last returning order_key, last
+"""
+
+
+def _add_places(stored: str) -> str:
+    """`stored` is a statement that returns the rows of `x` whose jobs get a place."""
+    return f"""
+with x as materialized (
+  select * from unnest((select %s::uuid[]), (select %s::text[]), (select %s::bigint[]), (select %s::boolean[]))
+    x(id, order_key, position, release_on_dead)
+),
+stored as ({stored}),
+placed as (
+  insert into rota.order_place (job_id, order_key, position, release_on_dead) select * from stored on conflict do nothing returning order_key
+),
+noted as (insert into rota.order_note (order_key) select distinct order_key from placed)
+select {_WAKE}
+"""
+
+
+ADD_PLACES = _add_places(f"select * from x where (select true from rota.job j where {SAME_JOB})")
+ADD_REDRIVEN = _add_places(
+    f"update rota.run r set ready_at = {BEHIND}, expires_at = null from x where r.job_id >= x.id and r.job_id <= x.id returning x.*"
+)
+
+# The times of a redriven run count from its turn. Another scheduler may have the partition of a job, and no claim expects a run.
+GIVE_TURNS = f"""
+with noted as (
+  delete from rota.order_note where ctid = any(array(
+    select ctid from rota.order_note where due_at <= now() order by due_at limit {NOTES} for update skip locked)) returning order_key
+),
+first as materialized (
+  select l.order_key, p.job_id as id, (select j.next_run_at = {BEHIND} from rota.job j where j.id = p.job_id) as job,
+    (select r.scheduled_for from rota.run r where r.job_id = p.job_id and r.ready_at = {BEHIND} limit 1) as tick
+  from (select distinct order_key from noted) l cross join lateral ({_FIRST}) p
+),
+jobs as (
+  update rota.job j set next_run_at = greatest(j.scheduled_for, clock_timestamp())
+  from (select x.id from first x cross join lateral (
+    select from rota.job j where x.job and {SAME_JOB} and j.next_run_at = {BEHIND} for no key update skip locked) locked) x
+  where {SAME_JOB} returning j.id, j.part
+),
+runs as (
+  update rota.run r set ready_at = x.at, due_at = x.at, claimed_at = x.at,
+    expires_at = x.at + make_interval(secs => (r.policy ->> 'expires')::float8)
+  from (select x.id, x.tick, locked.at from first x cross join lateral (
+    select greatest(r.due_at, clock_timestamp()) as at from rota.run r
+    where x.tick is not null and {SAME_RUN} and r.ready_at = {BEHIND} for no key update skip locked) locked) x
+  where {SAME_RUN} returning r.job_id as id
+),
+again as (
+  insert into rota.order_note select order_key, clock_timestamp() + interval '{RETRY_SECONDS} s' from first
+  where (job or tick is not null) and id not in (select id from jobs union all select id from runs)
+)
+select pg_notify('{WAKE_CHANNEL}', '') where exists (select from runs) or exists (select from jobs where part <> all(%s::smallint[]))
+"""
+
+FIRST_JOBS = f"""
+select l.order_key, l.last, p.job_id::text, case when p.job_id is null then 'ended' else coalesce(
+    (select case when j.next_run_at = {BEHIND} then 'behind' else 'busy' end from rota.job j where j.id = p.job_id),
+    (select case when r.ready_at = {BEHIND} then 'behind' else 'busy' end from rota.run r where r.job_id = p.job_id limit 1),
+    (select 'dead' from rota.dead d where d.job_id = p.job_id limit 1),
+    (select 'busy' from rota.history h where h.job_id = p.job_id and h.goes_on and {RESULT_MAY_COME} limit 1), 'ended') end,
+  p.died is true
+from unnest(%s::text[]) x(order_key) cross join lateral (select * from rota.order_line l where l.order_key = x.order_key offset 0) l
+left join lateral ({_FIRST}) p on true
+"""
+
+DROP_LINES = """
+delete from rota.order_line where ctid = any(array(
+  select l.ctid from unnest(%s::text[], %s::bigint[]) x(order_key, last) cross join lateral (
+    select ctid from rota.order_line l where l.order_key = x.order_key and l.last = x.last for update skip locked) l))
+"""
+
+_BETWEEN = "from rota.order_place where order_key = %(key)s and position > %(above)s and position < %(below)s"
+COUNT_PLACES = f"""
+select (select count(*)::int from (select {_BETWEEN} order by position limit {COUNTED + 1}) x),
+  coalesce((select min(position) {_BETWEEN}), 0), coalesce((select max(position) {_BETWEEN}), 0)
+"""
+
+DEAD_PLACES = f"""
+select {_PLACE}, (select l.last from rota.order_line l where l.order_key = p.order_key) from rota.order_place p where p.died limit %s
+"""
+
+# A redrive may have come since the sweep has read the job.
+LEAVE_LINES = """
+select count(rota.leave_line(id, %(dead)s)) from unnest(%(ids)s::uuid[]) x(id)
+where not %(dead)s or exists (select from rota.dead d where d.job_id = x.id for update skip locked)
+"""
+
+
+def lock_lines(added: Mapping[str, int]) -> Steps[dict[str, int]]:
+    return dict((yield Query(LOCK_LINES, [quoted(added), array(added.values())])))
+
+
+def add_places(places: Sequence[Place], *, redriven: bool = False) -> Steps[None]:
+    ids, keys, positions, releases, _ = zip(*places, strict=True)
+    yield Query(
+        ADD_REDRIVEN if redriven else ADD_PLACES, [text_array(ids), quoted(keys), array(positions), array(releases)]
+    )
+
+
+def places_of(ids: Sequence[str]) -> Steps[list[Place]]:
+    found = f"select {_PLACE} from unnest(%s::uuid[]) x(id) join rota.order_place p on {_ITS_PLACE}"
+    return [Place(*row) for row in (yield Query(found, [text_array(ids)]))]
+
+
+def revive_places(ids: Sequence[str]) -> Steps[set[str]]:
+    revive = f"update rota.order_place p set died = false from unnest(%s::uuid[]) x(id) where {_ITS_PLACE} returning job_id::text"
+    return {job_id for (job_id,) in (yield Query(revive, [text_array(ids)]))}
+
+
+def leave_lines(ids: Sequence[str], *, dead: bool) -> Steps[None]:
+    yield Query(LEAVE_LINES, {"ids": text_array(ids), "dead": dead})
+
+
+def note_lines(keys: Collection[str]) -> Steps[None]:
+    noted = f"with noted as (insert into rota.order_note (order_key) select unnest(%s::text[])) select {_WAKE}"
+    yield Query(noted, [quoted(keys)])
+
+
+def lines_after(key: str, most: int) -> Steps[list[str]]:
+    rows = yield Query(
+        "select order_key from rota.order_line where order_key > %s order by order_key limit %s", [key, most]
+    )
+    return [each for (each,) in rows]
+
+
+def first_jobs(keys: Collection[str]) -> Steps[list[First]]:
+    return [First(*row) for row in (yield Query(FIRST_JOBS, [quoted(keys)]))]
+
+
+def drop_lines(lasts: Mapping[str, int]) -> Steps[None]:
+    yield Query(DROP_LINES, [quoted(lasts), array(lasts.values())])
+
+
+def count_places(key: str, above: int, below: int) -> Steps[tuple[int, int, int]]:
+    ((count, low, high),) = yield Query(COUNT_PLACES, {"key": key, "above": above, "below": below})
+    return count, low, high
+
+
+def dead_places(most: int) -> Steps[list[tuple[Place, int]]]:
+    return [(Place(*place), last or 0) for *place, last in (yield Query(DEAD_PLACES, [most]))]

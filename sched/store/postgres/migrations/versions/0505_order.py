@@ -1,0 +1,24 @@
+"""Adds order keys.
+
+Revision ID: 0505
+Revises: 0504
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from alembic import op
+
+revision = "0505"
+down_revision = "0504"
+branch_labels = None
+depends_on = None
+
+
+def upgrade() -> None:
+    op.execute(Path(__file__).with_suffix(".sql").read_text(encoding="utf-8"))
+
+
+def downgrade() -> None:
+    raise NotImplementedError("restore the backup from before the upgrade")

@@ -1,0 +1,193 @@
+"""Order keys in the SQL store (`sched/store/common/order.py`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.base.durations import seconds_between
+from rota.sched.model.order import BEHIND, COUNTED, RETRY_SECONDS, First, Place
+from rota.sched.model.run import expiry
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking
+from rota.sched.store.sql.drivers import MYSQL
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+    from rota.sched.model.run import Run
+    from rota.sched.store.sql.base import Base
+
+NOTES = 1000
+"""The most notes that one claim reads."""
+
+_l, _p, _n, _j, _r = t.order_line.c, t.order_place.c, t.order_note.c, t.job.c, t.run.c
+_PLACE = [_p[name] for name in Place._fields]
+_PLACES = sa.select(*_PLACE).where(_p.job_id.in_(KEYS))
+_LOCK_LINES = locking(sa.select(_l.order_key, _l.last).where(_l.order_key.in_(KEYS)), t.order_line)
+_LOCK_FREE_LINES = _LOCK_LINES.with_for_update(skip_locked=True)
+_NOTES = sa.select(_n.id, _n.order_key).order_by(_n.id).limit(NOTES).with_for_update(skip_locked=True)
+_BEHIND = sa.select(_j.id, _j.scheduled_for).where(_j.id.in_(KEYS), _j.next_run_at == BEHIND)
+_LOCK_BEHIND = locking(_BEHIND, t.job, skip_locked=True)
+_MAKE_DUE = sa.update(t.job).where(_j.id == sa.bindparam("its_id"))
+
+
+def _first_jobs() -> sa.Select[Any]:
+    line = sa.select(_p.job_id).where(_p.order_key == _l.order_key).order_by(_p.position, _p.job_id).limit(1)
+    first = (
+        sa.select(_l.order_key, _l.last, line.scalar_subquery().label("id")).where(_l.order_key.in_(KEYS)).subquery()
+    )
+    worker = sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery()
+    state = sa.case(
+        (sa.or_(_j.next_run_at == BEHIND, _r.ready_at == BEHIND), "behind"),
+        (_r.state == "dead", "dead"),
+        (
+            sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None), _r.goes_on & (worker == "live")),
+            "busy",
+        ),
+        else_="ended",
+    )
+    rows = first.outerjoin(t.order_place, _p.job_id == first.c.id).outerjoin(t.job, _j.id == first.c.id)
+    return sa.select(*first.c, state, _p.died).select_from(rows.outerjoin(t.run, _r.job_id == first.c.id))
+
+
+_FIRST_JOBS = _first_jobs()
+
+
+def lock_lines(store: Base, added: Mapping[str, int]) -> Steps[dict[str, int]]:
+    if store.dialect in MYSQL:  # a locking read of a missing row would lock a gap
+        yield from insert_missing(t.order_line, [{"order_key": key} for key in sorted(added)])
+    known = dict((yield from in_portions(_LOCK_LINES, added)))
+    lasts = {key: known.get(key, 0) + number for key, number in added.items()}
+    if new := [{"order_key": key, "last": last} for key, last in lasts.items() if key not in known]:
+        yield Query(sa.insert(t.order_line), new)
+    if known:
+        moved = sa.update(t.order_line).where(_l.order_key == sa.bindparam("its_key"))
+        yield Query(moved, [{"its_key": key, "last": lasts[key]} for key in known])
+    return lasts
+
+
+def add_places(store: Base, places: Sequence[Place], *, redriven: bool = False) -> Steps[None]:
+    ids = [place.job_id for place in places]
+    if redriven:
+        yield from in_portions(
+            sa.update(t.run).where(_r.job_id.in_(KEYS)).values(ready_at=BEHIND, expires_at=None), ids
+        )
+    else:
+        stored = {job_id for (job_id,) in (yield from in_portions(sa.select(_j.id).where(_j.id.in_(KEYS)), ids))}
+        places = [place for place in places if place.job_id in stored]
+    if places:  # a search for the places of an earlier try would lock a gap in a caller's SERIALIZABLE transaction
+        if store.dialect in MYSQL:
+            yield from insert_missing(t.order_place, [place._asdict() for place in places])
+        else:
+            placed = {place.job_id for place in (yield from places_of(ids))}
+            if new := [place._asdict() for place in places if place.job_id not in placed]:
+                yield Query(sa.insert(t.order_place), new)
+        yield from note_lines({place.order_key for place in places})
+
+
+def places_of(ids: Sequence[str]) -> Steps[list[Place]]:
+    return [Place(*row) for row in (yield from in_portions(_PLACES, ids))]
+
+
+def revive_places(ids: Sequence[str]) -> Steps[set[str]]:
+    kept = {row.job_id for row in (yield from in_portions(locking(_PLACES, t.order_place), ids))}
+    yield from in_portions(sa.update(t.order_place).where(_p.job_id.in_(KEYS)).values(died=False), kept)
+    return kept
+
+
+def after_ends(runs: Sequence[Run]) -> Steps[None]:
+    """Takes the runs out of their lines that have ended, together with their handlers. The trigger `leave_line` does this in Postgres."""
+    for dead in (False, True):
+        if ids := [run.job_id for run in runs if not (run.live or run.goes_on) and (run.state == "dead") is dead]:
+            yield from _leave(ids, dead=dead)
+
+
+def leave_lines(ids: Sequence[str], *, dead: bool) -> Steps[None]:
+    if dead:  # a redrive may have come since the sweep has read the job
+        still = locking(sa.select(_r.job_id).where(_r.job_id.in_(KEYS), _r.state == "dead"), t.run, skip_locked=True)
+        ids = [job_id for (job_id,) in (yield from in_portions(still, ids))]
+    yield from _leave(ids, dead=dead)
+
+
+def _leave(ids: Sequence[str], *, dead: bool) -> Steps[None]:
+    places = [Place(*row) for row in (yield from in_portions(locking(_PLACES, t.order_place), ids))]
+    leaving = {place.job_id: place.order_key for place in places if place.release_on_dead or not dead}
+    staying = [place.job_id for place in places if place.job_id not in leaving]
+    yield from in_portions(sa.update(t.order_place).where(_p.job_id.in_(KEYS)).values(died=True), staying)
+    yield from in_portions(Delete(t.order_place).where(_p.job_id.in_(KEYS)), leaving)
+    yield from note_lines(set(leaving.values()))
+
+
+def note_lines(keys: Collection[str]) -> Steps[None]:
+    if keys:
+        yield Query(sa.insert(t.order_note), [{"order_key": key} for key in keys])
+
+
+def give_turns(store: Base, now: str) -> Steps[float]:
+    """Makes the first job of each noted line due. Returns the seconds after which the scheduler should look for notes again.
+
+    MariaDB and MySQL cannot notify a scheduler of the next end. So it looks often after a turn, and then less and less.
+    """
+    notes = yield Query(_NOTES)
+    if notes:
+        yield from in_portions(Delete(t.order_note).where(_n.id.in_(KEYS)), [note.id for note in notes])
+        firsts = yield from first_jobs({note.order_key for note in notes})
+        behind = {str(first.job_id): first.order_key for first in firsts if first.state == "behind"}
+        jobs = yield from in_portions(_LOCK_BEHIND, behind)
+        if jobs:
+            yield Query(_MAKE_DUE, [{"its_id": job_id, "next_run_at": max(tick, now)} for job_id, tick in jobs])
+        for job_id, _ in jobs:
+            del behind[job_id]
+        runs = (yield from store.lock_free_runs(_r.job_id.in_(behind), _r.ready_at == BEHIND)) if behind else []
+        yield from store.write(_with_turn(run, max(run.due_at, now)) for run in runs)
+        yield from note_lines([behind[job_id] for job_id in behind.keys() - {run.job_id for run in runs}])
+        if jobs or runs:
+            store.latest_turn = now
+        if len(notes) == NOTES and len(behind) < NOTES:
+            return 0.0
+    quiet = abs(seconds_between(store.latest_turn, now)) / 4 if store.latest_turn else float("inf")
+    return max(0.01, min(quiet, RETRY_SECONDS if notes else quiet))
+
+
+def _with_turn(run: Run, at: str) -> Run:
+    """The times of a redriven run count from its turn."""
+    return run._replace(ready_at=at, due_at=at, claimed_at=at, expires_at=expiry(at, run.policy))
+
+
+def without_early(jobs: Sequence[Any]) -> Steps[list[Any]]:
+    """Puts the due jobs back that are not first in their lines, and returns the others. An older client's update can make one due."""
+    keys = {job.order_key for job in jobs if job.order_key is not None}
+    firsts = {first.job_id for first in (yield from first_jobs(keys))}
+    early = {job.id: job.order_key for job in jobs if job.order_key is not None and job.id not in firsts}
+    if early:
+        yield Query(_MAKE_DUE, [{"its_id": job_id, "next_run_at": BEHIND} for job_id in early])
+    return [job for job in jobs if job.id not in early]
+
+
+def lines_after(key: str, most: int) -> Steps[list[str]]:
+    rows = yield Query(sa.select(_l.order_key).where(_l.order_key > key).order_by(_l.order_key).limit(most))
+    return [each for (each,) in rows]
+
+
+def first_jobs(keys: Collection[str]) -> Steps[list[First]]:
+    rows = yield from in_portions(_FIRST_JOBS, keys)
+    return [First(key, last, job_id, state, bool(died)) for key, last, job_id, state, died in rows]
+
+
+def drop_lines(lasts: Mapping[str, int]) -> Steps[None]:
+    same = [key for key, last in (yield from in_portions(_LOCK_FREE_LINES, lasts)) if last == lasts[key]]
+    yield from in_portions(Delete(t.order_line).where(_l.order_key.in_(KEYS)), same)
+
+
+def count_places(key: str, above: int, below: int) -> Steps[tuple[int, int, int]]:
+    between = sa.select(_p.position).where(_p.order_key == key, _p.position > above, _p.position < below)
+    lowest = yield Query(between.order_by(_p.position).limit(COUNTED + 1))
+    highest = (yield Query(between.order_by(_p.position.desc()).limit(1))) if len(lowest) > COUNTED else lowest
+    return (len(lowest), lowest[0][0], highest[-1][0]) if lowest else (0, 0, 0)
+
+
+def dead_places(most: int) -> Steps[list[tuple[Place, int]]]:
+    dead = sa.select(*_PLACE, _l.last).join(t.order_line, _l.order_key == _p.order_key).where(_p.died == sa.true())
+    return [(Place(*place), last) for *place, last in (yield Query(dead.limit(most)))]

@@ -1,0 +1,471 @@
+"""Order keys on every store: who runs when, through each way in which a job can wait, fail or end."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from rota import App, Client, Conflict, Context, Limit, Refused, Retry, Submission, UsageError, after, every
+from rota.sched.base.errors import StoreFault
+from rota.sched.model import order
+from rota.sched.model.attempts import End
+from rota.sched.model.order import Continuing
+from rota.sched.model.request import new_job
+from rota.sched.store.common import order as lines
+from rota.sched.store.common.needs import waiters
+from rota.sched.store.common.submit import submit_jobs
+from rota.sched.store.values import NewMember
+from rota.testing import Sandbox
+
+from tests.store.stores import POSTGRES, on, on_every_store, on_servers
+from tests.waiting import BOUND
+
+app = App("accounts")
+DAY = 86_400
+
+
+@app.handler
+def event(n: int) -> None: ...
+
+
+class Line:
+    """A client, a scheduler and a worker. A test begins what is due, and then chooses how each attempt ends."""
+
+    def __init__(self, place):
+        self.place, self.house, self.client = place, place.house, Client(place.store)
+        self.scheduler, self.worker = self.house.join(), self.house.join("worker")
+        self.running, self.jobs = {}, {}
+
+    def submit(self, *numbers, when=None, order_key="a", **options):
+        for n in numbers:
+            self.jobs[n] = self.client.submit(event.call(n), when or after(0), order_key=order_key, **options).id
+
+    def begin(self):
+        """Begins all that is due, and returns the numbers."""
+        begun = self.house.begin(self.worker, *self.house.claim(self.scheduler))
+        new = {int(run.args.strip('{"n: }')): run for run in begun}
+        self.running |= new
+        return sorted(new)
+
+    def end(self, n, kind="succeeded", **more):
+        run = self.running[n]
+        assert not self.house.run(self.house.store.settle([End(run.key, run.fence, kind, **more)]))
+
+    def after(self, n, kind="succeeded", **more):
+        self.end(n, kind, **more)
+        return self.begin()
+
+    def drain(self):
+        """Lets everything succeed. Returns the numbers that have begun together, round by round."""
+        rounds = []
+        while begun := self.begin():
+            rounds.append(begun)
+            for n in begun:
+                self.end(n)
+        return rounds
+
+    def table(self, name):
+        return f"rota.{name}" if self.place.url.startswith("postgres") else f"rota_{name}"
+
+    def count(self, name):
+        return self.place.sql(f"select count(*) from {self.table(name)}")[0]
+
+
+def settle_waiters(house):
+    house.run(
+        waiters.settle(
+            house.store, [edge for edge in house.run(waiters.scan(house.store, waiters.START)) if edge.ended]
+        )
+    )
+
+
+@pytest.fixture
+def line(place):
+    found = Line(place)
+    with closing(found.client):
+        yield found
+
+
+@on_every_store
+def test_the_jobs_of_a_key_run_one_at_a_time_across_queues_and_other_keys_run_beside_them(line):
+    line.submit(1)
+    line.submit(2, queue="other")
+    line.submit(11, 12, order_key="A")
+    line.submit(21, order_key=None)
+    line.client.submit_many([Submission(event.call(n), order_key="a") for n in (5, 4, 3)])
+    assert [job["args"]["n"] for job in line.client.jobs(order_key="a", limit=10)] == [1, 2, 5, 4, 3]
+    assert line.drain() == [[1, 11, 21], [2, 12], [5], [4], [3]]
+    assert {run["args"]["n"] for run in line.client.runs(history=True, order_key="A")} == {11, 12}
+    line.house.sweep()
+    assert [line.count(name) for name in ("order_line", "order_place", "order_note")] == [0, 0, 0]
+    line.submit(6, 7)
+    assert line.drain() == [[6], [7]]
+
+
+@on_every_store
+@pytest.mark.parametrize("kind", ["retry", "snooze", "release", "lost"])
+def test_a_job_keeps_its_key_between_its_attempts(line, kind):
+    line.submit(1, 2)
+    assert line.begin() == [1]
+    if kind == "lost":
+        line.house.lose(line.scheduler, line.worker)
+        line.worker = line.house.join("worker")
+    else:
+        line.end(1, kind, seconds=0.0 if kind == "release" else 60.0, redispatch=True)
+        line.house.bed.pass_time(61)
+    assert line.drain() == [[1], [2]]
+
+
+@on_every_store
+@pytest.mark.parametrize("way", ["redrive", "discard", "cancel", "replace"])
+def test_a_dead_job_blocks_its_key_until_someone_decides(line, way):
+    line.submit(1, key="first")
+    line.submit(2, 3)
+    assert (line.begin(), line.after(1, "dead")) == ([1], [])
+    line.house.sweep()
+    assert line.begin() == []
+    status = line.client.status()
+    assert status.blocked_keys == {"count": 1, "longest": [{"order_key": "a", "job_id": line.jobs[1], "behind": 2}]}
+    assert "order_blocked" in status.degraded
+    assert [run["order_key"] for run in line.client.dead(order_key="a")] == ["a"]
+    if way == "replace":
+        line.submit(4, key="first", on_conflict="replace")
+    elif way == "cancel":
+        assert line.client.cancel(line.jobs[1]).runs == 1
+    else:
+        getattr(line.client, way)(line.jobs[1])
+    assert line.client.status().blocked_keys["count"] == 0
+    assert line.drain() == [[1]] * (way == "redrive") + [[2], [3]] + [[4]] * (way == "replace")
+
+
+@on_every_store
+def test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line(line):
+    line.submit(1, release_on_dead=True, expires="1h")
+    line.submit(2, 3)
+    assert (line.begin(), line.after(1, "dead")) == ([1], [2])
+    assert line.client.status().blocked_keys["count"] == 0
+    line.client.redrive(line.jobs[1])
+    line.submit(4)
+    assert "It waits behind 2 jobs with order key 'a'" in line.client.explain(line.jobs[1])[0].text
+    line.house.bed.pass_time(7200)
+    line.house.recover(line.scheduler)
+    assert (line.begin(), line.after(2), line.after(3), line.after(1, "dead")) == ([], [3], [1], [4])
+
+
+@on_every_store
+def test_a_cancel_in_the_middle_lets_no_job_overtake(line):
+    line.submit(1, 2, 3, 4)
+    assert line.begin() == [1]
+    line.client.cancel(line.jobs[2])
+    line.client.cancel(line.jobs[1], running=True)
+    assert (line.begin(), line.after(1, "cancelled")) == ([], [3])
+    assert line.client.get(line.jobs[2]).history[0]["due_at"] < "9999"
+
+
+@on_every_store
+def test_a_delay_and_a_pause_keep_their_places_and_an_update_skips_no_job(line):
+    line.submit(1, when=after("1h"))
+    line.submit(2, 3)
+    line.client.pause(line.jobs[2])
+    line.client.update(line.jobs[3], after(0), queue="other")
+    assert line.begin() == []
+    (reason,) = line.client.explain(line.jobs[3])
+    assert "It waits behind 2 jobs with order key 'a'. The first is job" in reason.text
+    assert reason.remedy.endswith("--in 0s")
+    line.house.bed.pass_time(3601)
+    assert line.drain() == [[1]]
+    assert line.client.explain(line.jobs[3])[0].remedy.startswith("rota resume")
+    line.client.resume(line.jobs[2])
+    assert line.drain() == [[2], [3]]
+
+
+@on_every_store
+def test_expires_counts_from_the_turn_and_an_expired_job_lets_the_next_one_go(line):
+    line.submit(1)
+    line.submit(2, 3, expires="1m")
+    line.submit(4)
+    assert line.begin() == [1]
+    line.house.bed.pass_time(3600)
+    assert line.after(1) == [2]
+    line.end(2)
+    (late,) = line.house.claim(line.scheduler)
+    line.house.bed.pass_time(61)
+    assert line.house.begin(line.worker, late) == []
+    assert (line.house.outcomes(line.jobs[3]), line.drain()) == (["expired"], [[4]])
+
+
+@on_every_store
+def test_a_replacement_goes_to_the_end_and_a_duplicate_takes_no_place(line):
+    line.submit(1)
+    line.submit(2, key="k")
+    line.submit(3)
+    line.submit(2, key="k")
+    with pytest.raises(Conflict, match="order_key"):
+        line.submit(2, key="k", order_key="b")
+    assert line.count("order_place") == 3
+    line.submit(4, key="k", on_conflict="replace")
+    assert line.drain() == [[1], [3], [4]]
+
+
+@on_every_store
+@pytest.mark.parametrize("progress", ["stored", "running", "ended"])
+def test_a_submit_whose_answer_was_lost_keeps_its_first_place(line, progress):
+    job = new_job(event.call(1), after(0), order_key="a")
+    line.house.run(submit_jobs(line.house.store, [job]))
+    line.submit(2)
+    if progress != "stored":
+        assert line.begin() == [1]
+    if progress == "ended":
+        line.end(1)
+    line.house.run(submit_jobs(line.house.store, [job], repeated=True))
+    if progress == "running":
+        line.end(1)
+    assert line.drain() == [[1]] * (progress == "stored") + [[2]]
+    assert line.count("order_place") == 0
+
+
+@on_every_store
+def test_members_get_their_places_before_the_job_that_needs_them(line):
+    members = [Submission(event.call(1), order_key="a"), event.call(2), Submission(event.call(3), order_key="a")]
+    line.submit(4, needs=members)
+    line.submit(5)
+    assert (line.begin(), line.after(1), line.after(3), line.after(2)) == ([1, 2], [3], [], [])
+    settle_waiters(line.house)
+    assert (line.begin(), line.after(4)) == ([4], [5])
+    line.submit(7, needs=[event.call(6)])
+    assert (line.begin(), line.after(6)) == ([6], [])
+    settle_waiters(line.house)
+    assert (line.begin(), line.after(5)) == ([], [7])
+
+
+@on_every_store
+def test_the_next_job_waits_for_the_code_after_a_transaction(line):
+    line.submit(1, 2, 3, 4)
+    assert (line.begin(), line.after(1, goes_on=True)) == ([1], [])
+    line.house.recover(line.scheduler)
+    assert (line.begin(), line.after(1, "completed")) == ([], [2])
+    line.end(2, goes_on=True)
+    assert line.after(2, "completed", reason="late", error='{"after_commit": true}', spoiled=True) == []
+    line.client.discard(line.jobs[2])
+    assert (line.begin(), line.after(3, goes_on=True)) == ([3], [])
+    line.house.lose(line.scheduler, line.worker)
+    line.house.recover(line.scheduler)
+    line.worker = line.house.join("worker")
+    assert line.begin() == [4]
+
+
+@on_every_store
+def test_a_job_that_continues_the_running_one_comes_next(line):
+    line.submit(1, 3)
+    assert line.begin() == [1]
+    line.submit(2, order_key=Continuing.of("a", line.jobs[1]))
+    assert (line.begin(), line.after(1), line.after(2)) == ([], [2], [3])
+
+
+@on_every_store
+def test_a_sweep_mends_the_lines_of_jobs_that_have_lost_their_key_in_an_older_release(line, monkeypatch):
+    monkeypatch.setattr(lines, "SWEPT", 1)
+    line.submit(1, 2, 3, 4)
+    line.submit(11, 12, order_key="b")
+    assert line.begin() == [1, 11]
+    line.place.sql(f"update {line.table('run')} set order_key = null")
+    line.place.sql(f"delete from {line.table('job')} where id in ('{line.jobs[2]}', '{line.jobs[3]}')")
+    assert (line.after(1), line.after(11, "dead")) == ([], [])
+    for _ in range(3):
+        line.house.recover(line.scheduler)
+    assert line.begin() == [4]
+    assert [each["order_key"] for each in line.client.status().blocked_keys["longest"]] == ["b"]
+
+
+@on_every_store
+def test_an_older_client_cannot_make_a_job_due_before_its_turn(line):
+    line.submit(1, 2)
+    update = f"update {line.table('job')} set next_run_at = scheduled_for where id = '{line.jobs[2]}'"
+    if line.table("job") == "rota.job":
+        with pytest.raises(sa.exc.DBAPIError, match="waits for its turn"):
+            line.place.sql(update)
+    else:
+        line.place.sql(update)
+    assert line.drain() == [[1], [2]]
+
+
+@on_every_store
+def test_long_lines_are_counted_by_their_positions(line):
+    line.client.submit_many([Submission(event.call(n), order_key="a") for n in range(order.COUNTED + 201)])
+    line.submit(5000)
+    assert (line.begin(), line.after(0, "dead")) == ([0], [])
+    assert line.client.status().blocked_keys["longest"][0]["behind"] == order.COUNTED + 201
+    (reason,) = line.client.explain(line.jobs[5000])
+    assert (reason.code, reason.remedy.split()[:2]) == ("order_blocked", ["rota", "redrive"])
+    assert "behind about 1,201 jobs" in reason.text
+
+
+# Transactions.
+
+
+@on_servers
+def test_an_open_submit_holds_up_only_later_submits_of_its_key(line):
+    line.submit(1)
+    assert line.begin() == [1]
+    with (
+        line.place.engine.connect() as first,
+        ThreadPoolExecutor(1) as pool,
+        closing(Client(line.place.store)) as other,
+    ):
+        first.begin()
+        line.submit(2, connection=first)
+        later = pool.submit(other.submit, event.call(3), order_key="a")
+        line.submit(11, order_key="b")
+        assert line.after(1) == [11]
+        line.house.recover(line.scheduler)
+        assert not later.done()
+        first.commit()
+        later.result(BOUND)
+    assert line.drain() == [[2], [3]]
+
+
+@on_every_store
+def test_a_submit_that_is_rolled_back_leaves_no_place(line):
+    with line.place.engine.connect() as connection:
+        connection.begin()
+        line.submit(1, connection=connection)
+        connection.rollback()
+    line.submit(2)
+    assert line.drain() == [[2]]
+
+
+@on_servers
+def test_a_locked_first_job_gets_its_turn_after_the_commit_and_holds_up_no_other_key(line):
+    line.submit(1, 2)
+    line.submit(11, 12, order_key="b")
+    assert line.begin() == [1, 11]
+    with line.place.engine.begin() as connection:
+        line.client.update(line.jobs[2], timeout=5, connection=connection)
+        line.end(1)
+        assert line.after(11) == [12]
+    line.house.bed.pass_time(1)
+    assert line.begin() == [2]
+
+
+@on_servers
+def test_large_submits_with_the_same_keys_in_opposite_orders_do_not_deadlock(line):
+    keys, both = [f"key-{n}" for n in range(1200)], threading.Barrier(2)
+
+    def submit(some):
+        with line.place.engine.begin() as connection, closing(Client(line.place.store)) as client:
+            both.wait(BOUND)
+            client.submit_many([Submission(event.call(0), order_key=key) for key in some], connection=connection)
+
+    with ThreadPoolExecutor(2) as pool:
+        list(pool.map(submit, (keys, keys[::-1])))
+    assert line.count("order_place") == 2400
+
+
+@on(POSTGRES)
+def test_an_old_snapshot_never_takes_the_place_of_a_later_commit(line):
+    line.submit(1)
+    with psycopg.connect(line.place.url) as db:
+        db.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+        db.execute("select 1")
+        assert line.drain() == [[1]]
+        line.submit(2, connection=db)
+        db.commit()
+        db.execute("select 1")
+        line.submit(3)
+        with pytest.raises((psycopg.errors.SerializationFailure, StoreFault), match="serialize"):
+            line.submit(4, connection=db)
+        db.rollback()
+    assert line.drain() == [[2], [3]]
+
+
+# Doors and refusals.
+
+
+@on(POSTGRES)
+def test_sql_submits_into_the_same_line_with_the_same_request(line):
+    line.house.sql(
+        "insert into rota.handler (name, app, queue, args_schema, seen_at) values ('event', 'accounts', %s, '{}', now())",
+        event.call(0).queue,
+    )
+    submit = "select rota.submit('event', jsonb_build_object('n', %s::int), order_key => %s, key => %s, release_on_dead => true)::text"
+    line.submit(1)
+    ((job,),) = line.house.sql(submit, 2, "a", "k")
+    line.submit(3)
+    assert line.client.submit(event.call(2), key="k", order_key="a", release_on_dead=True).id == job
+    assert (line.begin(), line.after(1), line.after(2, "dead")) == ([1], [2], [3])
+    for bad in ("", "a ", "\u00a0a", "x" * 201):
+        with pytest.raises(psycopg.errors.InvalidParameterValue, match="order_key is"):
+            line.house.sql(submit, 4, bad, None)
+    line.house.run(line.house.store.join(NewMember("worker", "old-host", 7, "0.4.0")))
+    with pytest.raises(psycopg.Error, match=r"older: worker old-host:7 \(0.4.0\)"):
+        line.house.sql(submit, 4, "a", None)
+
+
+@on_every_store
+def test_an_order_key_is_refused_while_an_older_member_is_live(line):
+    old = line.house.run(line.house.store.join(NewMember("worker", "old-host", 7, "0.4.0")))
+    with pytest.raises(Refused, match=r"order_key needs Rota 0.5, but these members are older: worker old-host:7"):
+        line.submit(1)
+    line.submit(2, order_key=None)
+    line.house.run(line.house.store.leave(old))
+    line.submit(3)
+    assert line.drain() == [[2, 3]]
+
+
+@pytest.mark.parametrize(
+    ("when", "options", "message"),
+    [
+        (every("1h"), {"order_key": "a"}, "is for jobs that run once"),
+        (after(0), {"release_on_dead": True}, "give an order_key"),
+        (after(0), {"order_key": "a", "release_on_dead": "no"}, "give True or False"),
+        *((after(0), {"order_key": key}, "order_key") for key in ("", " a", "a\n", "x" * 201, 7, "a\0")),
+    ],
+)
+def test_options_without_a_sound_meaning_are_refused(when, options, message):
+    with pytest.raises(UsageError, match=message):
+        new_job(event.call(1), when, **options)
+
+
+# Handlers, in a sandbox.
+
+
+def test_order_holds_through_retries_sleeps_limits_and_follow_ups():
+    shop, done = App("shop"), []
+
+    @shop.handler(retry=Retry(attempts=3), limit=Limit("one", running=1))
+    def work(ctx: Context, name: str) -> None:
+        if name == "retries" and ctx.attempt < 3:
+            raise ValueError(name)
+        if name == "sleeps":
+            ctx.sleep("a while", "2d")
+            ctx.follow(work.call("follows"), order_key="a")
+        done.append(name)
+
+    with Sandbox(shop) as sandbox:
+        for name in ("retries", "sleeps", "last"):
+            sandbox.client.submit(work.call(name), order_key="a")
+        sandbox.client.submit(work.call("other"), order_key="b")
+        sandbox.advance("3d")
+    assert done == ["other", "retries", "sleeps", "last", "follows"]
+
+
+@pytest.mark.parametrize("last_key", [None, "a"])
+def test_an_added_member_that_would_wait_for_its_own_batch_is_refused(last_key):
+    shop = App("shop")
+
+    @shop.handler(retry=Retry(attempts=1))
+    def adds(ctx: Context) -> None:
+        ctx.add_members([Submission(plain.call(), order_key="a")])
+
+    @shop.handler
+    def plain() -> None: ...
+
+    with Sandbox(shop) as sandbox:
+        batch = Submission(plain.call(), needs=[adds.call()])
+        last = sandbox.client.submit(plain.call(), needs=[batch], order_key=last_key)
+        sandbox.run_due()
+        dead = [run["reason"] for run in sandbox.client.dead()]
+        assert sandbox.client.get(last).state == ("scheduled" if last_key else "succeeded")
+    assert ["could close a cycle" in reason for reason in dead] == [True] * bool(last_key)
