@@ -23,26 +23,21 @@ export PYTHONDONTWRITEBYTECODE :=
 .DEFAULT_GOAL := help
 .PHONY: help python tools programs setup upgrade up down demo chaos fuzz crossings handlers quick test test-all test-latest test-lowest test-oldest-celery test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+##@ Every day
 
-python:
-	@command -v $(PYTHON) >/dev/null \
-	  || { test -z "$$ROTA_NO_INSTALL" && apt-get update -qq && apt-get install -y -qq --no-install-recommends python3 python3-venv >/dev/null; } \
-	  || { echo "Python is missing: install python3 3.11 or newer with its venv module" >&2; exit 3; }
+demo: python ## watch real jobs survive killed processes for half a minute; needs no servers (STACK=postgres: on Postgres alone, STACK=servers: with RabbitMQ)
+	@$(SERVICES) demo "$(STACK)"
 
-tools: python
-	@$(SERVICES) tools
+quick: lint ## run the linters and the tests that need no server, in a few minutes (TESTS="options for pytest")
+	@$(VENV)/pytest -q -n auto --dist loadgroup --quick tests/unit tests/store tests/broker tests/field $(TESTS)
 
-programs: python
-	@$(SERVICES) programs
+# A whole run first checks for all its programs, because the set-up takes minutes.
+test: $(if $(TESTS),,programs) setup ## run the test suite with real servers, as CI does (TESTS="options for pytest")
+	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) $(TESTS)
+
+##@ Work on the code
 
 setup: python ## create .venv, install PostgreSQL and RabbitMQ
-	@$(SERVICES) setup
-
-upgrade: setup ## lock and install the newest versions that pyproject.toml allows
-	@UV_CUSTOM_COMPILE_COMMAND="make upgrade" $(VENV)/uv pip compile -q --upgrade --universal --python-version 3.11 \
-	  --generate-hashes --no-emit-index-url --extra dev pyproject.toml -o requirements-dev.txt
 	@$(SERVICES) setup
 
 up: setup ## start servers, two schedulers and two workers in the background, print their URLs
@@ -51,8 +46,36 @@ up: setup ## start servers, two schedulers and two workers in the background, pr
 down: python ## stop what `make up` started
 	@$(PYTHON) tools/stack.py down
 
-demo: python ## run real jobs for half a minute while processes are killed, without servers (STACK=postgres: on Postgres alone, STACK=servers: with RabbitMQ)
-	@$(SERVICES) demo "$(STACK)"
+lint: tools view ## run ruff, mypy and the import contracts
+	@$(VENV)/ruff check .
+	@$(VENV)/ruff format --check .
+	@MYPYPATH=.rota/lint $(VENV)/mypy -p rota
+	@MYPYPATH=.rota/lint:tools $(VENV)/mypy compose/demo tools/*.py tools/servers tools/docs_site
+	@MYPYPATH=.rota/lint:tools:compose/demo $(VENV)/mypy tests/chaos/run.py
+	@MYPYPATH=.rota/lint:tools:bench $(VENV)/mypy bench/*.py
+	@PYTHONPATH=.rota/lint $(VENV)/lint-imports
+
+format: tools ## format the code and apply ruff's safe fixes
+	@$(VENV)/ruff format .
+	@$(VENV)/ruff check --fix .
+
+clean: python ## stop all processes, remove .venv, .rota and all build files
+	@$(PYTHON) tools/stack.py clean
+	@rm -rf .venv build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .coverage
+	@find . -name __pycache__ -type d -prune -exec rm -rf {} +
+
+help: ## list these targets
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+	  /^[a-z0-9-]+:.*## / { printf "  %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+##@ Test more thoroughly
+
+test-all: $(if $(TESTS),,programs) setup ## run the test suite, and the tests that repeat its checks with more seeds, stores and combinations
+	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) --repeats=too $(TESTS)
+
+test-upgrade: setup ## run the previous release's integration tests on this schema, with schedulers and workers of both releases
+	@$(VENV)/python tests/previous.py .rota/previous
+	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(FOR_TESTS) -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
 
 chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=120 JOBS= SEED= FAULTS=kill_worker,cut,... RABBITMQ=4 STACK=embedded|postgres POOLER=1)
 	@$(VENV)/python tests/chaos/$(if $(filter embedded,$(STACK)),embedded,run).py $(if $(SECONDS),--seconds $(SECONDS)) $(if $(JOBS),--jobs $(JOBS)) \
@@ -62,23 +85,21 @@ chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=
 fuzz: setup ## send hostile inputs to every interface while valid jobs run (N=10000 SEED=)
 	@$(VENV)/python tests/fuzz/run.py $(if $(N),-n $(N)) $(if $(SEED),--seed $(SEED))
 
-crossings: setup ## let a state machine cross features on a virtual clock, on new seeds (MINUTES=2 SEED= STORE=sqlite|postgres)
+crossings: setup ## test random combinations of features on a virtual clock, with new seeds (MINUTES=2 SEED= STORE=sqlite|postgres)
 	@$(if $(filter sqlite,$(STORE)),,$(SERVICES) run --) $(VENV)/python tests/crossings/run.py $(if $(MINUTES),--minutes $(MINUTES)) \
 	  $(if $(SEED),--seed $(SEED)) $(if $(STORE),--store $(STORE))
 
-handlers: setup ## compare generated handlers and statements with the rule for writes, on new seeds (ROUNDS=20 SEED=)
+handlers: setup ## check that randomly generated handlers commit what the documentation says, with new seeds (ROUNDS=20 SEED=)
 	@ROTA_HANDLERS_ROUNDS=$(or $(ROUNDS),20) ROTA_HANDLERS_SEED=$(or $(SEED),$$(date +%s)) \
 	  $(FOR_TESTS) -- $(VENV)/pytest -n 3 tests/handlers tests/store/test_statements.py
 
-quick: lint ## run the linters and the tests that need no server, in a few minutes (TESTS="options for pytest")
-	@$(VENV)/pytest -q -n auto --dist loadgroup --quick tests/unit tests/store tests/broker tests/field $(TESTS)
+model: python ## check a model of the protocol under every order of steps and crashes (CASES="names", see tests/model)
+	@$(PYTHON) -B tests/model/cases.py $(CASES)
 
-# A whole run first checks for all its programs, because the set-up takes minutes.
-test: $(if $(TESTS),,programs) setup ## check each behaviour once, with real servers (TESTS="options for pytest")
-	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) $(TESTS)
+mutants: setup ## introduce deliberate bugs one by one and check that the tests fail (MUTANTS="names")
+	@$(FOR_TESTS) -- $(VENV)/python tests/mutants/run.py $(MUTANTS)
 
-test-all: $(if $(TESTS),,programs) setup ## the same, and the tests that repeat a check with more seeds, stores and combinations
-	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) --repeats=too $(TESTS)
+##@ Test with other versions
 
 test-latest: tools ## run all tests with the newest dependencies instead of the locked ones
 	@$(SERVICES) setup --latest
@@ -95,22 +116,17 @@ test-oldest-celery: python ## run the tests of Celery's tasks with the oldest Ce
 test-newest-postgres: setup ## run all tests with the newest PostgreSQL of conda-forge
 	@$(FOR_TESTS) --newest-postgres -- $(VENV)/pytest $(PARALLEL) $(TESTS)
 
-test-mysql: setup ## run the tests of MariaDB with MySQL 8.4 of conda-forge
+test-mysql: setup ## run the MariaDB tests against MySQL 8.4 from conda-forge
 	@$(FOR_TESTS) --mysql -- $(VENV)/pytest $(PARALLEL) -k "mariadb or mysql" $(TESTS)
 
 test-rabbitmq4: setup ## run the tests that use the broker with RabbitMQ 4
 	@$(FOR_TESTS) --rabbitmq4 -- $(VENV)/pytest $(PARALLEL) tests/broker tests/integration tests/field $(TESTS)
 
-test-upgrade: setup ## run the integration tests of the previous release on this schema, with members of both releases
-	@$(VENV)/python tests/previous.py .rota/previous
-	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(FOR_TESTS) -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
+##@ Document, measure and release
 
 docs: tools ## build the documentation site in build/site
 	@$(VENV)/python tools/docs_site/build.py build/site
 	@echo "open build/site/index.html"
-
-release: setup ## build the wheel and sdist in dist, check them, try them on each Python of this machine (publishes nothing)
-	@$(VENV)/python tools/release.py dist --install
 
 reference: tools ## write the pages of docs/reference that are generated from the code
 	@$(VENV)/python tools/reference.py
@@ -118,33 +134,30 @@ reference: tools ## write the pages of docs/reference that are generated from th
 screenshots: setup ## take the screenshots of the console for the README
 	@PYTHONPATH="$(CURDIR)/bench" $(SERVICES) run -- $(VENV)/python tools/screenshots/take.py
 
-model: python ## check the protocol in every order of its steps (CASES="names", see tests/model)
-	@$(PYTHON) -B tests/model/cases.py $(CASES)
-
-mutants: setup ## introduce deliberate bugs one by one and check that the tests fail (MUTANTS="names")
-	@$(FOR_TESTS) -- $(VENV)/python tests/mutants/run.py $(MUTANTS)
-
 bench: setup ## run the benchmarks of docs/explanation/performance.md (BENCH="pipeline --rounds 3" runs only bench/pipeline.py)
 	@$(SERVICES) run -- $(VENV)/python bench/$(BENCH_NAME).py $(filter-out $(BENCH_NAME),$(BENCH))
 
-lint: tools view ## run ruff, mypy and the import contracts
-	@$(VENV)/ruff check .
-	@$(VENV)/ruff format --check .
-	@MYPYPATH=.rota/lint $(VENV)/mypy -p rota
-	@MYPYPATH=.rota/lint:tools $(VENV)/mypy compose/demo tools/*.py tools/servers tools/docs_site
-	@MYPYPATH=.rota/lint:tools:compose/demo $(VENV)/mypy tests/chaos/run.py
-	@MYPYPATH=.rota/lint:tools:bench $(VENV)/mypy bench/*.py
-	@PYTHONPATH=.rota/lint $(VENV)/lint-imports
+upgrade: setup ## lock and install the newest versions that pyproject.toml allows
+	@UV_CUSTOM_COMPILE_COMMAND="make upgrade" $(VENV)/uv pip compile -q --upgrade --universal --python-version 3.11 \
+	  --generate-hashes --no-emit-index-url --extra dev pyproject.toml -o requirements-dev.txt
+	@$(SERVICES) setup
+
+release: setup ## build the wheel and sdist in dist, check them, and try them on each installed Python (publishes nothing)
+	@$(VENV)/python tools/release.py dist --install
+
+# Steps that other targets depend on. `make help` does not list them.
+
+python:
+	@command -v $(PYTHON) >/dev/null \
+	  || { test -z "$$ROTA_NO_INSTALL" && apt-get update -qq && apt-get install -y -qq --no-install-recommends python3 python3-venv >/dev/null; } \
+	  || { echo "Python is missing: install python3 3.11 or newer with its venv module" >&2; exit 3; }
+
+tools: python
+	@$(SERVICES) tools
+
+programs: python
+	@$(SERVICES) programs
 
 # Lay out the package as if it were installed, because type checkers do not follow the editable install.
 view: python
 	@$(PYTHON) tools/package_view.py .rota/lint
-
-format: tools ## format the code and apply ruff's safe fixes
-	@$(VENV)/ruff format .
-	@$(VENV)/ruff check --fix .
-
-clean: python ## stop all processes, remove .venv, .rota and all build files
-	@$(PYTHON) tools/stack.py clean
-	@rm -rf .venv build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .coverage
-	@find . -name __pycache__ -type d -prune -exec rm -rf {} +
