@@ -7,7 +7,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "The console serves no metrics, so other alerts cannot fire"
+          summary: "The console serves no metrics, so most other alerts cannot fire"
           description: "Either the console is down, or it cannot reach Postgres. `rota status` shows which."
           runbook_url: docs/guides/alerts.md#rotanometrics
       - alert: RotaDegraded

@@ -4,55 +4,65 @@ nav:
   - Guides:
       - docs/README.md
       - docs/getting-started.md
-      - Write jobs:
-          - docs/guides/submitting.md
-          - docs/guides/files.md
-          - docs/guides/anywhere.md
+      - Write your first jobs:
           - docs/guides/handlers.md
+          - docs/guides/submitting.md
           - docs/guides/scheduling.md
           - docs/guides/retries.md
-          - docs/guides/limits.md
-          - docs/guides/priorities.md
-          - docs/guides/breakers.md
           - docs/guides/effects-once.md
           - docs/guides/writes.md
-          - docs/guides/long-jobs.md
-          - docs/guides/hooks.md
-          - docs/guides/layout.md
+          - docs/guides/testing.md
+      - Add Rota to your project:
+          - docs/guides/django.md
           - docs/guides/fastapi.md
           - docs/guides/flask.md
+          - docs/guides/anywhere.md
+          - docs/guides/hooks.md
+          - docs/guides/layout.md
           - docs/guides/packages.md
-          - docs/guides/django.md
+          - docs/guides/files.md
           - docs/guides/amqp.md
-          - docs/guides/testing.md
-          - docs/examples/shop/README.md
-          - docs/examples/bank/README.md
-          - docs/examples/tickets/README.md
-          - docs/examples/invoices/README.md
-      - Run Rota:
-          - docs/guides/operating.md
-          - docs/guides/console.md
-          - docs/guides/monitoring.md
-          - docs/guides/failures.md
-          - docs/guides/dead-runs.md
-          - docs/guides/backfill.md
-          - docs/guides/needs.md
-          - docs/guides/steps.md
-          - docs/guides/stores.md
-          - docs/guides/postgres-alone.md
-          - docs/guides/broker.md
-          - docs/guides/failover.md
-          - docs/guides/permissions.md
-          - SECURITY.md
-          - docs/guides/reading.md
-          - docs/guides/history.md
-          - docs/guides/replication.md
+      - Move from another system:
           - docs/guides/celery.md
           - docs/guides/celery-schedules.md
           - docs/guides/coming-from.md
           - docs/guides/crontab.md
+      - Control when jobs run:
+          - docs/guides/limits.md
+          - docs/guides/breakers.md
+          - docs/guides/priorities.md
+          - docs/guides/needs.md
+          - docs/guides/order.md
+          - docs/guides/steps.md
+          - docs/guides/long-jobs.md
+      - Go to production:
+          - docs/guides/postgres-alone.md
+          - docs/guides/deploying.md
+          - docs/guides/containers.md
+          - docs/guides/sizing.md
+          - docs/guides/broker.md
+          - docs/guides/permissions.md
+          - docs/guides/monitoring.md
+          - docs/guides/failover.md
+          - docs/guides/stores.md
+          - docs/guides/replication.md
+          - SECURITY.md
+      - Operate and troubleshoot:
+          - docs/guides/operating.md
+          - docs/guides/console.md
+          - docs/guides/failures.md
+          - docs/guides/dead-runs.md
+          - docs/guides/backfill.md
+          - docs/guides/alerts.md
+          - docs/guides/reading.md
+          - docs/guides/history.md
           - docs/guides/upgrading.md
           - docs/guides/*
+      - Examples:
+          - docs/examples/shop/README.md
+          - docs/examples/bank/README.md
+          - docs/examples/tickets/README.md
+          - docs/examples/invoices/README.md
   - Reference:
       - docs/reference/python.md
       - docs/reference/cli.md
