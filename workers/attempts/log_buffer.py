@@ -1,7 +1,7 @@
 """The log of an attempt: its first and its last lines, which the store keeps with the error if the attempt fails.
 
-Most attempts succeed, so adding a line only copies bytes. Masking and JSON wait until a failure. The bytes can be in memory that
-another process shares, which then reads them even after a kill.
+Most attempts succeed after a few short lines, so a buffer only collects those. It packs further lines into bytes, and masking and JSON
+wait until a failure. The bytes can be in memory that another process shares, which then reads them even after a kill.
 """
 
 from __future__ import annotations
@@ -9,8 +9,10 @@ from __future__ import annotations
 import json
 import re
 import threading
+from collections import deque
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
@@ -26,7 +28,9 @@ ROOM = 3
 """A buffer needs this many times the size of its log."""
 END = b"\xfd"
 """Follows the last line. UTF-8 never has this byte, nor the two that end a field and a line."""
-_LINE = b"%d\xfe%d\xfe%b\xfe%b\xfe%b\xff" + END
+FEW, SHORT = 32, 250
+"""Up to this many lines, of up to this many characters, wait before they are packed."""
+_LINE = b"%d\xfe%d\xfe%b\xfe%b\xff" + END
 _COLOURS = re.compile(r"\x1b\[[0-9;]*m")
 
 
@@ -43,39 +47,52 @@ class Line(NamedTuple):
 class LogBuffer:
     """Keeps the first third of `size` bytes of lines, and at least the last `size` bytes. Threads can share it, but forks cannot."""
 
-    __slots__ = ("_count", "_depth", "_end", "_head", "_lock", "data", "size")
+    __slots__ = ("_count", "_depth", "_end", "_few", "_head", "_lock", "_unpacked", "data", "size")
 
     def __init__(self, size: int, shared: memoryview | None = None) -> None:
         self.size, self.data = size, bytearray() if shared is None else shared
         self._count = self._end = self._head = 0
         self._lock, self._depth = threading.RLock(), forks.depth
+        self._unpacked: deque[tuple[float, str, str, str]] = deque()
+        self._few = FEW if shared is None else 0
 
-    def add(self, at: float, level: str, logger: str, message: str, *, open_end: bool = False) -> None:
+    def add(self, at: float, level: str, logger: str, message: str, open_end: bool = False) -> None:  # noqa: FBT001, FBT002 - faster
         """open_end: the line is not finished, so the next one replaces it."""
-        size, data = self.size, self.data
-        if self._depth != forks.depth:
-            return
+        if len(self._unpacked) < self._few and len(message) <= SHORT and not open_end:
+            self._unpacked.append((at, level, logger, message))
+        elif self._depth == forks.depth:
+            with self._lock:
+                while self._unpacked:
+                    self._pack(*self._unpacked.popleft())
+                self._pack(at, level, logger, message, open_end)
+
+    def _pack(self, at: float, level: str, logger: str, message: str, open_end: bool = False) -> None:  # noqa: FBT001, FBT002 - as above
+        size, data, end = self.size, self.data, self._end
         if len(message) > size >> 3:
             message = masked(message, size >> 3)
-        text = message.encode(errors="replace")
-        with self._lock:
-            self._count += 1
-            line = _LINE % (self._count, at * 1e6, level.encode()[:20], logger.encode(errors="replace")[:100], text)
-            end = self._end
-            if end + len(line) > ROOM * size:
-                last = bytes(data[end - size : end]).partition(b"\xff")[2]
-                data[self._head : (end := self._head + len(last))] = last
-            data[end : end + len(line)] = line
-            if open_end:
-                self._end, self._count = end, self._count - 1
-                return
-            self._end = end = end + len(line) - 1
-            if not self._head or end < size // 3:
-                self._head = end
+        line = _LINE % (self._count + 1, int(at * 1e6), _names(level, logger), message.encode("utf-8", "replace"))
+        if end + len(line) > ROOM * size:
+            last = bytes(data[end - size : end]).partition(b"\xff")[2]
+            data[self._head : (end := self._head + len(last))] = last
+        data[end : end + len(line)] = line
+        if open_end:
+            self._end = end
+            return
+        self._count += 1
+        self._end = end = end + len(line) - 1
+        if not self._head or end < size // 3:
+            self._head = end
 
     def lines(self) -> list[Line]:
         with self._lock:
+            while self._unpacked:
+                self._pack(*self._unpacked.popleft())
             return parse(bytes(self.data))
+
+
+@lru_cache(maxsize=256)
+def _names(level: str, logger: str) -> bytes:
+    return b"%b\xfe%b" % (level.encode()[:20], logger.encode(errors="replace")[:100])
 
 
 class ReadLog(NamedTuple):

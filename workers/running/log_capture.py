@@ -34,6 +34,8 @@ HANDLING: ContextVar[bool] = ContextVar("handling", default=False)
 
 _filtered: WeakKeyDictionary[logging.LogRecord, list[Any]] = WeakKeyDictionary()
 """The answers of the handlers whose filters have dropped or replaced a record."""
+_any_filter: list[bool] = []
+"""Empty until a filter has done so. It is faster to test than `_filtered`."""
 _creating = forks.free_in_forks()
 _USUAL = frozenset(vars(logging.LogRecord("", 0, "", 0, "", None, None)))
 _REPEATS_THE_ERROR = frozenset({"celery.app.trace", "django.tasks", "django_tasks"})
@@ -58,7 +60,8 @@ def _wrap_logging() -> None:
         attempt = getattr(CURRENT.get(), "_attempt", only)
         if not size or attempt is None or attempt.over is not False:
             return call_handlers(logger, record)
-        extra = vars(record).keys() - _USUAL if len(vars(record)) > len(_USUAL) else ()
+        values = record.__dict__
+        extra = values.keys() - _USUAL if len(values) > len(_USUAL) else ()
         before = only and HANDLING.set(True)
         try:
             return call_handlers(logger, record)
@@ -66,7 +69,7 @@ def _wrap_logging() -> None:
             if before:
                 HANDLING.reset(before)
             try:
-                if kept := _after_filters(logger, record) if _filtered else record:
+                if kept := _after_filters(logger, record) if _any_filter and _filtered else record:
                     _add(attempt, kept, extra)
             except Exception:  # noqa: BLE001, S110 - a record can contain anything, and must not fail a run
                 pass
@@ -77,6 +80,7 @@ def _wrap_logging() -> None:
             return True
         verdict: Any = ask_filters(handler, record)
         if verdict is not record and (not verdict or isinstance(verdict, logging.LogRecord)):
+            _any_filter[:] = [True]
             _filtered.setdefault(record, []).append(verdict)
         return verdict
 
@@ -96,7 +100,7 @@ def _after_filters(logger: logging.Logger | None, record: logging.LogRecord) -> 
 def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str]) -> None:
     if record.name in _REPEATS_THE_ERROR:
         return
-    if extra or record.exc_info or type(record.msg) is not str or (message := vars(record).get("message")) is None:
+    if extra or record.exc_info or type(record.msg) is not str or (message := record.__dict__.get("message")) is None:
         message = _text(record, extra)
     if attempt.log is None:
         with _creating:

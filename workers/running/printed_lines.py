@@ -54,9 +54,11 @@ def _shown(line: bytes) -> str:
 
 def write_all(descriptor: int, data: bytes) -> None:
     """A worker goes on if nobody reads its output."""
-    with suppress(OSError):
+    try:
         while data:
             data = data[os.write(descriptor, data) :]
+    except OSError:
+        return
 
 
 # In the worker.
@@ -129,6 +131,9 @@ class _Tee(io.BufferedIOBase):
 
     def write(self, data: Any) -> int:
         data, forked = bytes(data), self._depth != forks.depth
+        if log_capture.HANDLING.get() and not (forked or self._unwritten):  # the log gets this line as a record
+            write_all(self._worker, data)
+            return len(data)
         self._unwritten.append(data)
         if b"\n" in data or len(data) + len(self._unwritten) > _LONGEST >> 4:
             self.flush()
@@ -138,8 +143,9 @@ class _Tee(io.BufferedIOBase):
         return len(data)
 
     def flush(self) -> None:
-        parts, self._unwritten = self._unwritten, []
-        write_all(self._worker if self._depth == forks.depth else self._number, b"".join(parts))
+        if self._unwritten:
+            parts, self._unwritten = self._unwritten, []
+            write_all(self._worker if self._depth == forks.depth else self._number, b"".join(parts))
 
 
 _tees: list[tuple[io.TextIOWrapper, _Tee]] = []
