@@ -243,25 +243,28 @@ class Steps:
             if why := self._why_not(name):
                 raise NoRetry(f"step {name!r} cannot begin, because {why}")
             self._used.add(name)
+            self._busy += 1
         try:
-            with self._counted():
-                yield
+            yield
         except BaseException:
             self._used.discard(name)
             raise
+        finally:
+            with TURN:
+                self._busy -= 1
 
     def _why_not(self, name: str) -> str | None:
         attempt, outer = self._attempt, IN_STEP.get()
-        causes = {
-            "the run has already used that name: give each step its own, for example with the id of its item": name
-            in self._used,
-            "it is inside another step: call it from the handler": outer is not None and outer.whole is attempt,
-            "a ctx.transaction() is open: open it inside the step's function": attempt.block is not None,
-            "a ctx.write or ctx.follow outside the steps is pending, which each resume would record again: "
-            "move it into a step, or below the last one": bool(attempt.pending),
-            _ACTED: attempt.acted,
-        }
-        return next((why for why, holds in causes.items() if holds), None)
+        if name in self._used:
+            return "the run has already used that name: give each step its own, for example with the id of its item"
+        if outer is not None and outer.whole is attempt:
+            return "it is inside another step: call it from the handler"
+        if attempt.block is not None:
+            return "a ctx.transaction() is open: open it inside the step's function"
+        if attempt.pending:
+            pending = "a ctx.write or ctx.follow outside the steps is pending, which each resume would record again"
+            return f"{pending}: move it into a step, or below the last one"
+        return _ACTED if attempt.acted else None
 
     def _read(self, *, awaited: bool) -> Work[dict[str, Step]]:
         """The stored steps by name. Only the first call asks the store."""

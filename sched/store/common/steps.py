@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.durations import shifted
 from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import id_range
 from rota.sched.base.storable import loads
 from rota.sched.model.steps import FOREVER, Step, signalled
 from rota.sched.store.common.find_job import Finding, find_job
@@ -90,10 +91,14 @@ def send_signal(
     """Raises NotFound, Refused or Conflict unless the job gets the signal."""
 
     def steps() -> Steps[Signalled]:
+        span = id_range(target)
+        by_id = sender is None and span is not None and span.low == target  # that needs no search, unless it fails
+        if by_id and (verdict := (yield from store.add_signal(target, tick, signal))) in {"sent", "duplicate"}:
+            return signalled(verdict, target, tick, signal)
         job_id = yield from find_job(store, target, sender)
         return signalled((yield from store.add_signal(job_id, tick, signal)), job_id, tick, signal)
 
-    return Transaction("signal", steps, pinned=True)
+    return Transaction("signal", steps, pinned=True, single=True)
 
 
 @transaction(reads=True)

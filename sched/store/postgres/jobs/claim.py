@@ -114,7 +114,8 @@ select now(), extract(epoch from next.at - clock_timestamp())::float8,
   (select json_object_agg(name, cap) from rota.queue where not paused),
   array(select id from rota.member where kind = 'scheduler' and state = 'live'),
   exists (select from rota.member where state = 'live' and stats -> 'running' > '0'),
-  exists (select from rota.order_line), exists (select from rota.order_note where due_at <= now())
+  exists (select from rota.order_line), exists (select from rota.order_note where due_at <= now()),
+  exists (select from rota.step where ended_at is null)
 from me, next
 """
 
@@ -209,8 +210,10 @@ def _claim(store: Base, me: SchedulerState, closed: Collection[str], limit: int)
     if told and me.idle and me.next_at and limit:
         me.next_at = 0.0  # so the next claim polls, however many notifications follow
         yield from _walk(me, me.due, CLAIM, limit)
+        if me.any_asleep and not me.moved:  # a signal may have woken a run
+            yield from _walk(me, me.ready, READY, limit)
         if me.moved:
-            me.moved = me.claimed >= limit
+            me.moved = max(me.claimed, len(me.taken)) >= limit
             return _claimed(me, limit, pacing.HEAD_START, busy=False, polled=False)
     if me.idle or time.monotonic() >= me.poll_at:
         wait, busy = yield from _poll(me, closed, deaf=not store.listening)
@@ -248,7 +251,7 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[t
     poll, ended = pacing.Poll(*rows[0]), time.monotonic()
     me.latest, me.any_held, me.any_free = poll.now, poll.any_held, poll.any_free
     pacing.plan_polls(me, poll, began, ended, deaf=deaf, any_closed=bool(closed))
-    me.any_line = poll.any_line or poll.any_note
+    me.any_line, me.any_asleep = poll.any_line or poll.any_note, poll.any_asleep
     if poll.any_note:  # the next claim reads the notes, and then polls for the jobs that have got their turn
         me.poll_at = me.quiet_at = 0.0
     pacing.move_watermarks(me, poll, names.queues)

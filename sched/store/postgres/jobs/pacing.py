@@ -71,6 +71,8 @@ class SchedulerState:
     """Whether a schedule can continue, because its runs have ended."""
     any_line: bool = False
     """Whether an order key is in use."""
+    any_asleep: bool = False
+    """Whether a run may be waiting for a signal."""
     turn_at: float = 0.0
     """The time when held runs may start next."""
     bookmarks: Bookmarks = field(default_factory=Bookmarks)
@@ -171,6 +173,7 @@ class Poll(NamedTuple):
     schedulers: the ids of the live schedulers.
     any_running: whether a worker executes a run.
     any_line, any_note: whether an order key is in use, and whether the line of one has changed.
+    any_asleep: as in `SchedulerState`.
     """
 
     now: datetime
@@ -184,6 +187,7 @@ class Poll(NamedTuple):
     any_running: bool
     any_line: bool = False
     any_note: bool = False
+    any_asleep: bool = False
 
 
 def reads_from(me: SchedulerState, began: float) -> datetime | None:

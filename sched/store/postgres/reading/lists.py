@@ -49,6 +49,9 @@ COUNTED = 10_000
 COUNTED_DEAD = 1_000
 """Counts of a queue's dead runs stop here."""
 
+COUNTED_ASLEEP = 1_000
+"""Exact counts of sleeping runs stop here."""
+
 LATE = "interval '5 min'"
 """A day of history is late this long after it should have been dropped. By then, several rounds of maintenance have failed."""
 
@@ -166,7 +169,7 @@ select state, sum(n)::int, round(extract(epoch from clock_timestamp() - min(begu
 from (select state, queue, count(*) as n, min(begun_at) as begun_at from (
   select state, queue, begun_at from rota.run where {ALIVE}
   union all (select {SHOWN_STATE}, queue, begun_at from rota.run
-    where claimed_at > (select clock_timestamp()) and ready_at is distinct from {HELD} order by claimed_at limit {COUNTED + 1})
+    where claimed_at > (select clock_timestamp()) and ready_at is distinct from {HELD} order by claimed_at limit {COUNTED_ASLEEP + 1})
   ) r group by state, queue) x
 group by state
 """
@@ -252,6 +255,9 @@ def status(store: Base) -> Steps[StatusView]:
     runs = {state: (n, oldest) for state, n, oldest, _ in alive}
     held = yield from _count("run", f"ready_at = {HELD}")
     runs["held"] = held.n, None
+    if many_asleep := runs.get(SLEEPING, (0, None))[0] > COUNTED_ASLEEP:
+        others = sum(n for state, (n, _) in runs.items() if state != SLEEPING)
+        runs[SLEEPING] = max(runs[SLEEPING][0], (yield from _estimate("run")) - others), None
     queues = yield from _read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
     deaths = [death for queue in queues if (death := queue.pop("last_death"))]
     walk = _Walk(owners, {member: stats.get("seen", {}) for member, stats in live.items()})
@@ -277,7 +283,7 @@ def status(store: Base) -> Steps[StatusView]:
             *(f"queues.{queue['name']}.dead" for queue in queues if queue["dead"] >= COUNTED_DEAD),
             *["dead"] * dead.estimated,
             *["runs.held"] * held.estimated,
-            *["runs.sleeping"] * (runs.get(SLEEPING, (0, None))[0] > COUNTED),
+            *["runs.sleeping"] * many_asleep,
         ],
         deaths=deaths,
         days=days,
@@ -398,8 +404,13 @@ def _total(table: str, n: int) -> Steps[_Total]:
     """The number of rows, or the planner's estimate if there are more than COUNTED."""
     if n <= COUNTED:
         return _Total(n, estimated=False)
+    return _Total(max(n, (yield from _estimate(table))), estimated=True)
+
+
+def _estimate(table: str) -> Steps[int]:
+    """The planner's estimate of the number of rows."""
     ((estimate,),) = yield Query("select reltuples::bigint from pg_class where oid = %s::regclass", [f"rota.{table}"])
-    return _Total(max(n, int(estimate)), estimated=True)
+    return int(estimate)
 
 
 def _count_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[tuple[dict[str, int], list[str]]]:
