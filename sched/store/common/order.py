@@ -30,11 +30,14 @@ ROUNDS = 50
 _END = 2**63 - 1
 
 
-class Lines(OrderKeys, Protocol):
+class Lines(Protocol):
     """The statements that a store provides for order keys."""
 
     swept_line: str
     """The key after which the next sweep of this process continues."""
+
+    def places_of(self, ids: Sequence[str]) -> Steps[list[Place]]:
+        """As in `OrderKeys`."""
 
     def lock_lines(self, added: Mapping[str, int]) -> Steps[dict[str, int]]:
         """Locks lines in the order of their keys, and adds these numbers to their last positions. Returns the new last positions."""
@@ -205,7 +208,7 @@ def blocked_lines(store: Lines) -> Steps[Row]:
     """The `blocked_keys` of a `StatusView`."""
     dead = yield from store.dead_places(COUNTED + 1)
     longest = sorted(dead, key=lambda each: (each[0].position - each[1], each[0].order_key))[:LISTED]
-    listed = []
+    listed: list[Row] = []
     for place, _ in longest:
         behind = yield from _behind(store, place)
         listed.append({"order_key": place.order_key, "job_id": place.job_id, "behind": behind})

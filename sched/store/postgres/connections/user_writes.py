@@ -44,7 +44,7 @@ _KEPT = (
 """The settings that RESET ALL leaves alone, or takes away from a group."""
 _ROTAS = (
     "add_(job|run|history|queue)_event|react_to_death|keep_(waiting|runner)|check_redrive|move_ties|tell_end|canonical_json|submit"
-    "|send_notice|notify_at_commit|with_few_logs|wake_for_signal|add_signal|signal"
+    "|send_notice|notify_at_commit|with_few_logs|wake_for_signal|add_signal|signal|leave_line|end_in_line|check_order"
 )
 """Rota's functions. A role named `rota` creates its own in the same schema."""
 _SESSION = f"""select {", ".join(f"current_setting('{name}')" for name in _KEPT)} where exists (
