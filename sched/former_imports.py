@@ -1,4 +1,7 @@
-"""Former paths of modules, which programs and stores of other people import. Each leads to the same module as its present path."""
+"""Keeps the old import paths of moved modules working, for users' programs and third-party stores.
+
+Importing an old path returns the same module object as importing the current path.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +79,7 @@ MOVED = {f"rota.{old}": f"rota.{new}" for old, new in _RENAMED.items()} | {
 
 
 class Finder:
-    """Finds and loads the modules in MOVED. Python asks it only for modules that no other finder has."""
+    """An import hook for the modules in MOVED. Python uses it only if no other finder has found the module."""
 
     @classmethod
     def find_spec(cls, name: str, *_: object) -> ModuleSpec | None:

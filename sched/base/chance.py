@@ -1,12 +1,12 @@
-"""Rota's own random numbers, for jitter and lots.
+"""Rota's own random number generator, for jitter and other random choices.
 
-The functions of the module `random` share one generator with the user's code. Rota's threads would take numbers out of a sequence that
-a handler has seeded, and that seed would give all workers the same jitter.
+The functions of the module `random` share one generator with the user's code. If Rota used them, its threads would take
+numbers out of a sequence that a handler has seeded, and the handler's seed would give all workers the same jitter.
 """
 
 import os
 import random
 
-CHANCE = random.Random()  # noqa: S311 - no secret
+CHANCE = random.Random()  # noqa: S311 - not used for secrets
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=CHANCE.seed)

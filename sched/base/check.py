@@ -1,4 +1,4 @@
-"""The result of a check of `rota doctor`, which stores and brokers both give."""
+"""The result of one check of `rota doctor`. Both stores and brokers return such results."""
 
 from __future__ import annotations
 
@@ -8,7 +8,11 @@ from typing import Any, Literal
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One result of `rota doctor`. A remedy is dropped if the state is ok. `figures` are for scripts."""
+    """One result of `rota doctor`.
+
+    remedy: what the operator should do. It is cleared if the state is ok.
+    figures: the numbers behind the text, for scripts that read the JSON output.
+    """
 
     name: str
     state: Literal["ok", "warning", "failed"]

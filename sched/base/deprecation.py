@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 outlet: ContextVar[Callable[[str], None] | None] = ContextVar("outlet", default=None)
-"""Receives the text instead of Python's warnings. Commands and members set it, because Python hides a DeprecationWarning."""
+"""A function that receives warnings in place of Python's `warnings` module.
+
+Commands, schedulers and workers set it, because Python hides a DeprecationWarning by default.
+"""
 
 
 def warn(old: str, remedy: str) -> None:
@@ -26,7 +29,7 @@ def warn(old: str, remedy: str) -> None:
 
 
 def warn_user(text: str, category: type[Warning] = UserWarning) -> None:
-    """Warns through the outlet, or else with a Python warning that points at the nearest caller outside of Rota."""
+    """Passes a warning to `outlet`. If that is not set, issues a Python warning for the nearest caller outside Rota."""
     if (report := outlet.get()) is not None:
         report(text)
         return
@@ -38,5 +41,8 @@ def warn_user(text: str, category: type[Warning] = UserWarning) -> None:
 
 @lru_cache(maxsize=1000)
 def log_once(text: str) -> None:
-    """The outlet of members. A service may send the same old name with each of its commands."""
+    """Logs each distinct warning once. Schedulers and workers use this function as their `outlet`.
+
+    Otherwise a service that sends a deprecated name with each of its commands would flood the log.
+    """
     log.warning("%s", text)

@@ -1,7 +1,7 @@
 """Parses and formats durations, instants, sizes and counts.
 
-A duration is a number of seconds, a `timedelta`, or text. time_syntax.py has the texts of instants. Python,
-the command line and AMQP all use these functions, so they accept the same values.
+A duration is a number of seconds, a `timedelta`, or text. time_syntax.py defines the text forms of instants. The Python
+API, the command line and AMQP commands all use these functions, so they accept the same values.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def is_bare(text: str) -> bool:
 
 
 def read_duration(text: str) -> float:
-    """Returns the seconds of a text. Raises ValueError with the cause and the remedy.
+    """Parses a duration into seconds. Raises ValueError with the cause and the remedy.
 
     >>> [read_duration(text) for text in ("1h30m", "5 min", "500ms", "1 day 02:00:00", "PT90S")]
     [5400.0, 300.0, 0.5, 93600.0, 90.0]
@@ -109,7 +109,7 @@ def seconds(value: float | str | timedelta, what: str) -> float:
 
 
 def delay_seconds(value: float | str | timedelta, what: str) -> float:
-    """As `seconds`, for the delay of a job. Also warns about a number that is probably a Unix time."""
+    """Like `seconds`, for the delay of a job. Also warns about a number that is probably a Unix time."""
     found = seconds(value, what)
     if isinstance(value, int | float) and 1.5e9 < value < 2.5e9:
         _doubt(str(int(value)), what)
@@ -127,7 +127,10 @@ def _number(value: object) -> float:
 
 
 def _doubt(digits: str, what: str) -> None:
-    """Warns if a number looks like a time, or like milliseconds: whole thousands that are no usual number of hours or days."""
+    """Warns if a number of seconds was probably meant as milliseconds, a date or a Unix time.
+
+    A multiple of 1000 looks like milliseconds, unless it is also a usual number of hours or days, such as 18000.
+    """
     number = float(digits)
     usual = any(number % UNITS[unit] == 0 and number <= most * UNITS[unit] for unit, most in (("h", 48), ("d", 366)))
     if usual or number < 5000:
@@ -216,7 +219,7 @@ def rfc3339(value: datetime) -> str:
 
 
 def shifted(at: str, seconds: float) -> str:
-    """The time that many seconds later, within the years 1 to 9999."""
+    """Returns the time that is `seconds` after `at`, clamped to the years 1 to 9999."""
     try:
         return rfc3339(datetime.fromisoformat(at) + timedelta(seconds=seconds))
     except OverflowError:

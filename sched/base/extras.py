@@ -1,7 +1,8 @@
-"""Optional parts: Rota's extras with the commands that install them, and the stores and brokers of other packages.
+"""Finds optional packages: Rota's extras, and plugins that provide further stores and brokers.
 
-Rota is not on a package index, so its name there may belong to a stranger. The command therefore names the extra's own packages.
-It leaves Rota as it is, whether Rota came from a clone, a git URL or a wheel.
+If an extra is missing, the error suggests a command that installs it. Rota is not on a package index, so the name
+`rota` there may belong to a stranger. The command therefore names the packages that the extra requires, and not
+`rota[extra]`. It leaves Rota itself untouched, whether Rota came from a clone, a git URL or a wheel.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ def modules(extra: Extra) -> list[str]:
 
 
 def installed(extra: Extra) -> bool:
-    """Whether all packages of an extra are there. Imports none of them."""
+    """Whether all packages of an extra are installed. Imports none of them."""
     return all(find_spec(module) for module in modules(extra))
 
 
@@ -56,7 +57,10 @@ _FOUND: dict[tuple[str, str], EntryPoint] = {}
 
 
 def find_plugin(group: str, name: str) -> Any:
-    """The object of an entry point, or None. Remembers each hit, because a search reads a file of every installed package."""
+    """Loads the object of an entry point, or returns None if there is no such entry point.
+
+    Caches each entry point that it finds, because a search reads a file of every installed package.
+    """
     if (group, name) not in _FOUND:
         if (entry := next(iter(entry_points(group=group, name=name)), None)) is None:
             return None

@@ -1,4 +1,4 @@
-"""Keeps the garbage collector out of Rota's imports."""
+"""Pauses the garbage collector while Rota imports modules."""
 
 from __future__ import annotations
 
@@ -12,7 +12,11 @@ if TYPE_CHECKING:
 
 @contextmanager
 def uncollected() -> Iterator[None]:
-    """An import makes enough objects for a full collection. In a fork, that copies all memory of the parent, which takes longer than the import."""
+    """Disables the garbage collector for a block that imports modules.
+
+    An import creates enough objects to trigger a full collection. In a forked process, a full collection touches, and
+    thus copies, all memory shared with the parent. That takes longer than the import itself.
+    """
     enabled = gc.isenabled()
     gc.disable()
     try:

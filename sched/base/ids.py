@@ -1,7 +1,8 @@
 """Job ids, partitions, and the names of runs. Pure.
 
-Clients generate job ids, so they can safely send a submit without a key again. An id is a UUIDv7, and its last byte determines
-the job's partition. A run is named after its job and its tick: `JOB@SCHEDULED_FOR`.
+Clients generate job ids, so a client can safely repeat a submit even if it has no idempotency key. An id is a UUIDv7.
+Its last byte determines the job's partition, the unit by which schedulers divide the jobs among themselves. A run is
+named after its job and its tick, the time for which it is scheduled: `JOB@SCHEDULED_FOR`.
 """
 
 from __future__ import annotations
@@ -41,10 +42,11 @@ class RunKey(NamedTuple):
 def new_job_id() -> str:
     """Returns a new UUIDv7 (RFC 9562): 48 bits of this host's clock in milliseconds, a counter of 12 bits, and 62 random bits.
 
-    No code relies on the time in an id. The counter keeps the short ids of one batch apart.
+    No code relies on the time in an id. The counter makes the short ids (see `short`) of jobs from the same millisecond
+    differ.
     """
     ms, random = f"{time.time_ns() // 1_000_000 & (1 << 48) - 1:012x}", os.urandom(10)
-    digits, count = random.hex(), next(_COUNTER) + os.getpid() * 1597  # forked processes share the counter's start
+    digits, count = random.hex(), next(_COUNTER) + os.getpid() * 1597  # forked processes inherit the same counter
     return f"{ms[:8]}-{ms[8:]}-7{count & 0xFFF:03x}-{'89ab'[random[0] & 3]}{digits[5:8]}-{digits[8:]}"
 
 
@@ -66,7 +68,7 @@ def check_name(value: str, what: str) -> str:
 
 
 def name_of_path(path: str) -> str:
-    """Returns the name of a handler for a dotted path. A path that is too long or not ASCII ends in a hash.
+    """Returns the handler name for a dotted path. If the path is too long or not ASCII, the name ends in a hash.
 
     >>> name_of_path("shop.jobs.send")
     'shop-jobs-send'
@@ -95,7 +97,8 @@ def id_range(text: str) -> IdRange | None:
 def split_run(text: str) -> tuple[str, str | None]:
     """Splits `JOB@T` into the job and its tick in canonical form. The tick is None if `text` names only a job.
 
-    A key can contain `@`, too. So T has to begin with a date, unless JOB is an id. Raises UsageError unless T is a valid time.
+    JOB may be an idempotency key, which can itself contain `@`. So T counts as a tick only if it begins with a date, or
+    if JOB is a job id. In these cases, raises UsageError if T is not a valid time.
     """
     check_target(text)
     job, _, tick = text.rpartition("@")
@@ -105,7 +108,10 @@ def split_run(text: str) -> tuple[str, str | None]:
 
 
 def key_or_run(text: str) -> bool:
-    """Whether only the store can tell a key from a run, as for `report@2026-12-01`. After a job's id, `@` always marks a run."""
+    """Whether `text` could be either an idempotency key or a run, so that the caller has to look it up in the store.
+
+    An example is `report@2026-12-01`. After a job id, `@` always marks a run.
+    """
     check_target(text)
     job, _, tick = text.rpartition("@")
     return bool(job and _DATE.match(tick) and not _OWN_ID.fullmatch(job))

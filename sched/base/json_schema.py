@@ -1,10 +1,12 @@
 """Checks JSON values and explains errors: the place, the value, and what to give instead. Pure.
 
-`check_json` rejects values that JSON or the store cannot hold, and `as_json` converts dates, UUIDs and other types to JSON. `fault`
-validates a value against a JSON Schema. It supports the keywords that the schemas of messages and handlers use. General validators report "is not valid under any of the given schemas" for `anyOf`, while
-`fault` finds the branch that the user probably meant.
+`check_json` rejects values that JSON or the store cannot hold, and `as_json` converts dates, UUIDs and other types to
+JSON. `fault` validates a value against a JSON Schema. It supports the keywords that the schemas of messages and
+handlers use. General validators report "is not valid under any of the given schemas" for `anyOf`, while `fault` finds
+the branch that the user probably meant.
 
-Both stop at the first error, and check a value before its members. So a list of 250,000 wrong items costs no more than one.
+`check_json` and `fault` stop at the first error, and check a value before its members. So a list of 250,000 wrong items
+costs no more than a list of one.
 """
 
 from __future__ import annotations
@@ -30,10 +32,10 @@ _DEEPEST = 64
 _WIDEST = 1024
 """The largest whole number, in bits."""
 _EXACT = 2**53
-"""From here on, a float stands for several whole numbers."""
+"""From this size on, floats can no longer represent every whole number."""
 
 UNSET = "rota:unset"
-"""A key that any object may have: it names the fields of a model that are not set (`handlers/conversion.py`)."""
+"""A reserved key that any object may have. It lists the unset fields of a model (`handlers/conversion.py`)."""
 
 
 def is_simple(value: object) -> bool:
@@ -86,7 +88,7 @@ def _check_number(value: object, path: str) -> None:
 def as_json(value: Any, path: str) -> Any:
     """Returns the JSON for a value: text for a date, UUID or Decimal, an object for a dataclass or pydantic model.
 
-    Raises UsageError if there is none. `path` is the name of the value in the message.
+    Raises UsageError if the value cannot be converted. `path` is the name of the value in the message.
     """
     try:
         check_json(value, path)
@@ -94,7 +96,7 @@ def as_json(value: Any, path: str) -> Any:
         from pydantic_core import to_jsonable_python  # noqa: PLC0415 - most values are JSON already
 
         read: dict[int, list[Any]] = {}
-        _check_size(value, path, read)  # a generator may have no end
+        _check_size(value, path, read)  # a generator may be endless
         try:
             converted = to_jsonable_python(_with_items(value, read) if read else value)
         except (ValueError, RecursionError):
@@ -113,7 +115,7 @@ def _check_size(value: object, path: str, read: dict[int, list[Any]] | None = No
 
 
 def _with_items(value: Any, read: Mapping[int, list[Any]]) -> Any:
-    """A value with the items of its iterators in their places."""
+    """Returns a copy of a value in which each iterator is replaced by the items that `least_size` read from it."""
     value = read.get(id(value), value)
     if isinstance(value, dict):
         return {key: _with_items(each, read) for key, each in value.items()}
@@ -143,7 +145,7 @@ class Format(NamedTuple):
 
 
 _INSTANT = r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:[0-5]\d(\.\d{1,6})?)?([Zz]|[+-]\d\d:?\d\d)"
-"""Narrower than `instant`: a handler's argument has to arrive unchanged."""
+"""Accepts fewer forms than `instant`, which would drop extra digits: a handler's argument must arrive unchanged."""
 _DAYS = r"([0-2]?\d{1,6}Y)?(\d{1,6}W)?(\d{1,8}D)?"
 _HOURS = r"(\d{1,8}H)?(\d{1,8}M)?(\d{1,8}(\.\d{1,6})?S)?"
 
@@ -280,9 +282,9 @@ def fault(schema: Mapping[str, Any], value: Any) -> Fault | None:
 
 
 def rounded(schema: Mapping[str, Any], value: Any) -> Fault | None:
-    """Returns the first number in a valid value that cannot get the type of its schema, int or float, without a change.
+    """Returns a fault for the first number in a valid value that would change when converted to its schema's type.
 
-    This includes each large float for an int, because the parser may already have rounded it.
+    The type is int or float. Every large float for an int counts, because the JSON parser may already have rounded it.
     """
     if not schema or not (isinstance(value, list | dict) or (_is_number(value) and abs(value) >= _EXACT)):
         return None
@@ -300,14 +302,17 @@ def rounded(schema: Mapping[str, Any], value: Any) -> Fault | None:
 
 
 def _is_float(number: int) -> bool:
-    """Whether a number is a float, or is written like one. Postgres returns 1e300 as a whole number."""
+    """Whether a whole number equals a float, exactly or in the float's shortest decimal form.
+
+    The second case arises because Postgres returns 1e300 as a whole number.
+    """
     return abs(number) <= sys.float_info.max and number in {float(number), Decimal(repr(float(number)))}
 
 
 def linked(schema: Mapping[str, Any]) -> Mapping[str, Any]:
     """Returns a schema for `fault`, in which each `$ref` is replaced by the entry of `$defs` itself.
 
-    The result contains itself if a type does, such as a tree.
+    For a recursive type, such as a tree, the result is a cyclic structure.
     """
     entries = schema.get("$defs")
     if entries is None:
@@ -323,7 +328,7 @@ def linked(schema: Mapping[str, Any]) -> Mapping[str, Any]:
             return {key: link(each) for key, each in part.items() if key != "$defs"}
         name = part["$ref"].rpartition("/")[2]
         if name not in found:
-            found[name] = {}  # comes first, because the entry can refer to itself
+            found[name] = {}  # registered before it is filled, because the entry can refer to itself
             found[name].update(link(entries[name]))
         return found[name]
 
@@ -388,7 +393,7 @@ def _wanted(schema: Mapping[str, Any]) -> str:
 
 
 def _either(branches: Sequence[Mapping[str, Any]]) -> str:
-    """Describes a choice. Several objects with required members are summed up by the first of these members."""
+    """Describes the alternatives of `anyOf`. If several are objects, names each by its first required member."""
     first = [repr(each["required"][0]) for each in branches if each.get("required")]
     if len(first) < 2:
         return " or ".join(dict.fromkeys(map(_wanted, branches)))

@@ -1,4 +1,4 @@
-"""Finds out that a value is too large for a limit, before anything converts, copies or prints all of it. Pure."""
+"""Detects cheaply that a value exceeds a size limit, before any code converts, copies or prints all of it. Pure."""
 
 from __future__ import annotations
 
@@ -14,15 +14,17 @@ _TEXTS, _MAPPINGS = (str, bytes, bytearray), (dict, Mapping)
 
 
 def least_size(value: object, limit: int, *, objects: bool = True, read: dict[int, list[Any]] | None = None) -> int:
-    """Returns a size in bytes that the JSON of a value has at least. Stops as soon as that is above `limit`.
+    """Returns a lower bound for the size of a value's JSON, in bytes. Stops as soon as the bound exceeds `limit`.
 
-    objects: whether dataclasses and pydantic models count with their fields.
-    read: receives the items of each iterator, by its id. Without it, iterators stay unread.
+    objects: whether to count the fields of dataclasses and pydantic models.
+    read: if given, iterators are consumed, and this dict receives their items under the `id` of each iterator.
+        Otherwise iterators are left untouched.
 
-    A part that occurs twice counts twice, but is visited once. The caller has to refuse a value that contains itself.
+    An object that occurs twice counts twice, but is traversed once. This function does not reject a value that contains
+    itself, so the caller has to.
     """
     size = 0
-    known: dict[int, tuple[int, object]] = {}  # it keeps each part, so that no other gets its id
+    known: dict[int, tuple[int, object]] = {}  # keeps each object alive, so that its id is not reused
     path: list[tuple[object, int, Iterator[Any]]] = [(None, 0, iter((value,)))]
     while path:
         for each in path[-1][2]:
@@ -49,7 +51,7 @@ def least_size(value: object, limit: int, *, objects: bool = True, read: dict[in
 
 
 def _parts(value: Any, read: dict[int, list[Any]] | None, *, objects: bool) -> tuple[int, Iterable[Any]]:
-    """The number of separators in a value, and its parts."""
+    """Returns the number of commas and colons to count for a value, and the values that it contains."""
     if isinstance(value, LISTS):
         return len(value), value
     if isinstance(value, _MAPPINGS):
@@ -71,7 +73,10 @@ def _noted(items: Iterator[Any], noted: list[Any]) -> Iterator[Any]:
 
 @lru_cache(maxsize=256)
 def _fields(kind: Any) -> list[str] | None:
-    """The fields of a class that its JSON has as they are. A serializer of the user could make a field smaller."""
+    """Returns the fields of a dataclass or pydantic model that appear unchanged in its JSON. None for other classes.
+
+    Skips fields that are excluded or have a custom serializer, because their JSON could be smaller than their value.
+    """
     if (infos := getattr(kind, "__pydantic_fields__", None)) is None:
         return [each.name for each in fields(kind)] if is_dataclass(kind) else None
     own = kind.__pydantic_decorators__

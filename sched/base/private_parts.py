@@ -1,6 +1,6 @@
-"""The parts of other libraries that Rota uses although they are private or undocumented, and the check for them at the start.
+"""Lists the private or undocumented parts of other libraries that Rota uses, and checks at startup that they exist.
 
-The check, `tests/unit/test_private_parts.py` and docs/reference/private-parts.md all come from PARTS.
+The check, `tests/unit/test_private_parts.py` and docs/reference/private-parts.md are all based on PARTS.
 """
 
 from __future__ import annotations
@@ -21,12 +21,13 @@ from rota.sched.base.errors import UsageError
 
 
 class Part(NamedTuple):
-    """Some names in a module, or in one of its classes.
+    """Private names that Rota uses in one module or class of another library.
 
     place: `module` or `module:Class`.
-    names: separated by spaces. `a|b` is either of two names, and `a(x,y=)` is called with an argument and the keyword `y`.
-        `a.x` is the parameter `x` of the function `a`.
-    when: the modules that show, all together, that a process needs the part. None if Rota also works without it.
+    names: the names, separated by spaces. `a|b` means that one of the two must exist. `a(x,y=)` means that `a` must
+        accept one positional argument and the keyword `y`. `a.x` means that the function `a` must have a parameter `x`.
+    when: a process needs the part if it has imported all of these modules. None if Rota also works without the part.
+    reason: why Rota needs the part.
     """
 
     place: str
@@ -40,7 +41,7 @@ class Part(NamedTuple):
 
     @property
     def library(self) -> str:
-        """The name under which it is installed."""
+        """The name of the package that provides the module, or "Python" for the standard library."""
         top = self.module.partition(".")[0]
         return "Python" if top in sys.stdlib_module_names else top.replace("_", "-")
 
@@ -169,11 +170,14 @@ PARTS = (
 # fmt: on
 
 _passed: set[tuple[Part, bool]] = set()
-"""Each part that was found, and whether its module was imported then."""
+"""The parts that have passed the check, each with whether its module had been imported at that time."""
 
 
 def check(*coming: str) -> None:
-    """Raises UsageError if a part that this process needs has changed. `coming` are modules that it is about to import."""
+    """Raises UsageError if a part that this process needs has changed.
+
+    coming: modules that the process is about to import. They count as imported when `Part.when` is evaluated.
+    """
     for part in PARTS:
         imported = _loaded(part.module)
         if (
@@ -188,7 +192,7 @@ def check(*coming: str) -> None:
 
 
 def changed(part: Part) -> list[str]:
-    """The names that are missing, or that take other arguments now. Imports the module."""
+    """Returns the names of a part that are missing, or whose signature no longer fits. Imports the module."""
     try:
         owner = import_module(part.module)
         if name := part.place.partition(":")[2]:
@@ -199,7 +203,7 @@ def changed(part: Part) -> list[str]:
 
 
 def has(owner: object, name: str) -> bool:
-    """Whether a module or class has an attribute, or the methods of the class use one."""
+    """Whether a module or class has an attribute. An instance attribute counts if a method of the class uses it."""
     if hasattr(owner, name):
         return True
     methods = (
@@ -222,7 +226,7 @@ def _fits(owner: object, use: str) -> bool:
         signature.bind(*given[: len(given) - len(keywords)], **keywords)
     except (AttributeError, TypeError):
         return False
-    except ValueError:  # a function in C need not tell its parameters
+    except ValueError:  # a function written in C may have no signature
         return True
     return True
 
@@ -233,9 +237,12 @@ def _loaded(sign: str) -> bool:
 
 
 def _seems_there(part: Part) -> bool:
-    """Whether the source of a module that is not imported yet has all the names. To import SQLAlchemy would slow the start."""
+    """Whether the source text of the part's module contains all its names.
+
+    This avoids importing the module: importing SQLAlchemy, for example, would slow down startup.
+    """
     top, *below = part.module.split(".")
-    if (spec := find_spec(top)) is None:  # Rota names a missing extra where it needs one
+    if (spec := find_spec(top)) is None:  # not installed: the feature that needs the extra reports that
         return True
     for name in below:
         spec = spec and PathFinder.find_spec(name, spec.submodule_search_locations or [])

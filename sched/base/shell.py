@@ -6,7 +6,7 @@ import shlex
 
 
 def word(text: str) -> str:
-    r"""Returns a text as one word of a command, on one line.
+    r"""Quotes a text so that a shell reads it as a single word. The result has no line breaks.
 
     >>> print(word("order-7"), word("order 7; ls"), word("two\nlines"))
     order-7 'order 7; ls' $'two\x0alines'
@@ -21,7 +21,7 @@ def word(text: str) -> str:
 
 
 def argument(text: str) -> str:
-    """As `word`, for an argument that no option follows. After `--`, a leading dash does not make it an option."""
+    """Like `word`, but puts `--` before a text that starts with a dash. No option may follow it in the command."""
     return f"-- {word(text)}" if text.startswith("-") else word(text)
 
 

@@ -1,7 +1,8 @@
-"""The size limit of arguments, and the sizes that keep statements, lists and workers small in spite of it.
+"""The size limit of job arguments, and helpers that keep large arguments from bloating statements, lists and workers.
 
-The limit applies only where arguments enter Rota, and the setting can only raise it. So every process takes whatever the store has,
-and a process that lacks the setting says so when it refuses a job.
+Rota checks the limit only where arguments enter it, as in a submit. The setting ROTA_MAX_ARGS can only raise the limit.
+So every process accepts any job that is already in the store, regardless of its own setting. If a process refuses a job
+as too large, its error names the setting.
 """
 
 from __future__ import annotations
@@ -23,24 +24,30 @@ T = TypeVar("T")
 ARGS_LIMIT, HIGHEST_LIMIT = 1024 * 1024, 16 * 1024 * 1024
 """The size limit of arguments in bytes of JSON (UTF-8): its default, and the most that ROTA_MAX_ARGS allows."""
 FAR = 2
-"""A value is refused unread if it is surely more than this many times as large as its limit. Others get their exact size."""
+"""A value that is certainly more than this many times its limit is refused before it is serialized.
+
+Smaller values are serialized, so that their error can state the exact size.
+"""
 MAX_BODY = 16_000_000
 """The longest message body, in bytes. RabbitMQ 4 closes the channel for a body over 16 MiB."""
 LARGE = 128 * 1024
-"""Arguments with more bytes than about this are large."""
+"""Arguments count as large above roughly this many bytes."""
 FEW = 4
 """The most runs with large arguments that one statement reads."""
 LEFT_OUT = {"...": "large arguments, left out"}
-"""Stands for large arguments in a list, and in the record of a change or redrive."""
+"""The placeholder for large arguments in listings, and in the stored record of a change or redrive."""
 LEFT_OUT_JSON = json.dumps(LEFT_OUT)
 
 _SIZE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([kmgt])(i?))?b?", re.ASCII | re.IGNORECASE)
 SOURCES: list[Callable[[], object]] = [lambda: os.environ.get("ROTA_MAX_ARGS")]
-"""The functions that return the setting. The first value counts, and a framework puts its own function first."""
+"""The functions that read ROTA_MAX_ARGS. The first non-empty result wins.
+
+The adapter of a framework inserts its own function at the front.
+"""
 
 
 def parse_size(value: object) -> int | None:
-    """Returns a size such as `500MB` or `2GiB` in bytes. None if it is no size."""
+    """Returns a size such as `500MB` or `2GiB` in bytes. None if the value is not a size."""
     if not (match := _SIZE.fullmatch(str(value).strip())):
         return None
     number, prefix, binary = match.groups()
@@ -55,7 +62,7 @@ def checked_limit(value: object) -> int:
 
 
 def args_limit() -> int:
-    """The limit of this process. Only sizes above ARGS_LIMIT need it."""
+    """Returns this process's size limit for arguments. It is never below ARGS_LIMIT, so smaller values need no call."""
     return checked_limit(next(filter(None, (source() for source in SOURCES)), ARGS_LIMIT))
 
 
@@ -82,23 +89,26 @@ def body_limit() -> int:
 
 
 def for_record(args: str) -> Any:
-    """The value of arguments in the record of a change or redrive."""
+    """Returns arguments as the record of a change or redrive stores them: parsed, or LEFT_OUT if they are large."""
     return dict(LEFT_OUT) if len(args) > LARGE else json.loads(args)
 
 
 def up_to_few(rows: Sequence[T], args: Callable[[T], str]) -> Sequence[T]:
-    """The first rows, of which at most FEW have their arguments left out."""
+    """Returns the longest prefix of `rows` in which at most FEW rows have the placeholder LEFT_OUT as arguments."""
     large = [n for n, text in enumerate(map(args, rows)) if text == LEFT_OUT_JSON]
     return rows[: large[FEW]] if len(large) > FEW else rows
 
 
 def weight(args: str) -> int:
-    """The number of jobs for which one with these arguments counts. A batch of 1000 thus has about 16 MiB of large ones."""
+    """Returns how many jobs a job with these arguments counts as, towards the size of a batch.
+
+    Large arguments count once for each 16 KiB, so a batch of 1000 has at most about 16 MiB of them.
+    """
     return len(args) // 16_384 if len(args) > LARGE else 1
 
 
 def divided(items: Sequence[T], most: int, weigh: Callable[[T], int]) -> list[Sequence[T]]:
-    """Divides items, in their order, into parts that weigh `most` or less. A heavier item is a part of its own."""
+    """Splits items, in order, into batches of a total weight of at most `most`. A heavier item gets its own batch."""
     parts: list[list[T]] = []
     room = 0
     for item in items:

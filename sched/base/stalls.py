@@ -1,4 +1,7 @@
-"""Remembers failures that repeat, so that a member can say why its work does not move."""
+"""Tracks repeated failures, so that a scheduler or worker can report why it makes no progress.
+
+A *stall* is a series of failures of the same operation that has lasted for at least AFTER seconds.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 STALLS = ("broker_limit", "broker_blocked", "broker_refuses", "unroutable", "unconfirmed", "unsettled")
-"""The codes in the status for a member that has its connections, but cannot pass on or settle messages."""
+"""The status codes for a scheduler or worker that is connected, but cannot publish or settle messages."""
 SILENT, CONNECTION_LIMIT = "silent_connection", "connection_limit"
 """The codes for a connection that gets no answer, and for a store that refuses further connections."""
 AFTER = 2.0
-"""Failures are a stall once they have gone on for this many seconds. Most end with the next try."""
+"""Failures count as a stall once they have continued for this many seconds. Most failures end with the next try."""
 GAP = 10.0
 """A stall has ended if nothing has failed for this many seconds, plus the time that the last try took."""
 
@@ -30,13 +33,16 @@ class _Series(NamedTuple):
 
 
 class Stalls:
-    """The current failures, by the place where they happen. One thread records them, and any may read them."""
+    """The current series of failures of each operation (`place`). One thread records them, and any thread may read."""
 
     def __init__(self) -> None:
         self._series: dict[str, _Series] = {}
 
     def failed(self, place: str, code: str, cause: str, took: float = 0.0) -> bool:
-        """Records a try that has failed after `took` seconds. `code` is that of the status. Returns whether it is the first in a row."""
+        """Records a try that has failed after `took` seconds. Returns whether this failure starts a new series.
+
+        code: the code under which the status reports the stall.
+        """
         now, old = time.monotonic(), self._series.get(place)
         since = old.since if old and now - took < old.until else None
         self._series[place] = _Series(code, cause, now - took if since is None else since, now, now + took + GAP)
@@ -44,7 +50,10 @@ class Stalls:
 
     @contextmanager
     def watch(self, place: str, code: str, what: str) -> Iterator[None]:
-        """Records the outcome of a try. A success ends the stall."""
+        """Records a RotaError from the block as a failure, and raises it again.
+
+        If the block succeeds, the stall ends.
+        """
         began = time.monotonic()
         try:
             yield

@@ -14,7 +14,7 @@ from typing import Any
 _NUL = re.compile(r"(?<!\\)((?:\\\\)*)\\u0000")
 """Matches an escaped NUL in JSON text. After an odd number of backslashes, `\\u0000` is not one."""
 _TEXT_OR_LARGE = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|(\d(?:\.\d+)?e\+\d+)')
-"""Matches a string in JSON text, or else a float from 1e16 on, as Python writes it."""
+"""Matches a float of 1e16 or more as Python writes it (group 1). Also matches JSON strings, in order to skip them."""
 
 
 def clean(text: str) -> str:
@@ -65,7 +65,7 @@ _unordered = json.JSONDecoder(parse_float=_unsigned_zero).raw_decode
 
 
 def loads_by_name(text: str) -> Any:
-    """The same as `loads`, but faster: it leaves the keys of an object without inner objects in their order."""
+    """Like `loads`, but faster, for callers that only look up keys: it does not sort the keys of a flat object."""
     if text.rfind("{") == 0:
         value, end = _unordered(text)
         if end == len(text):

@@ -1,4 +1,7 @@
-"""The way of `call.submit()`. `import rota` sets it, so that the packages below the client need not know the client."""
+"""The hook through which `call.submit()` reaches a client.
+
+`import rota` sets `load`. So the packages that the client depends on can submit jobs without importing the client.
+"""
 
 from __future__ import annotations
 
@@ -8,4 +11,4 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 load: Callable[[], Any]
-"""Returns an object with `submit` and `asubmit`, which take a call, its time, a connection and the options."""
+"""Returns an object with the methods `submit` and `asubmit`. Both take a call, its time, a connection and options."""

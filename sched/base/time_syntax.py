@@ -53,7 +53,7 @@ AMBIGUOUS = {
     "AST": ("America/Halifax", "Asia/Riyadh"),
     "IST": ("Asia/Kolkata", "Asia/Jerusalem", "Europe/Dublin"),
 }
-"""The abbreviations that are common for several offsets, with a zone for each."""
+"""The abbreviations that are in common use for several different offsets, with an example zone for each offset."""
 
 _DAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 _TIME = re.compile(
@@ -65,11 +65,11 @@ _OFFSET = re.compile(r"(?:(?:UTC|GMT) ?)?([+-]) ?(\d\d?)(?::?([0-5]\d)(?::([0-5]
 
 
 class Written(NamedTuple):
-    """A time as it is written.
+    """A parsed time, with what its text says about the zone.
 
-    time: aware if the text has an offset or a known abbreviation.
+    time: aware if the text has an offset or a known abbreviation, and otherwise naive.
     zone: any other word after the time, which may be the name of a zone.
-    whole_day: the text is a date alone.
+    whole_day: whether the text is only a date.
     """
 
     time: datetime
@@ -78,7 +78,7 @@ class Written(NamedTuple):
 
 
 def read_time(text: str) -> Written:
-    """Parses a time. Raises ValueError with the cause and the remedy, which continue a sentence about the text.
+    """Parses a time. Raises ValueError with a message that the caller can append to "X is 'text', ".
 
     Digits beyond microseconds are dropped. A leap second is the first second of the next minute, as in Postgres.
     """
@@ -103,7 +103,7 @@ def read_time(text: str) -> Written:
 
 
 def read_offset(text: str) -> timedelta | None:
-    """Parses an offset such as `+01`, `-0530` or `UTC+2`, which is east of Greenwich. None for other text."""
+    """Parses an offset such as `+01`, `-0530` or `UTC+2`. Plus means east of Greenwich. None for other text."""
     found = _OFFSET.fullmatch(text)
     if found is None:
         return None
@@ -112,7 +112,7 @@ def read_offset(text: str) -> timedelta | None:
 
 
 def time_in_number(digits: str) -> str | None:
-    """The time that a number probably is, as a date without dashes or as a Unix time. None if it is neither.
+    """Reads a number as a date without dashes or as a Unix time. Returns the time as text, or None if it is neither.
 
     >>> time_in_number("20261201"), time_in_number("1796115600000"), time_in_number("3600")
     ('2026-12-01', '2026-12-01T09:00:00Z', None)

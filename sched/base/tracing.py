@@ -1,8 +1,11 @@
-"""Continues traces of OpenTelemetry from the submit of a job to its last attempt.
+"""Continues OpenTelemetry traces from the submit of a job to its last attempt.
 
-Rota does not import OpenTelemetry. If the program has, the trace of the submitting code travels with the job as one text: its
-`traceparent` (W3C Trace Context), then a space and its `tracestate`, if it has one. Workers of 0.3.0 would refuse a further field of
-the policy. Each attempt is a span in that trace, with the attributes of OpenTelemetry's conventions for messaging.
+Rota never imports OpenTelemetry itself. If the program has imported it, Rota stores the trace context of the submitting
+code with the job. Here, a "trace" is that context as one string: the `traceparent` (W3C Trace Context), followed by a
+space and the `tracestate` if there is one. Both share a string because workers of 0.3.0 would refuse an additional
+field in the job's policy.
+
+Each attempt is a span in that trace, with the attributes of OpenTelemetry's conventions for messaging.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ _followed: ContextVar[str | None] = ContextVar("followed", default=None)
 
 @contextmanager
 def following(parent: str | None) -> Iterator[None]:
-    """Makes `current` return the trace of a message."""
+    """Within the block, `current` returns `parent`, the trace of the message that is being processed."""
     token = _followed.set(parent)
     try:
         yield
@@ -61,7 +64,7 @@ def current() -> str | None:
 
 
 def checked(trace: object) -> str | None:
-    """Returns a trace that was stored. None if it is invalid."""
+    """Validates a stored trace, and returns it without invalid `tracestate` entries. None if it is invalid."""
     if not isinstance(trace, str):
         return None
     parent, _, state = trace.partition(" ")
@@ -79,7 +82,11 @@ def to_headers(trace: str) -> dict[str, str]:
 
 
 def _joined(parent: object, state: object) -> str | None:
-    """Leaves out invalid entries of the state. If it is too long, long entries go first, and then the last ones."""
+    """Joins a `traceparent` and a `tracestate` into a trace. None if the parent is invalid.
+
+    Drops invalid entries of the state. If the state is too long, drops long entries first, and then entries from the
+    end.
+    """
     if not (isinstance(parent, str) and _PARENT.fullmatch(parent)):
         return None
     if not (state and isinstance(state, str)):
@@ -99,7 +106,7 @@ def span(
 ) -> AbstractContextManager[object]:
     """Returns a context that records the span of an attempt. Does nothing if the program does not use OpenTelemetry.
 
-    signals: exceptions that are no errors. The span names them in its attribute `rota.signal`.
+    signals: exceptions that are not errors, such as Snooze. The span's attribute `rota.signal` names them.
     """
     api = _api()
     if api is None:
@@ -130,7 +137,10 @@ def span(
 
 
 def _opted_in() -> bool:
-    """Whether spans have the names of the conventions. These ask an instrumentation to keep its names until the user says so."""
+    """Whether the user has opted in to the span names of OpenTelemetry's conventions for messaging.
+
+    The conventions require an existing instrumentation to keep its span names until the user opts in.
+    """
     wishes = os.environ.get("OTEL_SEMCONV_STABILITY_OPT_IN", "").split(",")
     return any(each.strip() in {"messaging", "messaging/dup"} for each in wishes)
 
@@ -151,4 +161,4 @@ def _without_errors_for(
             raise
         else:
             return
-    raise signal  # outside of the span, which would record it as an error
+    raise signal  # raised outside the span, which would otherwise record it as an error

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 HEARTBEAT = 5
 """The default AMQP heartbeat, in seconds.
 
-A member notices a frozen broker after heartbeat + 4 seconds. The broker notices a frozen worker after two to three
-heartbeats. Until then it sends messages to that worker, and they wait there.
+A scheduler or worker notices a frozen broker after heartbeat + 4 seconds. The broker notices a frozen worker after two
+to three heartbeats. Until then, the broker keeps sending messages to that worker, where they are stuck.
 """
 
 CONNECT_SECONDS = 5.0
@@ -48,10 +48,10 @@ def split_url(url: str) -> SplitResult:
         raise ValueError(f"it is a {type(url).__name__}, not text")  # noqa: TRY004 - callers turn it into a UsageError
     authority, *rest = re.split("[/?#]", url.partition("://")[2], maxsplit=1)
     if authority.count("@") <= 1 and "@" not in "".join(rest):
-        with suppress(ValueError):  # the message quotes the URL
+        with suppress(ValueError):  # Python's message would quote the URL
             if url.isprintable() and not _UNESCAPED.search(url):
                 login, at, hosts = authority.rpartition("@")
-                # Python refuses a list with an IPv6 address, so it gets one host at a time.
+                # `urlsplit` rejects a list of hosts that contains an IPv6 address, so parse one host at a time.
                 each = [urlsplit(url.replace(authority, login + at + host, 1)) for host in hosts.split(",")]
                 return each[0]._replace(netloc=authority) if len(each) > 1 else each[0]
     raise ValueError(
@@ -96,13 +96,13 @@ class BrokerAddress:
     """The hosts and ports of further nodes of the same cluster."""
 
     def nodes(self, first: int = 0) -> list[BrokerAddress]:
-        """Returns an address for each host. The list starts at the host with the number `first`, and wraps around."""
+        """Returns an address for each host. The list starts at the host with the index `first`, and wraps around."""
         each = [replace(self, host=host, port=port, others=()) for host, port in ((self.host, self.port), *self.others)]
         return each[first % len(each) :] + each[: first % len(each)]
 
     @property
     def place(self) -> str:
-        """Describes the location of exchanges and queues, for messages."""
+        """Names the namespace, vhost and host that contain Rota's exchanges and queues, for use in error messages."""
         vhost = f"vhost {self.vhost!r} of {self.host}"
         return f"namespace {self.namespace!r} in {vhost}" if self.namespace else vhost
 
@@ -211,7 +211,7 @@ _TLS = {
     "password": "key_password",
     "server_name_indication": "server_name",
     "cafile": "ca_file",  # aio-pika
-    "ssl_ca_certs": "ca_file",  # Celery, like the rest
+    "ssl_ca_certs": "ca_file",  # this name and the following ones are Celery's
     "ssl_certfile": "cert_file",
     "ssl_keyfile": "key_file",
     "ssl_server_hostname": "server_name",
@@ -227,7 +227,7 @@ _SWITCHES = {
 
 
 def _tls(options: list[tuple[str, str]], *, secure: bool) -> Tls | None:
-    """Returns the TLS that the options ask for. `secure` says whether the scheme is amqps."""
+    """Returns the TLS settings from a URL's options, or None without TLS. `secure`: whether the scheme is amqps."""
     found: dict[str, Any] = {"secure": True} if secure else {}
     for name, value in options:
         target, meaning = _tls_option(name, value)
@@ -246,14 +246,14 @@ def _tls_option(name: str, value: str) -> tuple[str, str | bool]:
     if name not in _SWITCHES:
         raise ValueError(f"the option {name!r} is unknown")
     target, meanings = _SWITCHES[name]
-    word = value.lower().removeprefix("ssl.").removeprefix("cert_")  # Celery takes Python's constants
+    word = value.lower().removeprefix("ssl.").removeprefix("cert_")  # Celery also accepts `ssl.CERT_NONE`
     if word not in meanings:
         raise ValueError(f"{name}={value!r} is neither {' nor '.join(meanings)}")
     return target, meanings[word]
 
 
 def check_url(url: object, app: str) -> str:
-    """Returns the store of an app if it has the form of a URL. Otherwise raises UsageError."""
+    """Returns `url`, the store setting of an app, if it has the form of a URL. Otherwise raises UsageError."""
     if not isinstance(url, str) or "://" not in url:
         raise UsageError(
             f"the store of app {app} is {shown(url)}: give a URL as text, or leave it out to use ROTA_STORE"

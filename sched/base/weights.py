@@ -27,7 +27,7 @@ def parse_queues(words: Iterable[str]) -> dict[str, int | None]:
     """
     queues: dict[str, int | None] = {}
     for word in words:
-        # A URL in the wrong place stays whole, so that the error masks its password.
+        # Do not split a URL that was passed by mistake. The error can only mask its password if the URL is whole.
         queue, colon, text = word.partition(":") if isinstance(word, str) and "://" not in word else (word, "", "")
         earlier = queues.setdefault(check_name(queue, "queue"), None)
         if colon:
