@@ -17,10 +17,13 @@ ENTRY_POINTS = "rota.brokers"
 
 
 def open_broker(url: str, namespace: str = "", *, store: str = "", lease: float = 15.0, links: Any = None) -> Broker:
-    """The broker at `url`. Does not connect yet. Raises UsageError if the URL is invalid or has an unknown scheme.
+    """Returns the broker for `url`, without connecting. Raises UsageError for an invalid URL or an unknown scheme.
 
-    store, lease: the settings of these names, which only the broker in the store needs.
-    links: the `MemberLinks` of a member, whose connections that broker shares.
+    The keyword arguments only matter to the Postgres broker (`ROTA_BROKER=store`).
+
+    store: the URL of the store.
+    lease: the duration of a consumer's lease, in seconds.
+    links: the `MemberLinks` of a scheduler or worker. The broker then shares that process's connections to the store.
     """
     if url == STORE:
         from rota.sched.broker.postgres import StoreBroker  # noqa: PLC0415 - loads the driver
@@ -37,5 +40,8 @@ def open_broker(url: str, namespace: str = "", *, store: str = "", lease: float 
 
 
 def name_of(broker: Broker) -> str:
-    """The name by which members find out whether they use the same broker. A broker may have it as its attribute `name`."""
+    """Returns the name that schedulers and workers compare to check that they all use the same broker.
+
+    The name is the broker's optional attribute `name`, or else the name of its class.
+    """
     return str(getattr(broker, "name", type(broker).__name__))

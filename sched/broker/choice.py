@@ -1,16 +1,16 @@
-"""The two values that ROTA_BROKER can have in production, and what only one of them offers."""
+"""The two production choices for ROTA_BROKER, RabbitMQ and the store, and a check for features that need RabbitMQ."""
 
 from __future__ import annotations
 
 from rota.sched.base.errors import UsageError
 
 STORE = "store"
-"""The broker in the Postgres store. Any other broker has a URL."""
+"""The value of ROTA_BROKER that keeps messages in the Postgres store. Every other broker is given as a URL."""
 CHOICES = f"amqp://user:password@host:5672/vhost for RabbitMQ, or {STORE} to keep messages in Postgres"
 
 
 def need_amqp(url: str, what: str) -> None:
-    """Raises UsageError if the broker at `url` lacks AMQP. `what` names the plural that needs it."""
+    """Raises UsageError if the broker at `url` lacks AMQP. `what` names the feature that needs AMQP, as a plural."""
     if url == STORE:
         raise UsageError(
             f"{what} need RabbitMQ, but the broker is {STORE!r}, which has no AMQP: "

@@ -1,8 +1,8 @@
-"""A broker inside the process, for `rota dev` and for tests. Its URL is `local:`, or `local:NAME` for another one.
+"""An in-process broker, for `rota dev` and for tests. Its URL is `local:`, or `local:NAME` for a separate instance.
 
-It treats messages like RabbitMQ with Rota's topology (`topology.py`), but keeps them in memory. So all schedulers and workers have
-to run in one event loop, and its messages end with the process. The store still has all runs, and a scheduler that starts publishes
-them again.
+It routes messages as RabbitMQ does with Rota's topology (`topology.py`), but keeps them in memory. So all schedulers
+and workers have to run in one event loop, and the messages are lost when the process ends. The store still has all
+runs, and a scheduler publishes them again when it starts.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class LocalBroker:
 
 @dataclass(eq=False)
 class Message:
-    """A message in a queue. It has the properties of a delivery."""
+    """A message in a queue. It also serves as the `Properties` of its deliveries."""
 
     sent: Outgoing
     headers: dict[str, Any] | None
@@ -64,7 +64,7 @@ class Message:
 
 @dataclass(eq=False)
 class Reader:
-    """A consumer of one queue, with the deliveries that it has not acknowledged."""
+    """A consumer of one queue. `unacked` counts the deliveries that it has not acknowledged."""
 
     link: LocalConsumer
     queue: str
@@ -76,7 +76,7 @@ class Reader:
 
 @dataclass(eq=False)
 class Place:
-    """The queues of a broker, and the subscribers of its fanout exchanges."""
+    """The state of one in-process broker: its queues, their readers, and the subscribers of its fanout exchanges."""
 
     queues: dict[str, deque[Message]] = field(default_factory=dict)
     readers: list[Reader] = field(default_factory=list)
@@ -84,7 +84,10 @@ class Place:
     _moving: bool = False
 
     def route(self, message: Outgoing) -> bool:
-        """Moves a message to its queue, or to the delay ladder. Returns False if no queue takes it."""
+        """Puts a message in its queue, now or after its delay, and passes it to subscribers.
+
+        False if it has no queue.
+        """
         queue, delay = destination(message.exchange, message.routing_key)
         if queue is not None and delay:
             asyncio.get_running_loop().call_later(delay, self._arrive, queue, message)
@@ -94,7 +97,7 @@ class Place:
         return queue is not None and self.put(queue, message)
 
     def _arrive(self, queue: str, message: Outgoing) -> None:
-        """A message leaves the delay ladder."""
+        """Puts a message whose delay has passed in its queue, or in the parked queue if its queue does not exist."""
         self.put(queue if queue in self.queues else PARKED, message)
 
     def put(self, queue: str, message: Outgoing, headers: dict[str, Any] | None = None) -> bool:
@@ -140,7 +143,7 @@ class LocalLink:
 
     @property
     def place(self) -> Place:
-        """The queues. Raises Unreachable if the connection is closed."""
+        """The state of the broker. Raises Unreachable if the connection is closed."""
         if not self.up:
             raise Unreachable(f"the link {self.name} is {self.trouble}")
         return self._find()
@@ -200,13 +203,13 @@ class LocalPublisher(LocalLink, Publisher):
 
     async def flush(self, wait: float) -> bool:
         del wait
-        while self._in_flight:  # noqa: ASYNC110 - they end in the next turn of the event loop
+        while self._in_flight:  # noqa: ASYNC110 - publishes finish in the next turn of the event loop
             await asyncio.sleep(0)
         return True
 
 
 class LocalConsumer(LocalLink):
-    """Consumes queues. Closing it ends its epoch."""
+    """Consumes queues. Closing it starts a new epoch: its unacknowledged deliveries return to their queues."""
 
     def __init__(self, place: str, name: str, on_up: OnUp | None) -> None:
         super().__init__(place, name, on_up)

@@ -85,8 +85,8 @@ class Properties(Protocol):
 class Delivery:
     """A message that a consumer has received.
 
-    tag, epoch: identify the delivery. The tag is valid only within its epoch, which is one lifetime of the connection.
-    queue: the queue that was consumed. The routing key would not help, because the delay ladder replaces it.
+    tag, epoch: identify the delivery. An epoch is one lifetime of the connection, and a tag is valid only in its epoch.
+    queue: the queue that was consumed. The routing key does not show it, since a delayed message has another key.
     redelivered: the broker has delivered the message before. Not every duplicate has this flag.
     """
 
@@ -118,7 +118,7 @@ class Depth:
     `messages` counts only messages that are ready. If a quorum queue has neither messages nor consumers, it has no unacknowledged
     messages either.
 
-    known: False if the queue has not answered. The numbers are 0 then, whatever it holds.
+    known: False if the queue has not answered. Both numbers are then 0, even if it has messages.
     """
 
     messages: int

@@ -1,8 +1,8 @@
 """Parks messages that Rota cannot use in the queue `rota.parked`, lists them, and replays them.
 
-Rota parks a copy of the message, with the reason and the original queue in headers. The broker itself parks two kinds of
-messages: those that leave the delay ladder for a queue that does not exist, and commands with an unknown routing key. Their
-exchange and routing key show where they came from.
+Rota parks a copy of the message, with the reason and the original queue in headers. The broker itself parks two kinds
+of messages: delayed messages whose queue does not exist when their delay ends, and commands with an unknown routing
+key. These have no such headers, but their exchange and routing key show where they came from.
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ QUEUE_HEADER = "x-rota-queue"
 """The original queue of the message."""
 TIME_HEADER = "x-rota-parked-at"
 USER_HEADER = "x-rota-user"
-"""The AMQP user who sent the original. The copy cannot keep this `user_id`, because RabbitMQ compares it with the login."""
+"""The AMQP user who sent the original message.
+
+The copy cannot keep the original's `user_id`, because RabbitMQ requires `user_id` to match the publisher's login.
+"""
 SIZE_HEADER = "x-rota-size"
 """The size of the original in bytes, if the copy was truncated."""
 
@@ -75,10 +78,8 @@ def park(publisher: Publisher, consumer: Consumer, delivery: Delivery, reason: s
 def sender(properties: Properties, login: str) -> str | None:
     """Returns the AMQP user who sent a command, or "" if the message does not say.
 
-    login: the AMQP user of the schedulers and of `rota parked replay`. They send commands again, with the original user in a
-        header.
-
-    Returns None if any other user has set that header.
+    When a scheduler or `rota parked replay` republishes a command, it puts the original user in USER_HEADER. Only
+    `login`, the AMQP user of these processes, is trusted to set that header. Returns None if another user has set it.
     """
     user = _text(properties.user_id) or ""
     original = (properties.headers or {}).get(USER_HEADER)
@@ -88,7 +89,11 @@ def sender(properties: Properties, login: str) -> str | None:
 
 
 def _again(exchange: str, key: str, body: bytes, old: Properties, headers: Mapping[str, str | int]) -> Outgoing:
-    """Returns a copy of a message with new headers. RabbitMQ 3.10 would mistake a received `x-death` header for a cycle."""
+    """Returns a copy of a message that has only the given headers.
+
+    The old headers are dropped, because RabbitMQ 3.10 would mistake a republished `x-death` header for a dead-letter
+    cycle.
+    """
     same = ("type", "correlation_id", "reply_to", "app_id", "content_type")
     properties: dict[str, Any] = {name: getattr(old, name) for name in same}
     return Outgoing(exchange, key, body, old.message_id or "", headers=headers, **properties)
@@ -103,7 +108,7 @@ def _copy(delivery: Delivery, reason: str, login: str) -> Outgoing:
     }
     if user := sender(old, login):
         headers[USER_HEADER] = user
-    if len(delivery.body) > (kept := body_limit()):  # a longer message is not valid
+    if len(delivery.body) > (kept := body_limit()):  # Rota would refuse a longer body anyway
         headers[SIZE_HEADER] = len(delivery.body)
     return _again(PARKED, "", delivery.body[:kept], old, headers)
 
@@ -165,10 +170,10 @@ class Parked:
 
 
 async def parked(link: Link) -> AsyncGenerator[tuple[Parked, Callable[[], None]], None]:
-    """Yields all parked messages, the oldest first, as `Browsing.first` does."""
+    """Yields each parked message, oldest first, with a function that removes it (see `Browsing.first`)."""
     if not isinstance(link, Browsing):
         raise Refused("this broker cannot list its messages: set ROTA_BROKER as for the schedulers")
-    depth = await link.passive(PARKED)  # a limit, because replayed messages may be parked again meanwhile
+    depth = await link.passive(PARKED)  # bounds the loop, because replayed messages may be parked again
     if depth and not depth.known:
         raise Unreachable(f"the queue {PARKED} does not answer: see `rabbitmqctl list_unresponsive_queues`")
     async with aclosing(link.first(PARKED, depth.messages if depth else 0)) as messages:

@@ -5,7 +5,7 @@ this from a broker:
 
 - CONFIRMED means that the message survives until a consumer acknowledges it, as long as the broker itself survives.
 - A message that is not acknowledged when its consumer is lost returns to its queue.
-- A message that is published to the delay ladder arrives after its delay, not earlier.
+- A delayed message (see `topology.delay_route`) arrives after its delay, not earlier.
 
 Messages may arrive twice and in any order. If a message is lost all the same, a scheduler publishes its run again.
 """
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rota.sched.broker.topology import Topology
 
     OnUp = Callable[[], Awaitable[None]]
-    """Is awaited after each connect, and can declare exchanges and queues."""
+    """A callback that a link awaits after each connect. It can declare exchanges and queues."""
     OnMessage = Callable[[Delivery], None]
 
 MOST_HELD = 1000
@@ -32,19 +32,19 @@ MOST_HELD = 1000
 
 
 class Link(Protocol):
-    """A connection that stays up until it is closed."""
+    """A connection to the broker that reconnects by itself until it is closed."""
 
     up: bool
     blocked: bool
-    """Whether the broker accepts no messages at the moment."""
+    """Whether the broker currently blocks publishes, as RabbitMQ does during a memory or disk alarm."""
     trouble: str | None
     """Why the connection is down."""
     login: str
-    """The user who publishes here, as the broker vouches for it."""
+    """The user that this link is logged in as. The broker checks the `user_id` of its messages against this name."""
 
     @property
     def foreign(self) -> Refused | None:
-        """The error, if the broker belongs to another store."""
+        """The error to report if the broker belongs to another store. Otherwise None."""
 
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
         """Starts to connect, and waits for the first attempt. `store` is the id of the store to which the broker belongs."""
@@ -53,16 +53,22 @@ class Link(Protocol):
         """Closes the connection within a time limit."""
 
     async def declare(self, topology: Topology | None = None) -> list[str]:
-        """Declares exchanges, queues and bindings, by default all that exist once. Returns a sentence for each difference."""
+        """Declares exchanges, queues and bindings, by default the shared topology, which is all but the work queues.
+
+        Returns a sentence for each object that differs from its declaration.
+        """
 
     async def declare_work_queue(self, queue: str) -> str | None:
-        """Declares a work queue, which is necessary before a publish to it."""
+        """Declares a work queue, as is necessary before a publish to it. Returns a sentence if the queue differs."""
 
     async def remove(self, queues: Sequence[str]) -> list[str]:
         """Deletes the given queues if they are empty and have no consumer. Returns the queues that no longer exist."""
 
     async def passive(self, queue: str) -> Depth | None:
-        """Returns the depth of a queue, given by its broker name. None if it does not exist."""
+        """Returns the depth of a queue, or None if it does not exist.
+
+        `queue` is the full name, such as `rota.q.mail`.
+        """
 
     async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
         """Returns the depths of several queues."""
@@ -70,7 +76,7 @@ class Link(Protocol):
 
 @runtime_checkable
 class Knocking(Protocol):
-    """An optional part of a link, for a broker in which earlier versions of Rota may have left a queue."""
+    """An optional interface of a link, to check for a queue that an earlier version of Rota may have left behind."""
 
     async def knock(self, queue: str) -> bool:
         """Returns whether a queue exists. May leave a message of the type PROBE in it."""
@@ -78,15 +84,18 @@ class Knocking(Protocol):
 
 @runtime_checkable
 class Identifying(Protocol):
-    """An optional part of a link, for a broker whose name is the same on different servers."""
+    """An optional interface of a link, to distinguish two servers for which `name_of` returns the same name."""
 
     async def server_id(self, expected: str | None) -> str | None:
-        """Returns an id that all nodes of a cluster share. None if it cannot be read. `expected` is a guess. Raises Unreachable."""
+        """Returns an id that all nodes of a cluster share, or None if it cannot be read. Raises Unreachable.
+
+        expected: the id that the caller expects, if any. The link may use it as a hint.
+        """
 
 
 @runtime_checkable
 class Reporting(Protocol):
-    """An optional part of a link, for a broker that can refuse or delay work while the connection is up."""
+    """An optional interface of a link, for a broker that can refuse or delay work while the connection is up."""
 
     def problems(self) -> dict[str, str]:
         """Returns the cause of each current problem, by its code in the status. Any thread may call this."""
@@ -94,18 +103,18 @@ class Reporting(Protocol):
 
 @runtime_checkable
 class Browsing(Protocol):
-    """An optional part of a link, which `rota parked` needs."""
+    """An optional interface of a link, to read messages without consuming them. `rota parked` needs it."""
 
     def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
         """Yields the first messages of a queue, each with a function that removes it. May raise NotFound for a missing queue.
 
-        The other messages are in their places when the iteration has ended, even if this process dies.
+        Messages that are not removed keep their place in the queue, even if this process dies during the iteration.
         """
 
 
 @runtime_checkable
 class Probing(Protocol):
-    """An optional part of a publisher, for a broker that gives `Depth(0, 0)` also for a queue that has failed."""
+    """An optional interface of a publisher, for a broker that reports `Depth(0, 0)` for failed queues, too."""
 
     def probe(self, queue: str, done: Callable[[Publish], None]) -> None:
         """Publishes a message of the type PROBE, which expires at once. Only a queue that works confirms it."""
@@ -182,16 +191,22 @@ class Broker(Protocol):
 
 @runtime_checkable
 class Examined(Protocol):
-    """An optional part of a broker, with its own checks for `rota doctor`. `link` is one of its publishers, which is up."""
+    """An optional interface of a broker that has its own checks for `rota doctor`.
+
+    In its methods, `link` is a connected publisher of this broker.
+    """
 
     async def take_over(self, link: Any, store: str) -> None:
         """Makes the broker belong to the store with this id."""
 
     def checks(self, link: Any, common: AsyncIterator[Check]) -> AsyncIterator[Check]:
-        """Yields its own checks, and those that are `common` to all brokers."""
+        """Yields the broker's own checks, and also passes on `common`, the checks that apply to all brokers."""
 
     def rules(self, management: str, ack_timeout: float) -> Iterator[Check]:
-        """Yields the checks that need no link. The arguments are settings."""
+        """Yields the checks that need no link.
+
+        The arguments are ROTA_BROKER_MANAGEMENT and the ack timeout in seconds.
+        """
 
     def remedy(self, error: RotaError) -> str | None:
-        """Returns advice, unless the error has some."""
+        """Returns advice for an error, or None if the error's message already gives advice."""

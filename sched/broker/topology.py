@@ -98,7 +98,7 @@ class Queue:
 class Binding:
     """A binding from exchange `source` to the queue `target`, or with `to_exchange` to another exchange.
 
-    replaces: a queue that loses the same binding as soon as this one exists.
+    replaces: a queue from which the same binding is removed once this binding exists.
     """
 
     source: str
@@ -142,8 +142,8 @@ def delay_seconds(seconds: float) -> int:
 def delay_route(seconds: float, queue: str) -> tuple[str, str]:
     """Returns the exchange and routing key that deliver a message to a work queue after `delay_seconds(seconds)`.
 
-    Publish the message with new headers. RabbitMQ 3.10 would mistake a received `x-death` header for a cycle, and keep the
-    message forever.
+    Do not copy the headers of a received message. RabbitMQ 3.10 would mistake its `x-death` header for a dead-letter
+    cycle, and keep the message forever.
     """
     digits = format(delay_seconds(seconds), f"0{RUNGS}b")
     return rung(RUNGS - 1), ".".join(digits) + "." + work_queue(queue)
@@ -156,7 +156,7 @@ def delayed_queue(key: str) -> str | None:
 
 
 def destination(exchange: str, key: str) -> tuple[str | None, int]:
-    """Returns the queue to which the bindings lead a message, if any, and its delay. For a broker that has no exchanges."""
+    """Emulates the bindings, for a broker that has no exchanges. Returns a message's queue or None, and its delay."""
     if exchange.startswith(DELAY_PREFIX):
         *digits, queue = key.split(".", RUNGS)
         return queue, int("".join(digits), 2)
@@ -200,8 +200,9 @@ def _rung_bindings(k: int) -> Topology:
 def entrance() -> Topology:
     """The exchange to which services publish commands, with its bindings.
 
-    It is declared last. Until then, RabbitMQ rejects a publish. If the exchange existed without its bindings, RabbitMQ would park
-    the command, and the sender would never get an answer.
+    Declare these after the queues. While the exchange is missing, RabbitMQ rejects a publish, so the sender notices. If
+    the exchange existed without its bindings, RabbitMQ would park the command, and the sender would never get an
+    answer.
     """
     bindings = [Binding(SUBMIT, COMMAND_QUEUE, command, replaces=OLD_COMMAND_QUEUE) for command in COMMANDS]
     return (Exchange(SUBMIT, "direct", {"alternate-exchange": PARKED}), *bindings)
@@ -246,12 +247,12 @@ def work_topology(queue: str) -> Topology:
 
 
 def event_queue(name: str) -> Queue:
-    """The queue in which events wait for the readers of a name. Raises UsageError for an invalid name."""
+    """The durable queue of events that all readers with this name share. Raises UsageError for an invalid name."""
     return Queue(f"{EVENTS}.reader.{check_name(name, 'name')}", _quorum())
 
 
 def event_keys(types: Sequence[str], queue: str | None, handler: str | None) -> list[str]:
-    """The keys of the bindings that select events. Without types, all count. Raises UsageError for an invalid name."""
+    """Returns the binding keys that select events. No `types` means all. Raises UsageError for an invalid name."""
     queue = "*" if queue is None else check_name(queue, "queue")
     handler = "#" if handler is None else check_name(handler, "handler")
     return [f"{each}.{queue}.{handler}" for each in types or ["*.*"]]
@@ -260,5 +261,5 @@ def event_keys(types: Sequence[str], queue: str | None, handler: str | None) -> 
 EXCHANGES = frozenset(thing.name for thing in shared_topology() if isinstance(thing, Exchange)) | {""}
 """The exchanges to which Rota publishes.
 
-A publish to an unknown exchange would close the channel, and interrupt all others on it.
+A publish to an unknown exchange would close the channel, and interrupt all other publishes on it.
 """

@@ -5,8 +5,9 @@ The body is UTF-8 JSON. It names one run, or a bundle of runs:
     {"v": 1, "job_id", "scheduled_for", "dispatch", "handler", "args", "tenant"}
     {"v": 2, "runs": [[job_id, scheduled_for, dispatch, handler, tenant], ...]}
 
-A worker uses only a run's key and dispatch number. The store returns the handler and its arguments when the run begins, so a
-forged message cannot change them. `handler` and `tenant` are there for people who inspect a queue. `args` is always null.
+A worker uses only a run's key (job id and tick) and its dispatch number, by which the store recognizes an outdated
+message. The store returns the handler and its arguments when the run begins, so a forged message cannot change them.
+`handler` and `tenant` are there for people who inspect a queue. `args` is always null.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 SINGLE, BUNDLE = 1, 2
 """The values of `v`."""
 MOST_RUNS = 500
-"""The largest bundle that a member accepts."""
+"""The most runs in one bundle that `decode` accepts."""
 
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 _TICK = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
@@ -69,7 +70,10 @@ def decode(body: bytes) -> list[Work]:
 
 
 def _usual(rows: Sequence[Any]) -> list[Work] | None:
-    """The runs of a bundle as a scheduler writes it, checked column by column. None if `_work` has to look at each row."""
+    """The fast path for a bundle as schedulers write it: validates all rows at once, column by column.
+
+    Returns None if anything is unusual. The caller then checks each row with `_work`.
+    """
     try:
         ids, ticks, numbers, handlers, tenants = zip(*rows, strict=True)
         usual = (

@@ -91,7 +91,7 @@ def _pair(test: Callable[[Pair], Awaitable[None]]) -> Callable[[Broker], None]:
     def start(broker: Any) -> None:
         asyncio.run(run(broker))
 
-    del start.__wrapped__  # pytest would read the parameters of `test`
+    del start.__wrapped__  # otherwise pytest would take the parameters of `test` for fixtures
     return start
 
 

@@ -1,9 +1,10 @@
-"""The broker in the Postgres store, for `ROTA_BROKER=store`. Each message is a row of `rota.broker_message`.
+"""The Postgres broker, for `ROTA_BROKER=store`. Each message is a row of `rota.broker_message` in the store.
 
-A publisher inserts rows. A consumer writes its id into the rows that it takes, and deletes them after the ack. Its row in
-`rota.broker_consumer` is its lease: when that ends, the messages that it holds return to their queues.
+A publisher inserts rows. A consumer takes a message by writing its own id into the row's `holder`, and deletes the row
+after the ack. Each consumer has a lease in `rota.broker_consumer`. When the lease expires, the consumer's
+unacknowledged messages return to their queues.
 
-Nothing outside Rota can publish or subscribe, so this broker has no commands and no events.
+Programs outside Rota cannot publish or subscribe, so this broker supports neither AMQP commands nor events.
 """
 
 from __future__ import annotations
@@ -26,9 +27,12 @@ if TYPE_CHECKING:
 
 
 class StoreBroker:
-    """Raises UsageError unless `store` is the URL of a Postgres store. `lease` is that of its consumers, in seconds.
+    """A broker that keeps its messages in the store. Raises UsageError unless the store is Postgres.
 
-    With the `links` of a member, it shares that member's connections.
+    store: the URL of the store.
+    lease: the duration of a consumer's lease, in seconds.
+    links: the store connections of a scheduler or worker. If they are given, the broker shares them and ignores
+        `store`.
     """
 
     name = "the store"

@@ -1,10 +1,12 @@
-"""Consumes queues in the store.
+"""The consumer of the Postgres broker. It polls the store for messages, and polls at once when it is notified.
 
-A consumer announces in its row where it has *room*: the queues whose last look has not filled its prefetch. A publish notifies only
-such consumers, so a backlog causes no notifications. The others look again as soon as they acknowledge a message.
+A consumer announces in its row of `rota.broker_consumer` for which queues it has *room*. It has room for a queue if its
+last poll (a "look" in the code) did not fill its prefetch. A publish notifies only consumers with room, so a backlog
+causes no notifications. A consumer without room polls again as soon as it acknowledges a message.
 
-A publish that overlaps an announcement may see the old one. So a consumer looks again after each announcement, with growing
-pauses. Behind a pooler it gets no notifications, and the pauses stay short.
+A publish that runs at the same time as an announcement may still see the previous announcement, and notify no one. So a
+consumer keeps polling after it has announced room, with growing pauses. Behind a connection pooler, a consumer gets no
+notifications, so its pauses stay short.
 """
 
 from __future__ import annotations
@@ -37,29 +39,45 @@ if TYPE_CHECKING:
     from rota.sched.store.protocol import AsyncLink
 
 BEAT_SECONDS = 5.0
-"""The longest time between two renewals of the lease. Each comes with a look at all queues."""
+"""The longest time between two renewals of the lease.
+
+After each periodic renewal, the consumer polls all its queues.
+"""
 FIRST_PAUSE, DEAF_PAUSE = 0.01, 0.1
-"""The first pause between two looks, and the longest one without notifications. Each pause is four times the last."""
+"""The first pause between two polls, and the longest pause of a consumer that gets no notifications, in seconds.
+
+Each pause is four times as long as the previous one.
+"""
 LINGER_SECONDS = 0.05
-"""An ack or a copy waits this long for a statement that it can join. Delayed messages that are due within this time share a look."""
+"""The longest delay of a write to the store, in seconds. The delay lets several writes share a statement.
+
+This applies to acks, and to becoming the holder of a message that arrived as a copy. Delayed messages that become due
+within this time of each other share a poll.
+"""
 SPARE = 8
-"""A reader takes copies (`statements.HAND`) while it has room for this many, because more may come before it can say stop."""
+"""A reader accepts copies, which are messages sent inside a notification, while it has room for this many messages.
+
+It needs the margin because more copies may arrive before it can announce that it is full. See `statements.HAND`.
+"""
 COUNT_SHARE = 0.01
-"""The part of its time that a consumer may spend on counting messages. In between, it repeats its last answer."""
+"""The share of its time that a consumer may spend counting messages.
+
+Between counts, `depths` returns a cached result.
+"""
 
 
 @dataclass(eq=False)
 class _Reader:
-    """The consumer of one queue."""
+    """The consumer's state for one queue."""
 
     prefetch: int
     on_message: OnMessage
     priority: int = 0
     unacked: int = 0
     full: bool = False
-    """Whether its last look has filled it."""
+    """Whether the last poll has filled the prefetch, so that more messages are probably waiting."""
     told: float = math.inf
-    """The number of messages that it has been asked to take."""
+    """The most messages to take in the next poll, as notifications have assigned them. Infinite means no limit."""
     mark: Mark = field(default_factory=Mark)
 
     @property
@@ -73,7 +91,11 @@ class _Reader:
 
 
 class StoreConsumer(StoreLink):
-    """Each error of the store ends an epoch. The next one has a new id, and ends the lease of the old one."""
+    """Consumes queues in the store.
+
+    Any error of the store ends the current epoch, and invalidates its deliveries. The consumer then joins again with a
+    new id and ends its old lease, which returns the unacknowledged messages to their queues.
+    """
 
     def __init__(self, store: PostgresStore, link: AsyncLink, name: str, on_up: OnUp | None, lease: float) -> None:
         super().__init__(store, link, name, on_up)
@@ -89,19 +111,22 @@ class StoreConsumer(StoreLink):
         """The id of the message and the reader, by the delivery's tag."""
         self._acks: list[int] = []
         self._copies: set[int] = set()
-        """The open deliveries that came as copies, until the store knows their holder."""
+        """The ids of unsettled messages that arrived as copies, and whose `holder` this consumer has yet to set."""
         self._returns: list[tuple[int, str, str]] = []
         """The id, next queue and properties of each message that was nacked or rejected."""
         self._announced: tuple[list[str], dict[str, int], list[str]] = [], {}, []
         self._left: set[str] = set()
-        """The queues whose messages may be waiting for this consumer, which has no room for them. It wakes another one."""
+        """Queues for which this consumer may have been notified without having room.
+
+        `_pass_on` notifies another consumer.
+        """
         self._waiting: list[asyncio.Future[None]] = []
         self._beat_at = self._look_at = 0.0
         self._send_at = math.inf
         self._pause = FIRST_PAUSE
         self._depths: tuple[float, Sequence[str], list[Depth | None]] = 0.0, (), []
 
-    # The interface.
+    # The methods of `protocol.Consumer`.
 
     @property
     def held(self) -> int:
@@ -127,7 +152,10 @@ class StoreConsumer(StoreLink):
         """Nothing to check: each renewal of the lease shows whether the store still knows this consumer."""
 
     async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
-        """A worker with weights asks ten times a second, and a count reads every waiting message."""
+        """Caches the counts, because each count reads every waiting message.
+
+        A worker with weighted queues calls this method ten times a second.
+        """
         if (began := time.monotonic()) >= self._depths[0] or queues != self._depths[1]:
             depths = await super().depths(queues)
             self._depths = began + min(1.0, (time.monotonic() - began) / COUNT_SHARE), queues, depths
@@ -157,7 +185,10 @@ class StoreConsumer(StoreLink):
         return id_ is not None
 
     def _settle(self, delivery: Delivery) -> int | None:
-        """Returns the id of the message. None if the delivery was settled before, or belongs to an earlier epoch."""
+        """Marks a delivery as settled, and returns its message id.
+
+        None if it was settled before, or its epoch has ended.
+        """
         if (found := self._open_deliveries.pop(delivery.tag, None)) is None:
             return None
         found[1].unacked -= 1
@@ -166,13 +197,13 @@ class StoreConsumer(StoreLink):
         return found[0]
 
     async def _next_round(self) -> None:
-        """Waits until the store knows the readers, unless it is slow or away."""
+        """If the link is up, waits until `_serve` has announced the current readers, but at most STABLE seconds."""
         if self.up:
             self._waiting.append(done := asyncio.get_running_loop().create_future())
             self._work.set()
             await asyncio.wait([done], timeout=STABLE)
 
-    # An epoch.
+    # The life of one epoch: opening, serving and ending.
 
     async def _open(self) -> None:
         if self._me:
@@ -219,7 +250,10 @@ class StoreConsumer(StoreLink):
         await self._link.run(sql.end([self._me], self._me))
 
     async def _announce(self) -> None:
-        """Renews the lease if that is due, or if the readers have changed. Ends the leases of others that have not done so."""
+        """Renews the lease and announces the readers, if a renewal is due or the readers have changed.
+
+        Also removes other consumers whose leases have expired.
+        """
         room = {name: reader.priority for name, reader in self._readers.items() if not reader.full}
         spare = [name for name, priority in room.items() if priority >= 0 and self._readers[name].free >= SPARE]
         now, state, before = time.monotonic(), (list(self._readers), room, spare), self._announced
@@ -251,7 +285,7 @@ class StoreConsumer(StoreLink):
         self._look_at = min(self._look_at, time.monotonic() + FIRST_PAUSE)
 
     async def _exchange(self) -> None:
-        """Sends the outcomes of deliveries, and takes messages for the readers that may find some."""
+        """Sends acks, nacks and rejects to the store, and polls for the readers that may have messages waiting."""
         if self._returns:
             (ids, queues, properties), self._returns = map(list, zip(*self._returns, strict=True)), []
             await self._link.run(
@@ -295,7 +329,8 @@ class StoreConsumer(StoreLink):
 
     def _deliver(self, queue: str, reader: _Reader | None, message: tuple[int, bytes, str, bool]) -> None:
         id_, body, properties, redelivered = message
-        if reader is None or not reader.free or queue not in self._readers:  # a copy or a cancel has come in between
+        # A copy has used up the room, or the reader was cancelled.
+        if reader is None or not reader.free or queue not in self._readers:
             self._copies.discard(id_)
             self._returns.append((id_, queue, properties))
             self._work.set()
@@ -310,7 +345,7 @@ class StoreConsumer(StoreLink):
     # Notifications.
 
     async def _listen(self, tried: asyncio.Event) -> None:
-        def hearing(now: bool) -> None:  # noqa: FBT001 - as `Subscription` calls it
+        def hearing(now: bool) -> None:  # noqa: FBT001 - `Subscription` passes it by position
             self._hearing, self._look_at = now, 0.0
             self._work.set()
             tried.set()

@@ -1,4 +1,7 @@
-"""Gives the publisher or the consumer of the broker in the store its connection, which starts again after any error."""
+"""The base class of the Postgres broker's publisher and consumer.
+
+It runs their loop, and restarts it after any error.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +34,14 @@ log = logging.getLogger(__name__)
 BACKOFF_FIRST, BACKOFF_LAST = 0.1, 2.0
 """The limits of the pause after an error, in seconds."""
 STABLE = 5.0
-"""After this time without an error, the pause starts again with the first one."""
+"""After this many seconds without an error, the backoff is reset."""
 CLOSE_SECONDS = 2.0
 PAGE = 100
-"""The messages that `first` reads at once."""
+"""The number of messages that `first` reads with one query."""
 
 
 class Stored:
-    """The properties of a stored message, with its exchange and routing key. Those that it lacks are None."""
+    """The properties of a stored message, including its exchange and routing key. A missing property is None."""
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -48,7 +51,10 @@ class Stored:
 
 
 class StoreLink:
-    """Use it only in the event loop in which `start` was called. Its methods raise the errors of the store."""
+    """A `protocol.Link` on a connection to the store. Its methods raise the store's errors.
+
+    Use it only in the event loop in which `start` was called.
+    """
 
     login = "store"
     foreign = None
@@ -67,9 +73,9 @@ class StoreLink:
         """Set when `_serve` has something to do."""
         self._closing = False
         self._silent = False
-        """Whether `start` raises the error of the first attempt, so that it needs no log."""
+        """Whether `start` raises the error of the first attempt. If so, `_run` does not log that error."""
         self._failures: list[tuple[float, str]] = []
-        """The times and causes of the latest errors, as long as one follows the other soon."""
+        """The times and causes of the latest errors. The list starts over after STABLE seconds without an error."""
         self._counted: defaultdict[str, Mark] = defaultdict(Mark)
 
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
@@ -113,20 +119,20 @@ class StoreLink:
         return failures if failures and time.monotonic() - failures[-1][0] < STABLE else []
 
     def problems(self) -> dict[str, str]:
-        """A link that keeps failing counts as down, also at a moment when it is up."""
+        """Reports a link that keeps failing as down, even if it is up at this moment."""
         failures = self._recent_failures()
         return {"broker": failures[-1][1]} if len(failures) > 1 else {}
 
     async def _open(self) -> None:
-        """Prepares the work."""
+        """Prepares the link for `_serve`. Called at the start, and again after each error."""
         raise NotImplementedError
 
     async def _serve(self) -> None:
-        """Works until the link is closing."""
+        """Runs the link's main loop until `close` is called."""
         raise NotImplementedError
 
     def _ended(self) -> None:
-        """Forgets the work that an error or a close has interrupted."""
+        """Drops the work that was in progress when an error or `close` ended `_serve`."""
         raise NotImplementedError
 
     async def close(self) -> None:
@@ -140,7 +146,10 @@ class StoreLink:
         self.trouble = "closed"
 
     async def declare(self, topology: Topology | None = None) -> list[str]:
-        """Only queues exist here, and a message's time takes the place of the delay ladder."""
+        """Declares only queues.
+
+        This broker has no exchanges, and delays a message by its `visible_at`, not by queues.
+        """
         queues = [thing.name for thing in topology or shared_topology() if isinstance(thing, Queue)]
         if queues := [name for name in queues if not name.startswith(DELAY_PREFIX)]:
             await self._link.run(sql.run("declare", sql.DECLARE, queues=queues))

@@ -1,7 +1,8 @@
-"""Remembers where the waiting messages of a queue begin.
+"""Tracks a *mark* for each queue: the time from which a read has to scan the index to find all waiting messages.
 
-While any session keeps an old snapshot, Postgres cannot remove the index entries of deleted messages. A read from the start of the
-index would pass all of them. Times of messages are seconds since 1970, by the store's clock.
+While any session keeps an old snapshot, Postgres cannot remove the index entries of deleted messages. A read from the
+start of the index would have to skip all these entries, so most reads start at the mark. Times of messages are seconds
+since 1970, by the store's clock.
 """
 
 from __future__ import annotations
@@ -11,11 +12,11 @@ import time
 from dataclasses import dataclass
 
 TRAIL = 0.25
-"""A mark stays this far behind the clock, because a publish commits some time after it has read the clock."""
+"""A mark stays this many seconds behind the clock, because a publish commits some time after it has read the clock."""
 DEEP_SECONDS, DEEP = 4.0, 20.0
-"""Every four seconds, a read starts 20 s before the mark, to find publishes that took longer."""
+"""Every DEEP_SECONDS, a read starts DEEP seconds before the mark, to find publishes that took longer to commit."""
 WHOLE_SECONDS, WHOLE_SHARE = 60.0, 0.005
-"""Every minute, a read starts at the beginning. Slow reads do so less often."""
+"""Every WHOLE_SECONDS, a read scans the whole queue, or less often if that would take over WHOLE_SHARE of the time."""
 
 
 @dataclass(slots=True)
@@ -28,18 +29,18 @@ class Mark:
     _whole_at: float = 0.0
 
     def lower(self, at: float) -> None:
-        """Makes the next read find a message of this time."""
+        """Makes the next read start early enough to find a message with the time `at`."""
         self._told = min(self._told, at)
 
     def start(self) -> float:
-        """Begins a read. Returns the time of the earliest message that it has to find."""
+        """Begins a read. Returns the message time at which the scan has to start."""
         self._began, told, self._told = time.monotonic(), self._told, math.inf
         if self._began >= self._whole_at:
             return -math.inf
-        return min(told, self._low - DEEP * (self._began >= self._deep_at)) - 0.001  # floats round
+        return min(told, self._low - DEEP * (self._began >= self._deep_at)) - 0.001  # allows for rounding
 
     def advance(self, first: float | None, clock: float) -> None:
-        """Ends a read, which has seen the store's `clock`, and the time of the `first` waiting message."""
+        """Moves the mark after a read, given the time of the `first` waiting message and the store's `clock`."""
         now = time.monotonic()
         if self._began >= self._deep_at:
             self._deep_at = now + DEEP_SECONDS

@@ -1,4 +1,4 @@
-"""Publishes messages into the store. Those that are published while a commit is under way share the next one."""
+"""The publisher of the Postgres broker. Messages that are published during one commit are batched into the next."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ log = logging.getLogger(__name__)
 MOST = 2000
 """The most messages in one statement."""
 LONGEST_COPY = 3000
-"""A notification has at most 8,000 bytes, and a body takes twice its length there."""
+"""The largest message, in bytes, that is copied into a notification (see `statements.HAND`).
+
+A notification has at most 8,000 bytes, and the hex encoding doubles the size of the body.
+"""
 _PROPERTIES = [each.name for each in fields(Outgoing) if each.name not in {"body", "mandatory"}]
 
 
@@ -37,7 +40,7 @@ class StorePublisher(StoreLink, Publisher):
     def __init__(self, store: PostgresStore, link: AsyncLink, name: str, on_up: OnUp | None) -> None:
         super().__init__(store, link, name, on_up)
         self._pending: list[tuple[Outgoing, Callable[[Publish], None]]] = []
-        """The messages without an outcome."""
+        """The messages whose outcome has not been reported yet, each with its callback."""
 
     def publish(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
         check_exchange(message)
@@ -84,7 +87,7 @@ class StorePublisher(StoreLink, Publisher):
         return [Publish.CONFIRMED if each in taken or not each.mandatory else Publish.RETURNED for each in messages]
 
     async def _insert(self, queued: Sequence[tuple[str, int, Outgoing]]) -> set[Outgoing]:
-        """Returns the messages that have reached a queue."""
+        """Inserts messages, given with their queue and delay. Returns the messages that have reached a queue."""
         if len(queued) == 1 and await self._hand(*queued[0]):
             return {queued[0][2]}
         insert = sql.run(

@@ -1,7 +1,9 @@
-"""The statements of the broker in the store.
+"""The SQL statements of the Postgres broker.
 
-A queue has two lanes in the index. Messages that have returned are in the first, so they leave before all others without getting a
-time before the marks of consumers (`marks.py`).
+In the index, each queue has two ranges, called lanes here: one for redelivered messages, and one for all others.
+Consumers read the redelivered lane first. So a message that returns to its queue goes to the front, although its
+`visible_at` is the current time. An earlier time would not work, because consumers skip the part of the index before
+their mark (`marks.py`).
 """
 
 from __future__ import annotations
@@ -13,18 +15,21 @@ from rota.sched.broker.topology import PARKED
 from rota.sched.store.transaction import Query, Rows, Steps, Transaction
 
 CHANNEL = "rota_consumer_"
-"""With a consumer's id, the channel of its notifications."""
+"""The prefix of a consumer's notification channel. The consumer's id follows it."""
 BROADCAST = "rota_broadcast"
 """The channel for fanout exchanges."""
 
 _NOW = "statement_timestamp()"
 _LISTENER = 1919906914
-"""A consumer that listens holds an advisory lock with this first key. So no one wakes a process that was killed."""
+"""The first key of the advisory lock that a consumer holds while it listens.
+
+Publishers notify only consumers that hold this lock, so they waste no notification on a process that was killed.
+"""
 _LISTENS = f"not pg_try_advisory_xact_lock_shared({_LISTENER}, uuid_hash(c.id))"
 _MINE = "(m.holder = %(me)s or m.holder is null)"
-"""A message that a consumer has got from HAND may not have its holder yet."""
+"""Matches the messages of a consumer. If it received a message as a copy (see HAND), `holder` may still be null."""
 _LAZY = "set_config('synchronous_commit', 'off', true)"
-"""The commit does not wait for the disk. If a crash undoes it, messages arrive twice."""
+"""Makes the commit return without waiting for the disk. If a crash undoes the commit, messages are delivered twice."""
 
 
 def run(name: str, sql: str, *, again: bool = True, **params: Any) -> Transaction[Rows]:
@@ -41,9 +46,10 @@ def _seconds(time: str) -> str:
 
 
 def _wake(messages: str) -> str:
-    """Notifies as many consumers with room as there are `messages` of a queue.
+    """Returns SQL that notifies, for each queue, up to one consumer with room per row of `messages`.
 
-    The payload has the time of the messages, the number that each of several consumers should take, or 0, and the queue.
+    The payload has three parts: the current time, the number of messages that the consumer should take, and the queue.
+    The number is 0, meaning no limit, if only one consumer is notified.
     """
     return f"""(
   select count(pg_notify('{CHANNEL}' || id, concat_ws(' ', {_seconds(_NOW)}, share, queue))) from (
@@ -56,7 +62,7 @@ def _wake(messages: str) -> str:
 
 
 def _lanes(select: str, since: str = "between to_timestamp(q.low) and", rest: str = "") -> str:
-    """Reads the messages of the queue `q` that no one holds, the returned ones first."""
+    """Returns SQL that reads the messages of the queue `q` that have no holder, the redelivered ones first."""
     return " union all ".join(
         f"select * from (select {select} from rota.broker_message m where m.queue = q.name and {lane} and m.holder is null "
         f"and m.visible_at {since} {_NOW} {rest}) lane"
@@ -79,7 +85,10 @@ with gone as (
 )
 select name from rota.broker_queue where name = any(%(queues)s::text[]) except select name from gone
 """
-"""Returns the queues that stay. If a publish races with it, the message waits until someone consumes its queue."""
+"""Deletes those of the queues that have neither messages nor consumers, and returns the queues that remain.
+
+If a publish races with this statement, its message waits until a consumer consumes that queue again.
+"""
 
 DEPTHS = f"""
 select exists (select from rota.broker_queue where name = q.name), w.messages, coalesce((
@@ -104,7 +113,10 @@ added as (
 )
 select array(select n - 1 from sent where not known and delay = 0), {_wake("added")}
 """
-"""Returns the places of the messages whose queue does not exist. Delayed ones are parked, as at the end of the delay ladder."""
+"""Inserts messages. Drops each message whose queue does not exist, and returns the positions (from 0) of these.
+
+A delayed message for such a queue is parked instead, as RabbitMQ would do when the delay ends.
+"""
 
 HAND = f"""
 with c as materialized (
@@ -114,9 +126,13 @@ insert into rota.broker_message as m (queue, visible_at, body, properties)
 select name, {_NOW} + interval '2 s', %(body)s, %(properties)s::json from rota.broker_queue, c where name = %(queue)s::text
 returning (select pg_notify('{CHANNEL}' || c.id, concat_ws(' ', 'copy', m.id, m.queue, encode(m.body, 'hex'), m.properties)) from c)
 """
-"""Publishes one message, with a copy in the notification, if a consumer has room to spare. That saves a millisecond, and a look.
+"""Publishes one message, and sends a copy of it inside a notification to a consumer that has spare room.
 
-The consumer has two seconds to become its holder. After that it is a message like any other, so the copy may get lost.
+The copy saves the consumer a poll, and about a millisecond. If no consumer has spare room, the statement inserts
+nothing and returns no row.
+
+The row is invisible to polls for two seconds, in which the consumer has to become its holder. After that, any consumer
+can take it, so a lost copy does no harm.
 """
 
 TELL = f"select pg_notify('{BROADCAST}', note) from unnest(%(notes)s::text[]) note"
@@ -125,7 +141,7 @@ JOIN = f"insert into rota.broker_consumer (id, until) values (%(me)s, {_NOW} + m
 
 
 def listening(consumer: str) -> str:
-    """The statement by which a session shows that it listens for a consumer."""
+    """Returns the statement that takes the advisory lock which shows that a session listens for this consumer."""
     return f"select pg_advisory_lock({_LISTENER}, uuid_hash('{UUID(consumer)}'))"
 
 
@@ -137,11 +153,15 @@ with me as (
 )
 select exists (select from me), array(select id::text from rota.broker_consumer where until < {_NOW} and id <> %(me)s), {_LAZY}
 """
-"""Renews a lease. Returns whether the consumer still exists, and the others whose leases have ended."""
+"""Renews a consumer's lease, and stores its queues and its room.
+
+Returns whether the consumer still exists, and the ids of other consumers whose leases have expired.
+"""
 
 PASS_ON = f"select {_wake('unnest(%(queues)s::text[]) queue')}, {_LAZY}"
 
-# The lock on the consumer makes its end wait, which would otherwise miss these messages. A look that finds nothing writes nothing.
+# TAKE locks the consumer's row, so that a concurrent `end` waits. Otherwise `end` would not release the messages that
+# are being taken. A poll that finds nothing writes nothing.
 TAKE = f"""
 with q as materialized (
   select * from json_to_recordset(%(queues)s::json) q(name text, most int, priority int, low float8)
@@ -164,7 +184,10 @@ select l.name, l.first, l.next, {_seconds(_NOW)}, t.id, t.body, t.properties::te
 from (select {_LAZY}) lazy left join looked l on true left join taken t on t.queue = l.name and t.id <> all(%(copies)s::bigint[])
 order by l.name, t.redelivered desc, t.visible_at, t.id
 """
-"""Deletes acknowledged messages, holds those of `copies`, and takes others. Returns a row for each of these, and one for each queue that has none."""
+"""Deletes acknowledged messages, makes the consumer the holder of its `copies`, and takes waiting messages.
+
+Returns a row for each newly taken message, and one row without a message for each queue that yielded none.
+"""
 
 _RETURNED = f"holder = null, redelivered = true, visible_at = {_NOW}"
 
@@ -176,11 +199,14 @@ with back as (
 )
 select {_wake("back")}
 """
-"""Its commit is durable. Otherwise a consumer could hold a message without knowing it."""
+"""Requeues or dead-letters messages.
+
+This commit waits for the disk. If a crash undid it, the consumer would still be the holder without knowing it.
+"""
 
 _END = "delete from rota.broker_consumer where id = any(%(ids)s::uuid[]) and (id = %(me)s or until < statement_timestamp()) returning id::text"
 
-# No index has `holder`, so that taking a message is a heap-only update.
+# `holder` is in no index, so that taking a message is a heap-only (HOT) update.
 _RELEASE = f"""
 with back as (update rota.broker_message set {_RETURNED} where holder = any(%(ids)s::uuid[]) returning queue)
 select {_wake("back")}
@@ -188,7 +214,10 @@ select {_wake("back")}
 
 
 def end(ids: list[str], me: str) -> Transaction[None]:
-    """Ends the consumer `me`, or others whose leases have ended. Their messages return to their queues."""
+    """Removes the consumers `ids`, and returns their messages to their queues.
+
+    A consumer other than `me` is removed only if its lease has expired.
+    """
 
     def steps() -> Steps[None]:
         ended = {each for (each,) in (yield Query(_END, {"ids": ids, "me": me}))}

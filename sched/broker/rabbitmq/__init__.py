@@ -23,7 +23,7 @@ class RabbitMQ(Checkup):
 
     def __init__(self, url: str, namespace: str = "") -> None:
         self.address = parse_broker(url, namespace)
-        # One cluster can have many host names, so they do not count.
+        # The name leaves out the host, because one cluster can have many host names.
         self.name = f"RabbitMQ (vhost {self.address.vhost!r}{f', namespace {namespace}' if namespace else ''})"
         self._url = url
         self._namespace = namespace

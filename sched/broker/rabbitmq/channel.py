@@ -33,10 +33,11 @@ class ChannelGone(RotaError):  # noqa: N818 - named like its relatives in rota.s
 
 
 class Calls:
-    """A channel. pika does not report failed calls, so all waiting calls fail when the channel closes.
+    """A channel with awaitable calls. pika does not report failed calls, so all waiting calls fail when it closes.
 
-    `lost` is done as soon as the channel has closed. Pass the names of exchanges and queues as keywords to `call` or `cast`,
-    which translate them into the namespace. `raw` does not.
+    The future `lost` completes when the channel has closed. Pass the names of exchanges and queues as keywords to
+    `call` or `cast`, which translate them into the namespace. Direct calls on `raw`, pika's channel, do not translate
+    names.
     """
 
     raw: Channel
@@ -47,7 +48,7 @@ class Calls:
 
     @classmethod
     async def open(cls, wire: Wire, *, confirming: bool = False) -> Calls:
-        """Opens a channel, with `confirming` in confirm mode. Raises ChannelGone or Unreachable."""
+        """Opens a channel, in confirm mode if `confirming` is set. Raises ChannelGone or Unreachable."""
         if not wire.is_open:
             raise Unreachable("the connection to the broker is down")
         calls = cls(wire)

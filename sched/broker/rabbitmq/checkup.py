@@ -1,6 +1,6 @@
 """The checks of `rota doctor` for RabbitMQ.
 
-Doctor changes nothing, except that it declares missing exchanges, queues and bindings like every member.
+Doctor changes nothing, except that it declares missing exchanges, queues and bindings like every scheduler and worker.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class Checkup:
-    """The part `protocol.Examined` of the broker."""
+    """Implements `protocol.Examined` for RabbitMQ."""
 
     address: BrokerAddress
 
@@ -42,7 +42,10 @@ class Checkup:
 
 
 async def _until_alarm(publisher: Publisher, checks: AsyncIterator[Check]) -> AsyncIterator[Check]:
-    """Ends the checks when RabbitMQ reports an alarm. It does so after a publish, and then stops answering."""
+    """Passes on the checks until RabbitMQ reports a resource alarm, and then yields a failed check for the alarm.
+
+    RabbitMQ reports an alarm only after a publish. It then stops answering, so the remaining checks would hang.
+    """
     reasons: list[str] = []
     wire = publisher.wire
 
@@ -82,7 +85,8 @@ async def _broker_checks(publisher: Publisher, common: AsyncIterator[Check]) -> 
         remedy = "doctor has restored the binding, and dead letters arrive within minutes; find out who removed it"
         yield Check("dead letters", "failed", text, remedy)
     drifts = await publisher.declare()
-    for drift in [] if any(map(reached, drifts)) else drifts:  # the bindings of a refused queue differ, too
+    # If a limit refused a queue, its bindings are missing too, which needs no separate warning.
+    for drift in [] if any(map(reached, drifts)) else drifts:
         remedy = "Rota never changes existing objects: delete it when it is empty, and a member declares it again"
         yield Check("topology", "warning", drift, remedy)
     if refused := next(filter(reached, drifts), None):

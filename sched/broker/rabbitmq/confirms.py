@@ -1,7 +1,7 @@
 """Matches the broker's confirms with publishes.
 
-The broker numbers the publishes of a channel from 1, and the client has to count along. A confirm covers one number, or all
-numbers up to it. The broker sends a returned message back before it confirms it.
+The broker numbers the publishes of a channel from 1, and the client has to keep the same count. A confirm covers one
+number, or all numbers up to it. The broker sends a returned message back before it confirms it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Confirms:
 
     def __init__(self, refused: Callable[[Outgoing, Publish], None] = lambda *_: None) -> None:
         self._refused = refused
-        """Hears of each message that the broker has returned or rejected."""
+        """Called for each message that the broker has returned or rejected."""
         self.published = 0
         """The number of the last publish."""
         self._pending: dict[int, tuple[Outgoing, Callable[[Publish], None], float]] = {}
@@ -47,7 +47,7 @@ class Confirms:
         self._pending[self.published] = (message, done, monotonic())
 
     def overdue(self, seconds: float) -> Outgoing | None:
-        """The oldest message, if it has been waiting for its outcome for this long. Any thread may call this."""
+        """Returns the oldest unconfirmed message if it has waited for at least `seconds`. Any thread may call this."""
         for message, _, sent in self._pending.copy().values():
             return message if monotonic() - sent >= seconds else None
         return None

@@ -62,14 +62,15 @@ P = ParamSpec("P")
 CLOSE_TIMEOUT = 5.0
 """The time limit for the closing handshake, in seconds. After that, the socket is dropped."""
 MOVE_ON = 15.0
-"""The longest wait for an answer or a confirm if the URL has other hosts, in seconds.
+"""The longest wait for an answer or a confirm, in seconds, if the URL has other hosts to try.
 
-With Khepri, a node in the minority of a cluster keeps its connections and sends heartbeats, but its requests block.
+With Khepri, RabbitMQ's newer metadata store, a node on the minority side of a network partition keeps its connections
+and sends heartbeats. But requests to that node block.
 """
 
 
 def patience(address: BrokerAddress, seconds: float) -> float:
-    """Shortens a time limit if another node could answer instead."""
+    """Returns the time limit `seconds`, capped at MOVE_ON if the URL has another node that could answer instead."""
     return min(seconds, MOVE_ON) if address.others else seconds
 
 
@@ -98,12 +99,12 @@ class Wire(AsyncioConnection):
         self.names = names
         self._loop = asyncio.get_running_loop()
         self.lost: asyncio.Future[str] = self._loop.create_future()
-        """Done as soon as the connection has ended. The result is the reason, for people."""
+        """Completes when the connection has ended. Its result is the reason, as readable text."""
         self.reason: str | None = None
         self.node = 0
-        """The number of its host in the URL."""
+        """The index of this connection's host among the hosts of the URL."""
         self.patience: Callable[[float], float] = float
-        """Returns the time limit that applies to this connection, in place of the given one."""
+        """Takes a time limit, and returns the possibly shorter one for this connection. See the function `patience`."""
         self.id = uuid.uuid4()
         self._aborted = False
         self.watch: Watch | None = None
@@ -123,9 +124,9 @@ class Wire(AsyncioConnection):
         super()._on_data_available(data_in)
 
     def abort(self, reason: str) -> None:
-        """Drops the socket without a handshake. `lost` is done soon after."""
+        """Drops the socket without a handshake. The future `lost` completes soon after."""
         if not (self.is_closed or self.lost.done() or self._aborted):
-            self._aborted = True  # pika fails at a second call
+            self._aborted = True  # pika fails if `_terminate_stream` is called twice
             self._terminate_stream(exceptions.StreamLostError(reason))  # `close` would wait for the broker
 
     def end(self, reason: str) -> None:
@@ -149,7 +150,7 @@ class Wire(AsyncioConnection):
 
 
 async def connect(address: BrokerAddress, name: str, first: int = 0) -> Wire:
-    """Opens a connection to the first host that accepts it, from the one with the number `first` on.
+    """Connects to the first host that accepts the connection, starting with the host at index `first`.
 
     `name` identifies it in RabbitMQ's management tools. Raises LoginRefused if the broker rejects the user, password or vhost,
     LimitReached if it has too many connections, and Unreachable for any other failure or a timeout.

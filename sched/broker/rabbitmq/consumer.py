@@ -40,10 +40,10 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 PER_CHANNEL = 10
-"""The consumers of one channel, until the broker asks for another number."""
+"""The most consumers on one channel, until an error from the broker reveals its actual limit."""
 _BOUND = {"x-max-length": 10_000}
 _TAGS = 2**48
-"""A delivery's tag is the number of its channel times this, plus the broker's tag."""
+"""`Delivery.tag` is the channel's number times this, plus the broker's tag, so it is unique across channels."""
 
 
 @dataclass(eq=False)
@@ -55,7 +55,7 @@ class _Channel:
 
 
 class _Begun(NamedTuple):
-    """A consumer in the broker. `terms` are its prefetch and its priority."""
+    """A consumer that was started in the broker. `terms` are its prefetch and its priority."""
 
     channel: _Channel
     tag: str
@@ -68,7 +68,7 @@ class _Subscription:
     on_message: OnMessage
     keys: Sequence[str]
     queue: str = ""
-    """Its queue in this epoch."""
+    """The name of its temporary queue in the current epoch. Empty if it has none."""
 
 
 class _Queue(NamedTuple):
@@ -93,9 +93,9 @@ class Consumer(BrokerLink):
         self._channels: list[_Channel] = []
         """Empty between two epochs."""
         self._passed_over: set[str] = set()
-        """The queues that had messages at the last check, and have delivered none since."""
+        """The queues that had waiting messages at the last `check`, and have delivered none to this consumer since."""
         self._per_channel: int | None = None
-        """The broker's limit, once it has named it."""
+        """The broker's limit of consumers per channel, once an error has revealed it."""
         self._few_channels = False
         self._most_held = math.inf
         self._flushing = False
@@ -108,8 +108,9 @@ class Consumer(BrokerLink):
     async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
         """Consumes a queue, also after reconnects, until `cancel`.
 
-        queue: the broker's name of the queue. Declare it in `on_up`. If it does not exist, the epoch ends and the link tries
-            again. If a limit has refused it, the other queues go on, and this one begins once it is declared.
+        queue: the broker's name of the queue. Declare it in `on_up`. If it does not exist, the epoch ends and the link
+            tries again. If a limit of the broker has prevented its declaration, the other queues continue, and this
+            queue's consumer starts once the queue is declared.
         prefetch: the most unacknowledged deliveries at a time.
 
         Raises UsageError if the queue is already being consumed.
@@ -120,7 +121,7 @@ class Consumer(BrokerLink):
         await self._begin(queue)
 
     async def resize(self, queue: str, prefetch: int, *, priority: int = 0) -> None:
-        """Current deliveries do not count towards the new prefetch."""
+        """Replaces the consumer of a queue. Its current deliveries do not count towards the new prefetch."""
         known = self._queues.get(queue)
         if known is None or (known.prefetch, known.priority) == (prefetch, priority):
             return
@@ -131,7 +132,8 @@ class Consumer(BrokerLink):
 
     async def declare(self, topology: Topology | None = None) -> list[str]:
         differences = await super().declare(topology)
-        for queue in self._queues.keys() - self._tags.keys():  # a limit may have refused them before
+        # A limit of the broker may have prevented the declaration of these queues before.
+        for queue in self._queues.keys() - self._tags.keys():
             await self._begin(queue)
         return differences
 
@@ -156,8 +158,11 @@ class Consumer(BrokerLink):
     async def check(self) -> None:
         """Connects again if the broker has lost a consumer of this connection. Raises Unreachable.
 
-        The sign is a queue with messages but without any consumer, or one that has sent an idle consumer none of its messages since the
-        last check. RabbitMQ 3.10 can do this to a queue that was deleted and declared again at once. It would never recover by itself.
+        There are two signs of a lost consumer. A queue has messages, but no consumer at all. Or a queue has had
+        messages since the last check, but has sent none of them to this idle consumer.
+
+        RabbitMQ 3.10 can lose the consumer of a queue that was deleted and immediately declared again, and never
+        recovers by itself.
         """
         async with self._changing:
             for queue in list(self._tags):
@@ -184,7 +189,10 @@ class Consumer(BrokerLink):
         return True
 
     def nack(self, delivery: Delivery) -> bool:
-        """RabbitMQ 4.3 does not count this as a delivery. Returns False in the same cases as `ack`."""
+        """Requeues a delivery. Returns False in the same cases as `ack`.
+
+        RabbitMQ 4.3 does not count a nack towards the message's delivery limit.
+        """
         return self._drop(delivery, requeue=True)
 
     def reject(self, delivery: Delivery) -> bool:
@@ -225,14 +233,17 @@ class Consumer(BrokerLink):
         return _Channel(calls, number)
 
     async def _free_channel(self) -> _Channel:
-        """A channel with room for a consumer. Hold `_changing`. Raises ChannelGone or Unreachable."""
+        """Returns a channel with room for a consumer. The caller must hold `_changing`.
+
+        Opens a new channel if necessary. Raises ChannelGone or Unreachable.
+        """
         wire, channels = self.wire, self._channels
         if not channels:
             raise Unreachable("the epoch has ended")
         emptiest = min(channels, key=lambda channel: channel.consumers)
         scarce = (
             self._few_channels or len(channels) + 2 >= wire.params.channel_max
-        )  # the declarer needs one, and a spare
+        )  # leaves one channel for the declarer, and one spare
         if emptiest.consumers < (self._per_channel or (math.inf if scarce else PER_CHANNEL)):
             return emptiest
         channels.append(await self._new_channel(wire, len(channels)))
@@ -247,7 +258,11 @@ class Consumer(BrokerLink):
             self._most_held = min(self._most_held / 2, error.most or MOST_HELD)
 
     def _terms(self, queue: str) -> tuple[int, int]:
-        """The prefetch and the priority. Half of a limit is left for the deliveries of consumers that a resize has replaced."""
+        """Returns the prefetch and the priority with which to consume a queue.
+
+        If the broker limits unacknowledged deliveries, the queues share half of the limit. The other half is reserved
+        for the open deliveries of consumers that `resize` has replaced.
+        """
         prefetch, _, priority = self._queues[queue]
         return int(max(1, min(prefetch, self._most_held / 2 / len(self._queues)))), priority
 
@@ -276,7 +291,7 @@ class Consumer(BrokerLink):
             channel = await self._free_channel()
             calls, (prefetch, priority) = channel.calls, terms
             if channel not in self._channels:
-                return  # the next epoch starts it
+                return  # the epoch has ended, and the next one starts this consumer
             self._begun += 1  # a new tag each time, because an old consumer may still have open deliveries
             tag = f"{self.name}.{self._begun}.{queue}"[-255:]
             self._tags[queue] = _Begun(channel, tag, terms)
@@ -329,7 +344,10 @@ class Consumer(BrokerLink):
             await calls.call(calls.raw.basic_consume, queue=queue, on_message_callback=guarded(receive), auto_ack=True)
 
     async def _temporary_queue(self, *, optional: bool) -> str:
-        """Declares a queue that ends with this connection. Empty if it is `optional`, and a limit refuses it."""
+        """Declares a queue that is deleted with this connection, and returns its name.
+
+        Returns "" if the queue is `optional` and a limit of the broker refuses it.
+        """
         async with self._declare() as declarer:
             calls, options = await declarer.channel(), {"exclusive": True, "auto_delete": True, "arguments": _BOUND}
             try:
@@ -341,14 +359,17 @@ class Consumer(BrokerLink):
                 return ""
 
     async def _renew(self) -> None:
-        """RabbitMQ tells no one of a lost binding, nor of a lost mark."""
+        """Restores the queues and bindings of subscriptions, and the mark that names the vhost's store (`owner.py`).
+
+        This runs periodically, because RabbitMQ does not notify clients when these are deleted.
+        """
         for subscription in [each for each in self._subscriptions if not each.queue]:
             await self._listen(subscription)
         async with self._changing, self._declare() as declarer:
             for subscription in [each for each in self._subscriptions if each.queue]:
                 await _bind(await declarer.channel(), subscription)
             if self._store is not None:
-                with contextlib.suppress(limits.LimitReached):  # work goes on without the mark
+                with contextlib.suppress(limits.LimitReached):  # the consumer also works without the mark
                     await claim(declarer, self.address, self._store)
 
 

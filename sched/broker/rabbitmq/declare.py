@@ -1,11 +1,12 @@
 """Declares and inspects exchanges, queues and bindings, on a channel of their own.
 
-RabbitMQ closes a channel if a declaration differs from the existing object. So the declarer never uses the channels of other
-code. It keeps its own open, because RabbitMQ closes the whole connection if a limit forbids a new one.
+RabbitMQ closes a channel if a declaration differs from the existing object. So the declarer never uses the channels of
+other code. It keeps its channel open between calls, because RabbitMQ closes the whole connection if a limit forbids
+opening a new channel.
 
-Every member declares the whole topology when it connects, about 230 objects. That restores anything that was deleted or unbound.
-The declarer sends all declarations at once, and waits only for the last answer. If there is a difference, it declares the objects
-one by one to find it.
+Every scheduler and worker declares the whole topology when it connects, about 230 objects. That restores anything that
+was deleted or unbound. The declarer sends all declarations at once, and waits only for the last answer. If the broker
+rejects one, the declarer repeats them one by one to find out which.
 """
 
 from __future__ import annotations
@@ -25,9 +26,12 @@ if TYPE_CHECKING:
     from rota.sched.broker.rabbitmq.connection import Wire
 
 SILENT_SECONDS = 0.2
-"""If the leader of a quorum queue does not answer within 0.25 seconds, RabbitMQ reports no messages and no consumers."""
+"""A depth of zero messages and zero consumers counts as unknown if the answer took at least this long.
+
+RabbitMQ reports these zeros when the leader of a quorum queue does not answer within 0.25 seconds.
+"""
 TRIES = 8
-"""How often a single question is repeated while the queue does not answer."""
+"""The most queries that `patient_depth` sends while the queue does not answer."""
 
 
 class Declarer:
@@ -37,7 +41,7 @@ class Declarer:
         self._wire = wire
         self._calls: Calls | None = None
         self.refused: dict[str, str] = {}
-        """The exchanges and queues that are missing because of a limit, each with the reason."""
+        """The exchanges and queues whose declaration a limit of the broker has refused, each with the reason."""
 
     def close(self) -> None:
         """Closes the channel. The next call opens another."""
@@ -73,7 +77,10 @@ class Declarer:
         return Depth(*counts, known=any(counts) or time.monotonic() - began < SILENT_SECONDS)
 
     async def patient_depth(self, queue: str) -> Depth | None:
-        """As `depth`, but asks again while the queue does not answer. This process may have been slow, and not the queue."""
+        """Like `depth`, but retries while the depth is unknown.
+
+        The delay may have been in this process, not the queue.
+        """
         for _ in range(TRIES):
             if (depth := await self.depth(queue)) is None or depth.known:
                 break
@@ -92,7 +99,10 @@ class Declarer:
         return unused
 
     async def _declare_one(self, thing: Exchange | Queue | Binding) -> str | None:
-        """Stops at the first difference, so that an old binding stays if its successor fails."""
+        """Declares one object, and stops at the first request that fails.
+
+        So an old binding stays if the new one fails.
+        """
         for request in _requests(thing):
             if difference := await self._declare(*request):
                 return difference
@@ -105,7 +115,7 @@ class Declarer:
         except ChannelGone as gone:
             if limit := reached(gone):
                 self.refused[name] = str(limit)
-                if limit.limit is QUEUES:  # members go on with the other queues
+                if limit.limit is QUEUES:  # not fatal: the process continues with its other queues
                     return str(limit)
                 raise limit from gone
             if gone.reply_code not in {403, 404, 405, 406}:
@@ -117,7 +127,7 @@ class Declarer:
         return None
 
     async def exists(self, method: str, name: str) -> bool:
-        """Whether an object exists. A member without the permission to configure relies on other members to declare it."""
+        """Whether an object exists. A process without the permission to configure relies on others to declare it."""
         try:
             await self._call(method, {method.removesuffix("_declare"): name, "passive": True})
         except ChannelGone:

@@ -1,7 +1,7 @@
-"""Recognizes the limits of RabbitMQ and of its providers. Pure.
+"""Recognizes errors that are caused by a limit of RabbitMQ or of a hosting provider. Pure.
 
-They have no reply codes of their own. A limit on connections has the code of a missing vhost, and a limit on queues or exchanges that of an
-object with other arguments. Only the text differs.
+Limits have no reply codes of their own. The limit on connections gives the same code as a missing vhost. The limits on
+queues and exchanges give the same code as an object that exists with other arguments. Only the text differs.
 """
 
 from __future__ import annotations
@@ -13,7 +13,10 @@ from rota.sched.base.errors import Unreachable
 
 
 class Limit(NamedTuple):
-    """A kind of limit. `pattern` matches the broker's text, and its group is the number if Rota can adapt to that."""
+    """A kind of limit.
+
+    `pattern` matches the broker's error text, and captures the limit's value if Rota adapts to it.
+    """
 
     name: str
     pattern: str
@@ -53,7 +56,10 @@ UNACKED = Limit(
 
 
 class LimitReached(Unreachable):
-    """The broker refuses something because of a limit. A later try may succeed. `most` is the number, if `limit` has a group for it."""
+    """The broker refuses a request because of a limit. A later try may succeed.
+
+    most: the value of the limit, if `limit.pattern` has captured it from the broker's text.
+    """
 
     def __init__(self, limit: Limit, reason: object, most: int | None) -> None:
         super().__init__(f"the broker is at its {limit.name} ({reason}): {limit.remedy}")
@@ -61,7 +67,7 @@ class LimitReached(Unreachable):
 
 
 def reached(reason: object) -> LimitReached | None:
-    """The error for a refusal of the broker, if a limit is its reason."""
+    """Returns a LimitReached if `reason`, an error or text from the broker, is about a limit. Otherwise None."""
     if isinstance(reason, LimitReached):
         return reason
     for limit in (QUEUES, EXCHANGES, CONNECTIONS, CHANNELS, CONSUMERS, UNACKED):

@@ -1,8 +1,8 @@
 """A broker connection that reconnects automatically.
 
-For each connection, a link checks that the vhost belongs to the member's store (`owner.py`), calls `on_up` to declare the
-topology, opens its channels, and serves until the connection ends. Then it starts again. If a channel in use closes, the link
-closes the whole connection.
+For each connection, a link checks that the vhost belongs to this process's store (`owner.py`), calls `on_up` to declare
+the topology, opens its channels, and serves until the connection ends. Then it starts again. If a channel in use
+closes, the link closes the whole connection.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ BACKOFF_LAST = 10.0
 The pause doubles after each attempt, and is multiplied by a random factor from 0.5 to 1.
 """
 STABLE = 5.0
-"""A connection that lasts this long resets the pause, in seconds."""
+"""A connection that lasts for this many seconds resets the backoff."""
 FIRST_ATTEMPT = 5.0
-"""The longest time that a member waits for its first attempt to connect, in seconds."""
+"""The longest time that `start` without `wait` waits for the first attempt to connect to one host, in seconds."""
 RENEW_SECONDS = 30.0
 """The time between two calls of `_renew`."""
 _FINAL = (LoginRefused, ForeignVhost)
@@ -78,7 +78,7 @@ class BrokerLink:
         self._declaring = asyncio.Lock()
         self._up_at: float | None = None
         self._brief: list[Exception] = []
-        """The reasons why the latest connections have ended soon after they were up."""
+        """The errors that ended the last two connections, if each ended within STABLE seconds of coming up."""
 
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
         """Starts to connect, and waits for the first attempt. Call this only once.
@@ -122,7 +122,7 @@ class BrokerLink:
         self.trouble = "closed"
 
     async def declare(self, topology: Topology | None = None) -> list[str]:
-        """Objects that already exist with other arguments do not change."""
+        """Declares a topology, and returns the differences. Objects that exist with other arguments are not changed."""
         async with self._declare() as declarer:
             return await declarer.declare(topology or shared_topology())
 
@@ -134,10 +134,14 @@ class BrokerLink:
             return [queue for queue in queues if await declarer.remove(queue)]
 
     async def knock(self, queue: str) -> bool:
-        """`passive` makes RabbitMQ log an error for a missing queue, while a probe just returns."""
+        """Checks whether a queue exists by publishing a probe to it, which the broker returns if the queue is missing.
+
+        `passive` would make RabbitMQ log an error for a missing queue.
+        """
         try:
             with closing(await Calls.open(self.wire, confirming=True)) as calls:
-                return await calls.probe("", queue, patient=True) is not Publish.RETURNED  # an alarm delays the confirm
+                # No time limit, because a resource alarm delays the confirm.
+                return await calls.probe("", queue, patient=True) is not Publish.RETURNED
         except ChannelGone:  # for example, because this user may not publish to the default exchange
             return await self.passive(queue) is not None
 
@@ -173,11 +177,11 @@ class BrokerLink:
             try:
                 yield declarer
             except BaseException:
-                declarer.close()  # the next task would get the error of a request that has no answer yet
+                declarer.close()  # otherwise the next task could get the error of a request that is still unanswered
                 raise
 
     def problems(self) -> dict[str, str]:
-        """A connection that keeps ending counts as down, also at a moment when it is up."""
+        """Reports a connection that keeps dropping as down, even if it is up at this moment. Also reports limits."""
         found, error, declarer, brief = {}, self._error, self._declarer, self._brief
         if len(brief) > 1 and time.monotonic() - (self._up_at or 0.0) < STABLE:
             error = brief[-1]
@@ -225,7 +229,7 @@ class BrokerLink:
     async def _live(self) -> NoReturn:
         """Opens one connection and serves until it ends. Raises the reason for its end."""
         wire = await connect(self.address, self.name, self._next_node)
-        self._next_node = wire.node + 1  # if this connection ends, its node is the least likely to answer
+        self._next_node = wire.node + 1  # if this connection ends, try another node first
         try:
             declarer = Declarer(wire)
             if self._store is not None:
@@ -233,7 +237,7 @@ class BrokerLink:
             wire.add_on_connection_blocked_callback(guarded(self._on_blocked))
             wire.add_on_connection_unblocked_callback(guarded(self._on_unblocked))
             self._wire, self._declarer = wire, declarer
-            if not isinstance(self._error, LimitReached):  # it may refuse one of the next steps again
+            if not isinstance(self._error, LimitReached):  # the same limit may refuse one of the next steps
                 self._error = None
             properties = wire.server_properties or {}  # pika forgets them if the connection has just been lost
             self.server = " ".join(str(properties.get(name)) for name in ("product", "version"))
@@ -249,7 +253,7 @@ class BrokerLink:
                 if wire.is_open:
                     await self._renew()
         except Unreachable:
-            if wire.is_closing or wire.is_closed:  # a call may have failed only because of that
+            if wire.is_closing or wire.is_closed:  # the call may have failed only because the connection ended
                 await asyncio.wait([wire.lost], timeout=CLOSE_TIMEOUT)
                 if wire.lost.done() and (limit := reached(wire.lost.result())):
                     raise limit from None
@@ -264,13 +268,16 @@ class BrokerLink:
         """Opens the channels of a subclass."""
 
     async def _renew(self) -> None:
-        """Declares again what belongs to this connection. If this raises, the link connects again."""
+        """Called periodically to declare this connection's own objects again. If it raises, the link reconnects."""
 
     def _adapt(self, error: LimitReached) -> None:
-        """Learns from the end of a connection, so that the next one stays within the limit."""
+        """Called when a limit has ended a connection, so that a subclass can keep the next one within that limit."""
 
     def _detach(self) -> None:
-        """Releases everything that belongs to the old connection. Also called if `_open` was not."""
+        """Releases everything that belongs to the connection that has ended.
+
+        Called even if `_open` was never called.
+        """
 
     def _on_blocked(self, _: Any, frame: Any) -> None:
         self.blocked = True

@@ -1,14 +1,16 @@
-"""Protects a vhost, or a namespace in it, from use by two stores. They would consume each other's messages.
+"""Keeps two stores from using the same vhost or namespace, where they would consume each other's messages.
 
-The first member that connects marks the vhost. It declares the exchange `rota.store`, with the store's id in the argument
-`alternate-exchange`. RabbitMQ compares this argument whenever the exchange is declared again. So it rejects members of another
-store, and the error contains the id of the owner. The exchange is internal, so no client can publish to it.
+The first member (scheduler or worker) that connects marks the vhost. It declares the exchange `rota.store`, with the
+store's id in the argument `alternate-exchange`. RabbitMQ compares this argument whenever the exchange is declared
+again. So RabbitMQ rejects members of another store, and its error contains the id of the owner. The exchange is
+internal, so no client can publish to it.
 
-Each connection also binds a temporary queue to the exchange. RabbitMQ does not delete an exchange with bindings if the deletion
-has the flag `if-unused`. So another store cannot take over the vhost while a member of its owner is connected.
+Each connection also binds a temporary queue to the exchange. A takeover deletes the exchange with the flag `if-unused`,
+which RabbitMQ refuses while the exchange has bindings. So another store cannot take over the vhost while a member of
+its owner is connected.
 
-The exchange `rota.broker` holds a random id in the same way, which tells servers apart. The name of a cluster would not: it can
-change, and two servers can share it.
+The exchange `rota.broker` stores a random id in the same way, which identifies the server. The cluster's name would not
+do: it can change, and two servers can have the same name.
 """
 
 from __future__ import annotations
@@ -31,7 +33,11 @@ MARK = "rota.store"
 _OWNER = re.compile(r"current is .*?([0-9a-f]{8}-[0-9a-f-]{27})")
 SERVER_MARK = "rota.broker"
 _ID = "amq.gen-"
-"""The prefix of a server's id. Members may write to such names, and no namespace lengthens them: RabbitMQ cuts errors at 255 bytes."""
+"""The prefix of a server's id in the argument `alternate-exchange`.
+
+Members have permission to write to names with this prefix. Such names also get no namespace, and so stay short. That
+matters because the id is read from an error text, which RabbitMQ cuts at 255 bytes.
+"""
 
 
 class ForeignVhost(Refused):
@@ -52,7 +58,7 @@ async def claim(declarer: Declarer, address: BrokerAddress, store: str) -> None:
         await calls.call(calls.raw.queue_bind, queue=here, exchange=MARK)
     except ChannelGone as gone:
         if limit := reached(gone):
-            if limit.limit is QUEUES:  # the mark is there, and work matters more than the guard against a takeover
+            if limit.limit is QUEUES:  # the mark exists, so continue without the queue that prevents a takeover
                 return
             raise limit from gone
         if gone.reply_code == 406 and "inequivalent arg" in str(gone):
@@ -62,13 +68,17 @@ async def claim(declarer: Declarer, address: BrokerAddress, store: str) -> None:
 
 
 async def server_id(declarer: Declarer, expected: str | None) -> str | None:
-    """Returns the id of the server or cluster, and gives it one if it has none. A right guess saves an error in RabbitMQ's log."""
+    """Returns the id of the server or cluster, and assigns one if it has none. None if the broker forbids this.
+
+    An id can only be read by declaring the exchange with a guess: the error for a wrong guess contains the real id. So
+    a correct `expected` avoids an error in RabbitMQ's log.
+    """
     if expected is None or not await declarer.exists("exchange_declare", SERVER_MARK):
         expected = secrets.token_hex(4)
     calls, mark = await declarer.channel(), {"alternate-exchange": _ID + expected}
     try:
         await calls.call(calls.raw.exchange_declare, exchange=SERVER_MARK, durable=True, internal=True, arguments=mark)
-    except ChannelGone as gone:  # work goes on without an id, if a permission or a limit forbids it
+    except ChannelGone as gone:  # a wrong guess, or a permission or limit that forbids the declaration
         found = re.search(rf"current is .*?{_ID}([0-9a-f]{{8}})", str(gone))
         return found[1] if found else None
     return expected

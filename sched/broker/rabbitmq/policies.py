@@ -23,7 +23,10 @@ if TYPE_CHECKING:
 PORT, TLS_PORT = 15672, 15671
 """The default ports of the management API."""
 TIMEOUT, GIVEN_TIMEOUT = 2.0, 10.0
-"""The time limit of each request in seconds: to the default port, which a firewall may hide, and to a URL that the user gives."""
+"""The time limit of each request in seconds: for the default port, and for a URL that the user has configured.
+
+The first is short, because a firewall may silently drop connections to the default port.
+"""
 
 _DROPS = "this can make RabbitMQ drop messages"
 _FULL = "a full queue rejects messages, so jobs and retries wait"
@@ -48,7 +51,7 @@ EFFECTS = {
     "message-ttl": _DROPS,
     "overflow": "RabbitMQ can lose retries, and drops messages from a full queue",
 }
-"""What each key of a policy does to Rota. Rota's own queue arguments do not prevent it."""
+"""The effect on Rota of each key of a policy. The arguments with which Rota declares its queues do not prevent it."""
 HARMLESS = (
     *(
         "ha-",
@@ -61,13 +64,17 @@ HARMLESS = (
     ),
     *("initial-cluster-size", "stream-", "target-group-size"),
 )
-"""The beginnings of keys that only place or store a queue, or that quorum queues ignore."""
+"""Prefixes of policy keys that only affect where or how a queue is stored, or that quorum queues ignore."""
 _AS_DECLARED = {"dead-letter-strategy": "at-least-once", "overflow": "reject-publish", "delayed-retry-type": "disabled"}
 
 
 @dataclass(frozen=True, slots=True)
 class BrokerPolicy:
-    """A policy or operator policy, with its settings that matter, and the queues and exchanges of Rota to which it applies."""
+    """A policy or operator policy that affects Rota.
+
+    settings: only those of its settings that affect Rota.
+    queues: the names of Rota's queues and exchanges to which these settings apply.
+    """
 
     name: str
     settings: dict[str, Any]
@@ -75,12 +82,12 @@ class BrokerPolicy:
 
     @property
     def effects(self) -> list[str]:
-        """What the settings do, each once."""
+        """Describes the effects of the settings, without duplicates."""
         return list(dict.fromkeys(EFFECTS.get(key, f"Rota does not know the effect of {key}") for key in self.settings))
 
 
 def matters(key: str, value: Any, ack_timeout: float) -> bool:
-    """Whether a setting of a policy changes what Rota relies on. An unknown one may."""
+    """Whether a setting of a policy changes behaviour that Rota relies on. True for an unknown setting."""
     enough = {"consumer-timeout": 1000 * ack_timeout, "delivery-limit": DELIVERY_LIMIT}.get(key)
     if enough is not None and isinstance(value, int):
         return value < enough
@@ -90,7 +97,7 @@ def matters(key: str, value: Any, ack_timeout: float) -> bool:
 def find_policies(address: BrokerAddress, management: str, ack_timeout: float) -> list[BrokerPolicy]:
     """Queries the management API. Raises Unreachable, and UsageError for an invalid URL.
 
-    management: its URL. If that is empty, the API is on the default port of the broker's hosts.
+    management: the URL of the API. If it is empty, this tries the default port on each of the broker's hosts.
     """
     if management:
         return _ask(address, management_url(management), GIVEN_TIMEOUT, ack_timeout)
@@ -153,7 +160,7 @@ def _find(api: _Api, names: Namespace, ack_timeout: float) -> list[BrokerPolicy]
     exchanges = [each for each in api.get("exchanges", query) if each["name"].startswith(names.outward(OWN))]
     found = []
     operators = api.get("operator-policies")
-    for queue in queues:  # RabbitMQ 3.10 does not say which of them applies to a quorum queue
+    for queue in queues:  # RabbitMQ 3.10 does not report which operator policy applies to a quorum queue
         queue["operator"] = _first_match(operators, queue["name"])
     for kind, policies in (("policy", api.get("policies")), ("operator", operators)):
         for policy in policies:
@@ -179,7 +186,7 @@ def _first_match(policies: list[dict[str, Any]], queue: str) -> str | None:
 
 
 def _changed_by(key: str, queues: list[str], exchanges: list[str]) -> list[str]:
-    """The queues and exchanges under a policy for which a key counts."""
+    """Returns those of a policy's queues and exchanges that its setting `key` affects."""
     if key == "alternate-exchange":
         return exchanges
     return queues + exchanges if key.startswith("federation-") or key not in EFFECTS else queues

@@ -53,8 +53,9 @@ async def probe(link: BrokerLink) -> str:
 async def leads_somewhere(link: BrokerLink, exchange: str) -> bool:
     """Whether a queue is bound to a fanout exchange. Raises Unreachable.
 
-    Without a queue, the broker returns a mandatory message. The result is also True if the exchange does not exist, because
-    members will declare it with its bindings, and if the user may not publish to it.
+    The test publishes a mandatory message, which the broker returns if no queue is bound. The result is also True if
+    the user may not publish to the exchange, or if the exchange does not exist. Schedulers and workers declare a
+    missing exchange together with its bindings.
     """
     try:
         with contextlib.closing(await Calls.open(link.wire, confirming=True)) as calls:

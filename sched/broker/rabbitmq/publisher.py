@@ -1,7 +1,7 @@
 """Publishes messages with pipelined confirms, on a connection that does nothing else.
 
-During a memory or disk alarm, the broker blocks all traffic of a publishing connection, including acks. So consumers have a
-separate one.
+During a memory or disk alarm, the broker blocks all traffic of a publishing connection, including acks. So consumers
+use a separate connection.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 CONFIRM_TIMEOUT = 30.0
-"""The time limit for a confirm, in seconds. A blocked connection has none."""
+"""The time limit for a confirm, in seconds. It does not apply while the broker blocks the connection."""
 _NONE_DUE = (0,) * 10
-"""The publishes that are due at each of the ten checks within that limit, at first."""
+"""The initial arguments of `_watch_confirms`: no confirm is due at any of the next ten checks."""
 SILENT_SECONDS = 10.0
-"""A publish that has had no confirm for this long is a stall."""
+"""A publish that has waited this many seconds for its confirm is reported as a problem in the status."""
 _REFUSALS = {
     Publish.RETURNED: ("unroutable", "RabbitMQ returns messages for {}, because a queue or a binding is missing"),
     Publish.NACKED: ("broker_refuses", "RabbitMQ rejects messages for {}"),
     Publish.UNKNOWN: ("unconfirmed", "RabbitMQ does not confirm messages for {}"),
 }
-"""The code in the status, and the cause."""
+"""For each outcome of a failed publish: the problem's code in the status, and the text that describes it."""
 _AROUND = 20
 """The bytes of a header frame besides the properties (AMQP 0-9-1, 4.2.3 and 4.2.6.1)."""
 
@@ -64,9 +64,10 @@ class Publisher(BrokerLink, protocol.Publisher):
         self._stalls = Stalls()
 
     def publish(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
-        """The outcome is UNKNOWN if the link is down, or goes down before the answer. Exceptions of `done` are logged.
+        """Publishes a message, and later calls `done` with the outcome. Exceptions of `done` are logged.
 
-        Raises UsageError, without sending anything, for a message that would make the broker close the channel.
+        The outcome is UNKNOWN if the link is down, or goes down before the answer. Raises UsageError, without sending
+        anything, for a message that would make the broker close the channel.
         """
         if message.exchange not in EXCHANGES or len(message.body) > MAX_BODY:
             raise UsageError(f"{message!r} would close the channel: not an exchange of Rota, or over {MAX_BODY} bytes")
@@ -92,14 +93,18 @@ class Publisher(BrokerLink, protocol.Publisher):
         return found
 
     def _refused(self, message: Outgoing, outcome: Publish, took: float = 0.0) -> None:
-        """Answers and events go to queues of other programs, so their fate is no problem of this member."""
+        """Records a failed publish, so that repeated failures show in the status.
+
+        Ignores answers to commands and events. They go to the queues of other programs, so their failure is not a
+        problem of this process.
+        """
         if message.exchange and message.mandatory and (message.type != PROBE or outcome is Publish.UNKNOWN):
             (code, cause), place = _REFUSALS[outcome], self._place(message)
             if self._stalls.failed(place, code, cause.format(place), took):
                 log.warning("%s: trying again", cause.format(place))
 
     def _place(self, message: Outgoing) -> str:
-        """Where a message goes, in the broker's names."""
+        """Names the destination of a message as the broker knows it, for logs and the status."""
         outward = Namespace(self.address.namespace).outward
         if message.exchange.startswith(DELAY_PREFIX):
             return f"the delay queues {outward(DELAY_PREFIX)}*"
@@ -138,15 +143,19 @@ class Publisher(BrokerLink, protocol.Publisher):
         self._confirms.settle(method.delivery_tag, multiple=method.multiple, acked=isinstance(method, spec.Basic.Ack))
 
     def _watch_confirms(self, expected: int, *later: int) -> None:
-        """Drops the connection if publishes up to number `expected` are still not confirmed. `later` are for the next checks.
+        """Drops the connection if the publishes up to number `expected` are still not confirmed.
 
-        A blocked connection is spared, because it answers when the alarm ends.
+        This check runs ten times within the time limit for a confirm. `later` has the numbers for the next nine checks.
+        Each check appends the number of the latest publish, which thus becomes `expected` one time limit later.
+
+        A blocked connection is not dropped, because the broker confirms its publishes when the alarm ends.
         """
         if self._out is None:
             return
         limit = self._out.wire.patience(CONFIRM_TIMEOUT)
         if self._confirms.settled_through < expected and not self.blocked:
-            if message := self._confirms.overdue(SILENT_SECONDS):  # it goes on until the next try is as old
+            # Keep the stall in the status until the publish on the next connection has been overdue for as long.
+            if message := self._confirms.overdue(SILENT_SECONDS):
                 self._refused(message, Publish.UNKNOWN, SILENT_SECONDS)
             self._out.wire.abort(f"a publish was not confirmed within {limit:.0f} s")
             return
@@ -155,7 +164,10 @@ class Publisher(BrokerLink, protocol.Publisher):
 
 
 def _properties(message: Outgoing, wire: Wire) -> spec.BasicProperties:
-    """Raises ValueError if they do not fit into one frame, because the broker would close the connection."""
+    """Builds a message's AMQP properties. Raises ValueError if they do not fit into one frame.
+
+    The broker would close the connection for a frame that is too large.
+    """
     headers = message.headers
     properties = spec.BasicProperties(
         content_type=message.content_type,

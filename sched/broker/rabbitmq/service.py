@@ -1,7 +1,10 @@
-"""The connections of a service to RabbitMQ, on aio-pika. They declare nothing of Rota's, so they need few permissions.
+"""The RabbitMQ connections of a user's service that sends commands or reads events (`sched/gateway/client`).
 
-A `Session` is one connection with one channel, and ends at its first failure. A `Dialer` opens the next one. The robust connections of
-aio-pika would hide the gap, but a sender has to know about it: the answers to its commands are lost with the channel.
+They use aio-pika. They declare none of Rota's shared exchanges and queues, so they need few permissions.
+
+A `Session` is one connection with one channel, and ends at its first failure. A `Dialer` opens the next one. aio-pika's
+"robust" connections would reconnect silently. But a sender has to know about a reconnect, because the answers to its
+commands are lost with the old channel.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 PREFETCH = 20
-"""The messages that a subscription holds before they are acknowledged."""
+"""The most unacknowledged messages of a subscription."""
 SUBSCRIBE_TIMEOUT = 30.0
 """The time limit for declaring, binding and consuming a queue, in seconds."""
 WATCH_SECONDS = 1.0
@@ -61,7 +64,7 @@ class Session:
     _last: AbstractIncomingMessage
 
     def __init__(self, address: BrokerAddress, name: str, whole: BrokerAddress | None = None) -> None:
-        """`address` is one node, and `whole` has all hosts of the URL."""
+        """`address` is the node to connect to. `whole` is the address with all hosts of the URL."""
         self._address = address
         self._patience = partial(patience, whole or address)
         self._names = Namespace(address.namespace)
@@ -79,14 +82,14 @@ class Session:
         self._unconfirmed = 0
         self._has_confirmed = False
         self.doubtful = False
-        """Whether messages without a confirm may have reached their queue, even if RabbitMQ closed the channel with a refusal."""
+        """Whether unconfirmed messages may have reached their queue, even if a refusal has closed the channel."""
 
     @property
     def up(self) -> bool:
         return not self._ended.done()
 
     async def open(self) -> None:
-        """Connects. Raises Lost if another try may succeed, and Unreachable if someone has to correct something first."""
+        """Connects. Raises Lost if a retry may succeed, and Unreachable if the URL or the broker's setup is wrong."""
         address = self._address
         try:
             await self._do(self._open(), address.open_timeout)
@@ -107,9 +110,10 @@ class Session:
             raise
 
     async def _login_is_refused(self) -> bool:
-        """Asks again with pika. Raises Lost for any other refusal.
+        """Connects again with pika, to find out whether the login or vhost was refused. Raises Lost for other errors.
 
-        For a wrong vhost and for a limit, RabbitMQ sends Connection.Close in place of Connection.OpenOk. aio-pika drops its text.
+        Both for a wrong vhost and for a limit, RabbitMQ sends Connection.Close in place of Connection.OpenOk. Only the
+        text of that frame tells them apart, and aio-pika discards the text.
         """
         try:
             wire = await connect(self._address, "rota client")
@@ -128,8 +132,8 @@ class Session:
     async def close(self) -> None:
         """Ends all waits, and closes the connection within a time limit.
 
-        All callers wait for the same task. A second close would interrupt the first, and aio-pika would keep the socket and tasks that
-        never end.
+        All callers wait for the same task. A second call of aio-pika's `close` would interrupt the first, and would
+        leak the socket and some tasks.
         """
         if self._closing is None:
             self._end(Lost("the connection was closed"))
@@ -155,18 +159,22 @@ class Session:
         await self._do(queue.consume(receive, no_ack=True), self._patience(SUBSCRIBE_TIMEOUT))
 
     async def ask(self, command: Outgoing, confirmed: Callable[[], None]) -> bytes | Publish:
-        """Publishes a command and returns its answer, or the outcome if RabbitMQ does not take it. Raises Lost."""
+        """Publishes a command and returns its answer, or the outcome if RabbitMQ returns or rejects it. Raises Lost.
+
+        confirmed: is called when RabbitMQ has confirmed the command.
+        """
         answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self._answers[command.message_id] = answer
         try:
-            # The wait outlives a caller that gives up sooner. Otherwise its later requests would stay on a node that confirms nothing.
+            # The wait for the confirm has its own task, so that its timeout ends the session even if the caller gives
+            # up sooner. Otherwise the caller's later requests would keep going to a node that confirms nothing.
             confirm = self._start(self._do(self._publish(command), self._patience(CONFIRM_TIMEOUT)))
             if (outcome := await self._wait(confirm)) is not Publish.CONFIRMED:
                 return outcome
             confirmed()
             return await self._wait(answer)
         except Lost:
-            if answer.done():  # it can overtake the confirm
+            if answer.done():  # the answer can arrive before the confirm
                 return answer.result()
             raise
         finally:
@@ -203,7 +211,8 @@ class Session:
     async def subscribe(self, queue: Queue | str | None, exchange: str, keys: Sequence[str]) -> None:
         """Consumes a queue. Raises Lost.
 
-        queue: a queue to declare and bind, the name of one that is ready, or None for one that ends with the connection.
+        queue: a `Queue` to declare and bind, or the name of a queue that is already declared and bound. None creates a
+            temporary queue that is deleted with the connection.
         """
         await self._do(self._subscribe(queue, self._names.outward(exchange), keys), self._patience(SUBSCRIBE_TIMEOUT))
 
@@ -223,7 +232,10 @@ class Session:
         self._start(self._watch(await source.consume(self._arrive)))
 
     async def _keep_bound(self, queue: AbstractQueue, exchange: str, keys: Sequence[str]) -> None:
-        """RabbitMQ tells no one of a lost binding. If the exchange is missing, it closes the channel."""
+        """Binds the queue again periodically, because RabbitMQ does not notify clients when a binding is deleted.
+
+        If the exchange is missing, RabbitMQ closes the channel, which ends the session.
+        """
         while True:
             await asyncio.sleep(link.RENEW_SECONDS)
             await self._do(_bind(queue, exchange, keys), self._patience(SUBSCRIBE_TIMEOUT))
@@ -241,7 +253,7 @@ class Session:
         self._end(Lost("RabbitMQ has cancelled the subscription"))
 
     async def receive(self) -> bytes:
-        """Returns the next message of the subscription. Raises Lost. A cancel loses no message."""
+        """Returns the next message of the subscription. Raises Lost. Cancelling this call loses no message."""
         while not self._received:
             self._arrived = asyncio.get_running_loop().create_future()
             await self._wait(self._arrived)
@@ -278,7 +290,8 @@ class Session:
         else:
             error = None if result.cancelled() else result.exception()
             if error is None or isinstance(error, exceptions.ChannelInvalidStateError):
-                await asyncio.wait([self._ended], timeout=1.0)  # the channel's callback has the reason
+                # The channel's close callback will supply the real reason.
+                await asyncio.wait([self._ended], timeout=1.0)
             self._end(_lost(error))
         raise self._reason()
 
@@ -286,17 +299,19 @@ class Session:
         task = asyncio.create_task(call)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(lambda _: task.cancelled() or task.exception())  # asyncio would log it
+        # Otherwise asyncio would log an exception that is never retrieved.
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())
         return task
 
     def _end(self, reason: Lost) -> None:
         if self.up:
-            # A refusal is about one message. If the channel has worked before, others may have passed just ahead of it.
+            # RabbitMQ closes the channel because of one refused message. If the channel has worked before, other
+            # unconfirmed messages may have reached their queue just before the refusal.
             self.doubtful = self._has_confirmed and self._unconfirmed > 1
             self._ended.set_result(reason)
 
     def _reason(self) -> Lost:
-        """A copy for each caller, so that their tracebacks do not add up."""
+        """Returns a copy of the exception that ended the session, so that callers' tracebacks do not accumulate."""
         reason = self._ended.result()
         copy = type(reason)(*reason.args)
         copy.__cause__ = reason.__cause__
@@ -327,7 +342,7 @@ class Dialer:
         self.closed = False
 
     async def session(self) -> Session:
-        """Returns a session that is up. Raises as `Session.open`, and Lost after `close`."""
+        """Returns a session that is up. Raises the same errors as `Session.open`, and Lost after `close`."""
         if self.closed:
             raise Lost("the client was closed")
         if self._opening is None or (self._opening.done() and not (self._session and self._session.up)):
@@ -335,11 +350,11 @@ class Dialer:
             self._opening.add_done_callback(lambda task: task.cancelled() or task.exception())
         opening = self._opening
         if not opening.done():
-            await asyncio.wait([opening])  # a cancel of this caller leaves the task to the others
+            await asyncio.wait([opening])  # cancelling this caller does not cancel the shared task
         if opening.cancelled():
             raise Lost("the client was closed")
         if isinstance(error := opening.exception(), Unreachable):
-            raise Unreachable(*error.args)  # each caller adds what it knows about its own request
+            raise Unreachable(*error.args)  # a new exception, because each caller adds details of its own request
         if not (session := opening.result()).up:
             raise Lost("the connection ended at once")
         return session
@@ -354,7 +369,7 @@ class Dialer:
         return await self._open_next()
 
     async def _open_next(self) -> Session:
-        """The hosts take turns, so the one whose session has ended is tried last."""
+        """Opens a session on the next host in rotation, so the host whose session has just ended is tried last."""
         session = self._session = Session(self._nodes[0], self._name, self._address)
         self._nodes.rotate(-1)
         try:
@@ -396,7 +411,7 @@ def _lost(error: BaseException | None) -> Lost:
     if limit := reached(text):
         text = str(limit)
     elif isinstance(error, exceptions.ChannelNotFoundEntity) and text.startswith("NOT_FOUND - no "):
-        kind = Missing  # a queue whose node is down has the same code
+        kind = Missing  # the text is checked because a queue whose node is down gives the same code
     elif isinstance(error, exceptions.ChannelClosed) and text.startswith(("ACCESS_REFUSED", "PRECONDITION_FAILED")):
         kind = Denied
     lost = kind(text)
