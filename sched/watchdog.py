@@ -1,17 +1,24 @@
-"""The rule that ends every wait on the network: a connection that waits for a server which is not working for it is *silent*.
+"""Detects dead connections, so that no wait on the network lasts forever.
 
-A proxy, a NAT or a failover can lose a connection without closing it. TCP keepalives may still succeed, and no answer ever comes.
-A time limit cannot tell that from a long statement, but the server can. So each connection has a `Watch`, which notes since when it
-has waited without receiving anything. After ASK_SECONDS, a thread asks the server on another connection whether it works for this one:
+A proxy, a NAT or a failover can lose a connection without closing it. TCP keepalives may still succeed, but no answer
+ever comes. This module calls such a connection *silent*.
 
-    yes            the wait goes on, and the thread asks again later
-    no, twice      the connection is silent
-    no answer      the same after NO_ANSWER_SECONDS. If the server refuses the question, after REFUSED_SECONDS
+A timeout cannot distinguish a silent connection from a long statement, but the server can. So each connection has a
+`Watch`, which records how long it has waited without receiving anything. After ASK_SECONDS, the watchdog's thread asks
+the server, on another connection, whether it is working on a request of the waiting one:
 
-A silent connection is closed, so its owner sees a lost connection, and replaces it as it does after any other loss. The thread then
-ends the session on the server, which may still hold locks. For ALERT_SECONDS, the process asks about all its other waits at once.
+- If it is, the wait continues, and the thread asks again later.
+- If the server says no twice in a row, the connection is silent.
+- If the server does not answer for NO_ANSWER_SECONDS, or refuses the query for REFUSED_SECONDS, the connection also
+  counts as silent.
 
-A connection that only listens has to wait for something, too. So it sends a ping every PING_SECONDS, or expects the server's heartbeats.
+The watchdog closes a silent connection, so its owner sees an ordinary lost connection and replaces it. The thread then
+ends the connection's session on the server, which may still hold locks. Other connections may be affected as well, so
+for ALERT_SECONDS the thread asks about every wait after only ALERT_ASK_SECONDS.
+
+A connection that only listens for notifications expects no answer, so its silence would go unnoticed. It therefore
+sends a ping every PING_SECONDS, or expects the server's heartbeats.
+
 The thread exists only while a connection waits.
 """
 
@@ -36,28 +43,31 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 ASK_SECONDS = 3.0
-"""The wait before the first question. With the default lease, a member replaces the connection of its heartbeats in time."""
+"""The seconds that a connection waits before the watchdog first asks the server about it.
+
+This is short enough for a scheduler or worker to replace its heartbeat connection before the default lease expires.
+"""
 ALERT_SECONDS, ALERT_ASK_SECONDS = 60.0, 0.5
-"""For how long a process is alert after it has found a silent connection, and the wait before the first question meanwhile."""
+"""For ALERT_SECONDS after a connection was found silent, ALERT_ASK_SECONDS applies in place of ASK_SECONDS."""
 AGAIN_SECONDS = 1.0, 10.0
-"""The shortest and the longest pause between two questions. It grows with the wait."""
+"""The shortest and the longest pause between two queries about a connection. The pause grows with the wait."""
 ANSWER_SECONDS = 4.0
-"""The time limit of a question."""
+"""The time limit for the watchdog's query to the server."""
 NO_ANSWER_SECONDS = 25.0
 REFUSED_SECONDS = 600.0
 PING_SECONDS = 5.0
 _TICK_SECONDS = 0.25
 _LINGER_TICKS = 8
-"""The thread ends after this many ticks without a wait."""
+"""The thread ends after this many rounds in which no connection was waiting."""
 
 
 class Server(Protocol):
-    """A server that can say what its sessions do. Only the thread of the watchdog calls it."""
+    """A server that can report what its sessions are doing. Only the watchdog's thread calls these methods."""
 
     def working(self, sessions: Sequence[Any]) -> Sequence[bool]:
         """Whether the server is working on a request of each session.
 
-        Raises Unreachable if the server does not say. `late` is true if nothing answers at its address.
+        Raises Unreachable if the query fails. The error's `late` is true if nothing answered at the server's address.
         """
 
     def end(self, session: Any) -> None:
@@ -65,12 +75,15 @@ class Server(Protocol):
 
 
 class Watch:
-    """Notes the waits of one connection.
+    """Tracks how long one connection has been waiting for its server.
 
     name: describes the connection, as in "connection 'rota writes' to the store".
-    server: None if the server sends heartbeats instead. `heartbeat` is then the longest time between two of them, in seconds.
-    cut: closes the connection, and wakes the code that waits. Without it, that code has to look at `silent`, and call `give_up`.
-    loop: the event loop that reads the connection. An answer may be waiting for it, so `cut` is called only after its next turn.
+    server: the server to ask. None if the server sends heartbeats instead.
+    heartbeat: without a `server`, the longest time between two heartbeats, in seconds.
+    cut: closes the connection, and wakes the code that waits. Without `cut`, that code has to poll `silent`, and call
+        `give_up`.
+    loop: the event loop that reads the connection. An answer may have arrived that the loop has not read yet, so `cut`
+        is called only after the loop has had a turn.
     """
 
     def __init__(
@@ -84,17 +97,20 @@ class Watch:
         self.name, self.server, self.heartbeat = name, server, heartbeat
         self._cut, self._loop = cut, loop
         self.session: Any = None
-        """What `server` needs in order to find the session. None while no statement can take long."""
+        """Identifies the connection's session to `server`.
+
+        None while the connection runs no statement that can be slow.
+        """
         self.wait: _Wait | None = None
 
     def waits(self) -> None:
-        """Notes that the connection begins to wait, or still does."""
+        """Records that the connection is waiting. If it was already waiting, the start of the wait stays the same."""
         if self.wait is None:
             self.wait = _Wait(time.monotonic())
             _watchdog.add(self)
 
     def heard(self) -> None:
-        """Notes that data has moved, or that the wait has ended in another way."""
+        """Ends the wait, because data was received or sent, or because the connection no longer expects any."""
         if self.wait is not None:
             self.wait = None
             _watchdog.waiting.discard(self)
@@ -105,7 +121,7 @@ class Watch:
         return wait.verdict if (wait := self.wait) else None
 
     def give_up(self) -> None:
-        """Notes that the connection is being closed because it is silent."""
+        """Records and logs that the connection is being closed because it is silent."""
         if wait := self.wait:
             self.heard()
             _watchdog.found(self, wait)
@@ -125,11 +141,11 @@ class Watch:
 
 
 class _Wait:
-    """A time in which a connection has received nothing, and what the server has said about it."""
+    """One period in which a connection has received nothing, with the server's answers about that connection."""
 
     ask_at = 0.0
     denied = False
-    """Whether the server's last answer was that it does not work for the connection."""
+    """Whether the server's last answer was that it is not working on a request of this connection."""
     unanswered_since = unknown_since = math.inf
     verdict: str | None = None
 
@@ -144,7 +160,7 @@ class _Wait:
         return "the server is not working on its request" if twice else None
 
     def unanswered(self, now: float, error: Unreachable) -> str | None:
-        """The same for a question without an answer."""
+        """Records a query that the server has not answered. Returns why the connection is silent, if it is."""
         self.denied, self.ask_at = False, now + AGAIN_SECONDS[0]
         self.unanswered_since = min(self.unanswered_since, now) if error.late else math.inf
         self.unknown_since = min(self.unknown_since, now)
@@ -199,7 +215,7 @@ class _Watchdog:
             quiet = 0 if self.waiting else quiet + 1
             if quiet >= _LINGER_TICKS:
                 with self._lock:
-                    self._running = False  # first, because `add` reads it without the lock
+                    self._running = False  # cleared before the check, because `add` reads it without the lock
                     if not (self.waiting or self._orphans):
                         return
                     self._running = True
@@ -267,18 +283,24 @@ def problems() -> dict[str, str]:
 
 
 def forget_problems() -> None:
-    """Ends the current problems and the alert, as time would."""
+    """Clears the current problems and the alert at once. Otherwise they expire by themselves."""
     _watchdog.problems, _watchdog.alert_until = Stalls(), 0.0
 
 
 def pass_on_problems(to: Callable[[str, str], None]) -> None:
-    """Calls a function with the code and cause of each problem. A process that is no member tells its parent in this way."""
+    """Registers a function that is called with the code and cause of each problem.
+
+    A child process that sends no heartbeats of its own uses this to report problems to its parent.
+    """
     _watchdog.on_problem = to
 
 
 @contextmanager
 def on_silence(event: asyncio.Event) -> Iterator[None]:
-    """Sets an event whenever a connection of this process is found silent, so that a task can ping its own at once."""
+    """Within the block, sets `event` whenever any connection of this process is found silent.
+
+    A task can then ping its own connection at once.
+    """
     loop, callbacks = asyncio.get_running_loop(), _watchdog.on_silence
 
     def wake() -> None:

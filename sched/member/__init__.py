@@ -1,1 +1,1 @@
-"""Code that schedulers and workers share: settings, membership, heartbeats and metrics."""
+"""Code shared by schedulers and workers, which Rota calls *members*: settings, membership, heartbeats and metrics."""

@@ -1,4 +1,4 @@
-"""What schedulers and workers do alike about their broker: they declare again what has vanished, and report what holds them up."""
+"""Broker upkeep for schedulers and workers: they declare lost queues and bindings again, and report broker problems."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 SOONEST, LATEST = 5.0, 30.0
 """The bounds of the time between two declarations, in seconds. Within them, it is a quarter of `reconcile_after`."""
 REST_SECONDS = 2.0
-"""The shortest time between two declarations, while messages fail."""
+"""The shortest time between two declarations, which applies while publishes keep failing."""
 
 
 async def keep_declared(
@@ -29,9 +29,10 @@ async def keep_declared(
     declare: Callable[[bool], Awaitable[object]],
     failed: asyncio.Event | None = None,
 ) -> None:
-    """Calls `declare` regularly, because RabbitMQ tells no one of a lost binding or delay queue. Runs until it is cancelled.
+    """Calls `declare` periodically until cancelled, because RabbitMQ reports no lost binding or delay queue.
 
-    failed: is set if a message has not reached its queue. `declare` is then called at once, and with True.
+    failed: an event that the caller sets when a message has not reached its queue. `declare` is then called without
+        waiting for the next period, and with True instead of False.
     """
     failed, seconds = failed or asyncio.Event(), min(LATEST, max(SOONEST, settings.reconcile_after / 4))
     while True:
@@ -39,12 +40,13 @@ async def keep_declared(
         failed.clear()
         if link.up:
             await tolerant(log, "cannot declare the queues again", declare(urgent))
-            await tolerant(log, "cannot check the consumers", link.check())  # a queue can vanish without a word to them
+            # RabbitMQ may delete a queue without notifying its consumers.
+            await tolerant(log, "cannot check the consumers", link.check())
         await asyncio.sleep(REST_SECONDS)
 
 
 def problems(*links: Link) -> dict[str, str]:
-    """The problems of a member's connections, by their codes in the status, each with its cause if that is known.
+    """Returns the problems of a process's broker connections, as status codes with their causes ("" if unknown).
 
     Any thread may call this.
     """

@@ -1,7 +1,7 @@
-"""Joins the cluster as a member, and keeps the membership alive with heartbeats.
+"""Registers a scheduler or worker as a *member* of the cluster, and renews its lease with heartbeats.
 
-Heartbeats come from a separate thread with its own connection, so no handler can delay them. Only the store decides whether a
-member is dead. Between heartbeats, the member relies on `Trust`, its own view of the lease.
+Heartbeats come from a separate thread with its own connection, so no handler can delay them. Only the store decides
+whether a member is dead. Between heartbeats, the member relies on `Trust`, its own view of the lease.
 
 A heartbeat does not prove that the event loop still works. So the thread also pings the loop with each heartbeat.
 """
@@ -38,20 +38,21 @@ log = logging.getLogger(__name__)
 STUCK_SECONDS = 5.0
 """An event loop that does not answer for this time counts as blocked. The member logs and reports it."""
 STUCK_LEASES = 4
-"""A process exits if its event loop has been blocked for this many leases. Other workers then take over its runs."""
+"""A process exits if its event loop is blocked for this many lease periods. Other workers then take over its runs."""
 
 
 def now() -> float:
     """Returns the seconds of a clock that never jumps, and that continues while the host is suspended."""
-    if not hasattr(time, "clock_gettime"):  # Windows, where only the sandbox gets here
+    if not hasattr(time, "clock_gettime"):  # Windows, where only the test sandbox calls this
         return time.monotonic()
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def clock_offset(store: float, before: float, after: float) -> float:
-    """Returns the seconds by which this host's clock is at least ahead of the store's. Negative if it is behind.
+    """Returns a lower bound for how many seconds this host's clock is ahead of the store's. Negative if it is behind.
 
-    The store's clock showed `store` at some moment between this host's `before` and `after`. So a slow answer adds nothing.
+    The store's clock showed `store` at some moment between this host's `before` and `after`. The result is the offset
+    closest to zero that fits, so a slow answer does not look like an offset.
     """
     return round(max(before - store, 0.0) + min(after - store, 0.0), 3)
 
@@ -76,9 +77,10 @@ class Watch:
 
 
 class Trust:
-    """A member's own view of its lease. It expires here before other members may take over the member's runs.
+    """A member's local view of its lease. It expires before other members may take over the member's runs.
 
-    A lease starts when its renewal is *sent*. The store records a later time, so the lease expires later there.
+    Here, a lease starts when its renewal is *sent*. The store starts it when the renewal arrives, so it expires later
+    in the store.
     """
 
     def __init__(self, lease: float) -> None:
@@ -104,7 +106,10 @@ class Trust:
 async def join(
     store: Store, link: AsyncLink, kind: MemberKind, lease: float, broker: str | None = None
 ) -> tuple[int, Trust]:
-    """Registers this process as a new member. Returns its id and its lease. Raises OtherBroker."""
+    """Registers this process as a new member. Returns its id and its lease.
+
+    Raises OtherBroker if live members use a different broker.
+    """
     trust, sent = Trust(lease), now()
     new = NewMember(kind, socket.gethostname(), os.getpid(), __version__, lease, broker)
     try:
@@ -112,7 +117,8 @@ async def join(
     except OtherBroker as error:
         if not error.wait:
             raise
-        # After an outage of the store, all members look silent.
+        # Members with another broker have sent no recent heartbeat. That does not prove them dead, because the same
+        # happens after an outage of the store. So wait for one lease, and try again.
         log.warning("silent members use another broker: waiting %g s for a heartbeat of theirs", error.wait)
         await asyncio.sleep(error.wait)
         sent, member = now(), await link.run(store.join(replace(new, waited=True)))
@@ -128,7 +134,7 @@ class Heartbeat(threading.Thread):
     to signals.
     """
 
-    def __init__(  # noqa: PLR0913 - the parts that it connects
+    def __init__(  # noqa: PLR0913 - each argument is a separate collaborator
         self,
         store: Store,
         member: int,
@@ -138,7 +144,10 @@ class Heartbeat(threading.Thread):
         beat: float,
         figures: Callable[[], tuple[Mapping[str, Any], int | None]],
     ) -> None:
-        """`figures` returns the member's metrics and its watermark. This thread calls it."""
+        """`figures` returns the member's metrics and its watermark, and is called in the heartbeat thread.
+
+        Only schedulers have a watermark: the dispatch number up to which the broker has confirmed all their messages.
+        """
         super().__init__(name=f"heartbeat-{member}", daemon=True)
         self._store = store
         self._member = member
@@ -153,19 +162,23 @@ class Heartbeat(threading.Thread):
         self._link = store.link("heartbeat")
         self._store_clock, self._host_clock = Watch(), Watch()
         self._bare = False
-        """Whether the next heartbeat leaves out the metrics. Even on a full disk, there is room for a row that gets smaller."""
+        """Whether the next heartbeat leaves out the metrics, as it does after a failed one.
+
+        The store may be able to write the smaller row even if its disk is full.
+        """
         self._in_time = False
-        """Whether a heartbeat was sent while the lease was valid, and none has renewed it since."""
+        """Whether a heartbeat was sent while the lease was valid, and no heartbeat has renewed the lease since."""
         self._answered = True
         """Whether the event loop has answered the last ping."""
         self._silent = 0.0
-        """How long the event loop has not answered, in seconds.
+        """The time for which the event loop has not answered, in seconds.
 
-        Only this thread's pauses count: a frozen process is not stuck.
+        This adds up the planned pauses between heartbeats instead of reading a clock. So if the whole process is
+        suspended, its event loop does not count as blocked.
         """
 
     def run(self) -> None:
-        pause = self._beat / 10  # schedulers need the figures of a new member soon, such as its weights
+        pause = self._beat / 10  # send the first heartbeat early: schedulers need its figures, such as weights
         while not self._ending.wait(pause):
             try:
                 self._ping_loop(pause)
@@ -182,7 +195,7 @@ class Heartbeat(threading.Thread):
             except Exception:
                 log.exception("heartbeat of member %s failed", self._member)
                 pause = min(1.0, self._beat)
-        self._stats.set("degraded", ["lease"])  # the process is not ready until it has joined again
+        self._stats.set("degraded", ["lease"])  # /ready fails until the process has joined again
         self._link.close()
 
     def beat(self) -> bool:
@@ -205,7 +218,7 @@ class Heartbeat(threading.Thread):
 
     @property
     def cut_off(self) -> bool:
-        """Whether the lease has expired although this process sent its heartbeats in time. So it lacked a connection."""
+        """Whether the lease has expired although heartbeats were sent in time, so the store was out of reach."""
         return self._in_time and not self._trust.valid
 
     def _watch_clocks(self, at: str, sent: float) -> None:
@@ -224,7 +237,7 @@ class Heartbeat(threading.Thread):
                 log.warning("the clock of %s jumped by %+.0f s; schedules follow the clock of the store", place, jump)
 
     def _ping_loop(self, waited: float) -> None:
-        """Pings the event loop if it has answered the last ping. Otherwise it has been silent for another `waited` seconds."""
+        """Pings the event loop if it has answered the last ping. Otherwise adds `waited` to the time it is blocked."""
         if self._answered:
             self._answered, self._silent = False, 0.0
             self._loop.call_soon_threadsafe(self._answer_ping)
@@ -241,7 +254,7 @@ class Heartbeat(threading.Thread):
             end_at_once(1)
 
     def blocked_by(self) -> str:
-        """Names the cause, for the log."""
+        """Names the code that blocks the event loop, for the log. A subclass can be more specific."""
         return "the code below"
 
     def hand_back(self, seconds: float) -> None:

@@ -25,11 +25,11 @@ T = TypeVar("T")
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 EXIT_SECONDS = 4.0
-"""A process that has been stopped ends this long after its drain timeout, whatever is still running."""
+"""After a stop signal, a process exits at most this many seconds after its drain timeout, even if work still runs."""
 
 
 class Interrupted(KeyboardInterrupt):
-    """A user has pressed Ctrl-C. A KeyboardInterrupt of another class comes from code that raised it."""
+    """A user has pressed Ctrl-C. The class distinguishes this from a KeyboardInterrupt that some code has raised."""
 
 
 def interrupt(*_: object) -> NoReturn:
@@ -40,9 +40,10 @@ def interrupt(*_: object) -> NoReturn:
 def stop_on_signals(echo: float = 1.0, *, drain: float | None = None, code: Callable[[], int] = int) -> asyncio.Event:
     """Returns an event that SIGTERM and SIGINT set. A second signal ends the process as usual.
 
-    echo: for this many seconds, a further SIGTERM counts as the same request. A signal to a process group arrives twice if a
-        parent such as `timeout` or `uv run` passes it on.
-    drain: the process ends EXIT_SECONDS after this many seconds, with the exit `code`, whatever it is waiting for.
+    echo: for this many seconds, a further SIGTERM counts as the same request. A signal to a process group arrives twice
+        if a parent such as `timeout` or `uv run` passes it on.
+    drain: if given, the process exits at most `drain` + EXIT_SECONDS seconds after the signal, with the exit code that
+        `code` returns.
     """
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -64,14 +65,17 @@ def stop_on_signals(echo: float = 1.0, *, drain: float | None = None, code: Call
         loop.add_signal_handler(number, on_signal, number)
         if (
             drain is not None
-        ):  # Python calls this even while the event loop is blocked, and the loop still learns of the signal
+        ):  # Python calls this handler even while the event loop is blocked. The loop still receives the signal.
             signal.signal(number, lambda *_: end_after(drain, code))
             signal.siginterrupt(number, False)
     return stop
 
 
 def end_after(drain: float, code: Callable[[], int] = int) -> None:
-    """Ends the process if it is still alive EXIT_SECONDS after `drain` seconds. Takes no lock, so a signal handler may call it."""
+    """Starts a thread that ends the process after `drain` + EXIT_SECONDS seconds.
+
+    Takes no lock, so a signal handler may call it.
+    """
 
     def wait() -> None:
         time.sleep(drain + EXIT_SECONDS)
@@ -107,7 +111,8 @@ class Backoff:
 def hide_environment() -> None:
     """Keeps other processes of the same user from reading this process's environment and memory, which hold passwords.
 
-    Works only on Linux, and not against root. A child process is readable again, so every process of a member calls this.
+    Works only on Linux, and not against root. A newly executed program is readable again, so every process of a member
+    calls this.
     """
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(4, 0)  # PR_SET_DUMPABLE
@@ -155,7 +160,10 @@ async def every(seconds: float, step: Callable[[], Awaitable[None]]) -> None:
 
 
 async def rejoining(membership: Callable[[], Awaitable[None]], stop: asyncio.Event, lease: float) -> None:
-    """Runs one membership after the other, until `stop` is set. The pause between them grows while none outlasts a `lease`."""
+    """Calls `membership`, which joins the cluster and works as a member, again and again until `stop` is set.
+
+    The pause between two calls grows, and is reset when a membership has lasted longer than `lease` seconds.
+    """
     backoff = Backoff()
     while not stop.is_set():
         began = time.monotonic()
@@ -167,7 +175,11 @@ async def rejoining(membership: Callable[[], Awaitable[None]], stop: asyncio.Eve
 
 
 async def tolerant(logger: logging.Logger, what: str, step: Awaitable[T]) -> T | None:
-    """Returns the result of a step. None if the store or the broker was away or rejected it. The next round tries again."""
+    """Awaits a step of a recurring task, and returns its result.
+
+    If the store or the broker is unreachable, or the store rejects a statement, logs a warning and returns None. The
+    caller tries again in its next round.
+    """
     try:
         return await step
     except (Unreachable, StoreFault) as error:

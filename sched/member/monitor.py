@@ -1,4 +1,4 @@
-"""Serves the metrics and the health of a member over HTTP, from a thread of its own. It needs the extra `metrics`.
+"""Serves the metrics and health of a scheduler or worker over HTTP, in its own thread. Needs the extra `metrics`.
 
     /metrics   for Prometheus
     /live      fails if the process should be restarted
@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 BLOCKED_SECONDS = 20.0
 """The process should be restarted if its event loop has been blocked for this time."""
 PORTS = 100
-"""Several processes on a host try this many ports, one after the other."""
+"""The number of consecutive ports to try, so that several processes on a host can share one setting."""
 BUCKETS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 60.0, 300.0, 3600.0)
 """The upper limits of the histograms' buckets, in seconds."""
 _COUNTERS = {
@@ -53,7 +53,10 @@ _HELP = {
 
 @dataclass(eq=False)
 class Collector:
-    """Turns the figures of a member into metrics. Labels have few values: kinds, outcomes, problems and handlers."""
+    """Converts a member's `Stats` to Prometheus metrics.
+
+    To keep the number of series small, the only labels are the member's kind, outcomes, writes, problems and handlers.
+    """
 
     stats: Stats
     kind: MemberKind
@@ -69,7 +72,7 @@ class Collector:
         figures, counted, lags = self.stats.to_json(), *self.stats.totals()
         for counter, (name, text, label) in _COUNTERS.items():
             events = CounterMetricFamily(name, text, labels=["kind", label])
-            # Each series starts at 0, because Prometheus sees no increase in its first sample.
+            # Each series starts at 0, because Prometheus does not count the first sample of a series as an increase.
             for value, number in {**dict.fromkeys(COUNTERS[counter], 0), **counted[counter]}.items():
                 events.add_metric([self.kind, value], number)
             yield events
@@ -108,7 +111,7 @@ def _histogram(counts: dict[int, int]) -> tuple[list[tuple[str, float]], float]:
 
 
 def health(stats: Stats) -> dict[str, str]:
-    """The current problems, by the path that reports them. Empty if there are none."""
+    """Returns the reason for each health endpoint (`/live`, `/ready`) that currently fails. Empty if all is well."""
     found = {}
     if stats.blocked >= BLOCKED_SECONDS:
         found["/live"] = f"the event loop has been blocked for {stats.blocked:.0f} s: restart this process"
@@ -116,7 +119,7 @@ def health(stats: Stats) -> dict[str, str]:
     problems = [each for each in stored if each in {"lease", "broker", "foreign_vhost", *STALLS}]
     if problems := problems + [SILENT] * (
         SILENT in watchdog.problems()
-    ):  # it may hold up the heartbeat that would note it
+    ):  # read directly, because a silent connection may block the heartbeat that would update `stats`
         found["/ready"] = f"not ready: {', '.join(problems)} (see rota status)"
     return found
 
@@ -172,7 +175,7 @@ def host_and_port(address: str, variable: str = "ROTA_METRICS", lowest: int = 1)
 
 
 def _listen(address: str, handler: type[BaseHTTPRequestHandler]) -> ThreadingHTTPServer:
-    """Opens the address, or one of the ports after it if other members use them."""
+    """Listens at the address, or at one of the following ports if the port is in use."""
     host, port = host_and_port(address)
 
     class Server(ThreadingHTTPServer):

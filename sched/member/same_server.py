@@ -1,9 +1,13 @@
-"""Keeps the members of a store on one server or cluster. The name of a broker does not say where it is.
+"""Checks that all members (schedulers and workers) of a store use the same broker server or cluster.
 
-Each member reads the id of its server once for each heartbeat, and reports it. Different ids prove nothing yet: after a server was
-replaced, a member reports the old id until it has connected again. They prove two servers only if both members go on reading them.
+The broker's name (`name_of`) cannot show this, because it leaves out the host. So each member reads the id of its
+server once per heartbeat, and stores a *report* with that id in its row of the store.
 
-The members of the later server then exit. Hosts share no clock, so a server gets a rank above all that members have reported before.
+Different ids in two reports prove nothing yet: after a server was replaced, a member reports the old id until it has
+reconnected. They prove that there are two servers only if both members keep reading their different ids.
+
+The members of the newer server then exit. Hosts share no clock, so a *rank* decides which server is newer: a newly seen
+server gets a rank above all ranks that members have reported so far.
 """
 
 from __future__ import annotations
@@ -27,19 +31,26 @@ if TYPE_CHECKING:
     from rota.sched.member.stats import Stats
 
 PROOF = 3
-"""The reports of one member that prove its server. The first two may stem from before this member has read its own id."""
+"""The number of different reports from another member that prove that it uses another server.
+
+The first two reports may date from before this member read its own id.
+"""
 EARLY, SELDOM = 4, 12
-"""Without a doubt, a member reads the reports of all others only in its first rounds, and then in every n-th."""
+"""Unless it suspects another server, a member reads all reports only in its first EARLY rounds and every SELDOM-th."""
 
 
 def reports(figures: Iterable[Mapping[str, Any]], name: str) -> list[Any]:
-    """The reports about brokers with this name in the figures of members. Members of release 0.4.0 have none."""
+    """Extracts the reports about the broker `name` from members' metrics. Members of release 0.4.0 send none."""
     found = (each.get("broker") for each in figures if isinstance(each, dict))
     return [each for each in found if isinstance(each, dict) and each.get("name") == name]
 
 
 class SameServer:
-    """Compares the server of `link` with those of the live members, whose `figures` it reads. `name` is that of the broker."""
+    """Compares the server of `link` with the servers of the other live members.
+
+    name: the name of the broker.
+    figures: returns the metrics of all live members, which contain their reports.
+    """
 
     def __init__(
         self, link: Link, name: str, stats: Stats, figures: Callable[[], Awaitable[list[Mapping[str, Any]]]]
@@ -49,10 +60,13 @@ class SameServer:
         self._own: dict[str, Any] = {"name": name, "process": process, "key": secrets.token_hex(8), "id": None}
         self._reads, self._refused = itertools.count(), False
         self._seen: dict[tuple[str, str], set[int]] = {}
-        """The reports of each member that may be on an earlier server, by its key and the id."""
+        """The members that seem to use an older server, by their key and that server's id, with the reports seen."""
 
     async def admit(self, beat: float, lease: float) -> None:
-        """Waits until a doubt has ended, but not for members that read no id. Raises OtherBroker."""
+        """Before joining, waits until no other member seems to use an older server. Raises OtherBroker if one does.
+
+        The wait has a time limit, because a member that no longer reads its server's id never settles the question.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(lease + 2 * beat):
                 await self._round(compare=True)
@@ -61,7 +75,10 @@ class SameServer:
                     await self._round(compare=True)
 
     async def watch(self, beat: float) -> None:
-        """Runs until it is cancelled, or raises OtherBroker. A server can be away at the start, and a reconnect can reach another."""
+        """Keeps comparing until it is cancelled, or raises OtherBroker.
+
+        One check at the start is not enough: the server may be down then, and a reconnect may reach another server.
+        """
         for number in itertools.count():
             await asyncio.sleep(beat)
             await self._round(compare=number < EARLY or not number % SELDOM)
@@ -73,7 +90,7 @@ class SameServer:
         with suppress(Unreachable, StoreFault):  # other parts of the member report an outage
             guess = own["id"] or next((each["id"] for each in await self._others()), None)
             found = await self._link.server_id(guess)
-            self._refused = found is None  # RabbitMQ logs each refusal
+            self._refused = found is None  # if refused, retry rarely, because RabbitMQ logs each refusal
             if found is None:
                 return
             if compare or self._seen or found != own["id"]:

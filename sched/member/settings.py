@@ -37,10 +37,10 @@ _NUMBERS = {
     "confirm_window": (1, 100_000),
 }
 _LEAST_MEMORY = 10_000_000
-"""No Python process is smaller. A lower limit is a number that lacks its unit."""
+"""No Python process is smaller than this, so a lower ROTA_MAX_MEMORY means that the user forgot the unit."""
 _NAMESPACE = re.compile(r"[A-Za-z0-9_-]{1,30}", re.ASCII)
 _TAKEN = ("q", "delay")
-"""Names that would clash with other queues. For example, `rota.q.dead` is already the work queue `dead`."""
+"""Namespaces that would cause clashes. In `q`, the queue `rota.dead` would be named like the work queue `dead`."""
 LEVELS = ("debug", "info", "warning", "error")
 
 
@@ -71,29 +71,29 @@ class Settings:
     processes: int = 1
     """Processes that `rota worker` starts."""
     max_runs: int = 0
-    """A new process replaces a worker process or an isolated process that has begun this many runs. 0 means never."""
+    """A worker process or isolated process is replaced after it has started this many runs. 0 means never."""
     max_memory: int = 0
-    """A new process replaces a worker process or an isolated process that uses more memory, such as `500MB` or `2GiB`. 0 means never."""
+    """A worker process or isolated process is replaced above this memory use, such as `500MB`. 0 means never."""
     max_args: int = ARGS_LIMIT
     """Size limit of a job's arguments, from `1MiB` to `16MiB`. Each process that submits reads it, also your own program."""
     queues: tuple[str, ...] = ()
     """Queues that a worker serves, separated by commas, each with an optional weight: `urgent:8,bulk`. Default: those of its handlers."""
     prefetch: int = 0
-    """Messages of each queue that a worker holds. 0 adapts the number to the rate at which runs start."""
+    """Unacknowledged messages per queue that a worker may have. 0 adapts the number to the rate at which runs start."""
     drain_timeout: float = 30.0
     """Time that a scheduler or worker has to finish its work after SIGTERM. A worker then hands back the runs that are left."""
     reconcile_after: float = 120.0
-    """If a run waits this long, and its queue is empty or newer runs have started, its message is lost and is published again."""
+    """If a run has waited this long, and its queue is empty or newer runs have started, it is published again."""
     unknown_after: float = 3600.0
-    """A run is dead if no worker has had its handler, or accepted its arguments, for this time."""
+    """A run becomes dead if, for this long, no worker has had its handler or accepted its arguments."""
     ack_timeout: float = 1800.0
-    """The `consumer_timeout` of your RabbitMQ. A worker replaces or returns each message after a third of it."""
+    """The `consumer_timeout` of your RabbitMQ. A worker republishes or requeues a message after a third of it."""
     batch: int = 500
     """Jobs that a scheduler claims at once, at most."""
     bundle: int = 0
     """Runs that a scheduler puts into one message, at most. 0 adapts the number to the backlog, and 1 turns bundles off."""
     confirm_window: int = 2000
-    """Runs that a scheduler publishes ahead of the broker's confirms, at most."""
+    """Runs that a scheduler may have published without a confirm from the broker, at most."""
     history_keep: float = 14 * 86_400.0
     """Ended runs are deleted this long after the end of their day (UTC)."""
     log_level: str = "info"
@@ -148,15 +148,15 @@ class Settings:
 
     @property
     def longest_hold(self) -> float:
-        """The longest time that a process holds a delivery, in seconds: a third of the broker's ack timeout.
+        """The longest time that a process leaves a delivery unacknowledged, in seconds: a third of the ack timeout.
 
-        The rest is a reserve, because returning a delivery can be delayed.
+        The rest is a safety margin, because returning a delivery to the broker can be delayed.
         """
         return self.ack_timeout / 3
 
     @property
     def replaces_processes(self) -> bool:
-        """Whether a worker replaces its processes at a limit."""
+        """Whether a worker replaces its processes when they reach `max_runs` or `max_memory`."""
         return bool(self.max_runs or self.max_memory)
 
     @classmethod
@@ -168,7 +168,8 @@ class Settings:
         found = {f.name: environ[_variable(f.name)] for f in fields(cls) if environ.get(_variable(f.name))}
         given = {name: value for name, value in overrides.items() if value is not None}
         if "history_keep" in overrides and not given.keys() & {"history_keep", "history_days"}:
-            # This is a scheduler, which would delete all history that is older than the default.
+            # Only the scheduler's command passes `history_keep`. If an empty variable counted as unset, the scheduler
+            # would delete all history that is older than the default.
             check_filled(environ.get("ROTA_HISTORY_KEEP"), "ROTA_HISTORY_KEEP")
         if days := environ.get("ROTA_HISTORY_DAYS"):
             found["history_days"] = days
@@ -177,12 +178,12 @@ class Settings:
     def with_defaults(
         self, defaults: Mapping[str, Any], environ: Mapping[str, str], given: Mapping[str, Any]
     ) -> Settings:
-        """Returns these settings with the defaults of an app, where neither a variable nor one of the `given` options has a value."""
+        """Returns these settings with an app's defaults, for each setting that neither `environ` nor `given` sets."""
         unset = {name: value for name, value in defaults.items() if name not in self.chosen(environ, given)}
         return replace(self, **unset) if unset else self
 
     def chosen(self, environ: Mapping[str, str], given: Mapping[str, Any]) -> set[str]:
-        """The settings for which a variable or one of the `given` options has a value."""
+        """Returns the names of the settings that the user has set, in `environ` or in the `given` options."""
         return {f.name for f in fields(self) if given.get(f.name) is not None or environ.get(_variable(f.name))}
 
     def need(self, *names: str) -> Settings:
@@ -214,14 +215,21 @@ _EXAMPLES = {
 
 
 def path_prefix(text: str, what: str) -> str:
-    """Returns a path without its last slash. Raises UsageError for anything with which a link could lead elsewhere."""
+    """Returns a URL path without its trailing slash.
+
+    Raises UsageError unless it is a plain path. With `..` or `//`, for example, the console's links could lead
+    elsewhere.
+    """
     if not re.fullmatch(r"(/(?!\.\.?(/|$))[\w.~@:+=-]+)*/?", text, re.ASCII):
         raise UsageError(f"{what} is {quoted(text)}, which is no plain path: give one such as /rota or /ops/rota")
     return text.removesuffix("/")
 
 
 def _with_history_keep(found: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
-    """Merges variables and options, and turns `history_days` into `history_keep`. Options win, and then the new name does."""
+    """Merges variables (`found`) and options (`given`), and converts the deprecated `history_days` to `history_keep`.
+
+    An option wins over a variable. Between two options or two variables, `history_keep` wins.
+    """
     if "history_days" in found:
         deprecation.warn("ROTA_HISTORY_DAYS", "use ROTA_HISTORY_KEEP, such as 30d")
     if "history_days" in given:

@@ -1,7 +1,8 @@
-"""The metrics of a member: daily counters and histograms of lags. Each heartbeat stores them.
+"""The metrics of a member (scheduler or worker): daily counters, and histograms of lags. Each heartbeat stores them.
 
-`rota status` adds up the metrics of all members, so it never has to count ended runs. Each histogram has two windows of five
-minutes that rotate, so percentiles cover the last five to ten minutes. The console draws the last hour, minute by minute.
+`rota status` adds up the metrics of all members, so it never has to count ended runs. Each histogram has two windows of
+five minutes that rotate, so percentiles cover the last five to ten minutes. The console draws the last hour, minute by
+minute.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class Stats:
         self._older, self._newer = deepcopy(self._lags), deepcopy(self._lags)
         """The histograms as they were at the start of each window."""
         self._forgotten: dict[str, Counter[str]] = {name: Counter() for name in COUNTERS}
-        """The counts of earlier days and memberships, which the member's row leaves out."""
+        """The counts of earlier days and earlier memberships. `to_json` subtracts them from the counters."""
         self.blocked = 0.0
         """The time for which the event loop has been blocked, in seconds. The heartbeat sets this."""
         self._minutes: defaultdict[int, list[float]] = defaultdict(lambda: [0, 0, 0.0])
@@ -55,7 +56,7 @@ class Stats:
         self.run_seconds: dict[str, float] = {}
         """The mean length of recent runs, by queue. Schedulers choose the size of bundles by it."""
         self.trends = Trends()
-        """The figures of each handler and queue. Only workers have any."""
+        """The metrics of each handler and queue. Only workers record them."""
         self.stalls = Stalls()
         """The calls of the store that keep failing."""
 
@@ -69,8 +70,9 @@ class Stats:
                 minute[1] += n * (outcome == "dead")
 
     def begun(self, runs: Sequence[Begun], queues: Sequence[str]) -> None:
-        """Records how late a batch of runs have started. `queues` has the queue of each."""
-        # The others have also waited for a retry, for the end of a snooze, or for their limits.
+        """Records how late a batch of runs have started. `queues` has the queue of each run."""
+        # Count only first attempts that started directly. The delays of other runs include the wait for a retry, for
+        # the end of a snooze, or for a limit.
         first = [run.attempt == 1 and not (run.returned or run.losses or run.limited) for run in runs]
         runs = list(compress(runs, first))
         delays = [run.schedule_lag + run.queue_lag for run in runs]
@@ -100,7 +102,10 @@ class Stats:
             self._counters[counter][kind] += n
 
     def seen(self, numbers: Iterable[int]) -> bool:
-        """Records dispatch numbers that the store has just issued. Returns False if it has issued higher numbers before."""
+        """Records dispatch numbers that the store has just issued. Returns False if one is below an earlier number.
+
+        Dispatch numbers only rise, so False suggests that the store was restored from a backup.
+        """
         numbers = list(numbers)
         with self._lock:
             rising = min(numbers, default=self._highest) >= self._highest
@@ -116,7 +121,7 @@ class Stats:
             self._day = day
 
     def rejoin(self) -> None:
-        """Starts the counters of a new membership. The row of the old one keeps its counts."""
+        """Resets the counters after the process has joined under a new member id. The old id's row keeps its counts."""
         self.trends.rejoin()
         with self._lock:
             self._minutes.clear()
@@ -139,7 +144,11 @@ class Stats:
             self._values[name] = value
 
     def report(self, causes: Mapping[str, str], **others: object) -> None:
-        """Sets the member's problems: those in `causes`, in `stalls` and of the watchdog, and the `others` that are true. Logs new stalls."""
+        """Sets the member's current problems, and logs new stalls.
+
+        causes: problem codes with their causes. The problems of `stalls` and of the watchdog are added.
+        others: further problem codes, each with whether the problem is present.
+        """
         causes = {**causes, **self.stalls.current(), **watchdog.problems()}
         with self._lock:
             known = self._values.get("causes", {})
@@ -150,7 +159,7 @@ class Stats:
                 log.warning("stalled (%s): %s", code, causes[code])
 
     def totals(self) -> tuple[dict[str, Counter[str]], dict[str, Counter[int]]]:
-        """Returns all counters and histograms since the start of the process. They never start over."""
+        """Returns all counters and histograms since the start of the process. These totals are never reset."""
         with self._lock:
             return deepcopy(self._counters), deepcopy(self._lags)
 
@@ -173,5 +182,5 @@ class Stats:
 
 
 def average(means: dict[str, float], queue: str, value: float) -> None:
-    """Adds a value to a moving mean of about the last 50."""
+    """Adds a value to the exponential moving average of a queue, which covers about the last 50 values."""
     means[queue] = 0.98 * means.get(queue, value) + 0.02 * value

@@ -1,4 +1,7 @@
-"""Counts the attempts of each handler and the delays of each queue, for a worker's row (`rota.sched.model.trends`)."""
+"""Counts each handler's attempts and each queue's start delays over time, in a worker.
+
+The worker stores the counts in its row of the table `member`. `rota.sched.model.trends` defines their packed form.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +17,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
 REST = 200
-"""After packing, a worker keeps the result for this many times as long as it took. So packing takes 0.5% of a core at most."""
+"""A worker reuses the packed counts for REST times as long as packing took. So packing takes at most 0.5% of a core."""
 
 
 class Trends:
-    """The counts of a day. Thread-safe. `clock` returns Unix time."""
+    """The counts of the last day. Thread-safe. `clock` returns Unix time."""
 
     def __init__(self, clock: Callable[[], float] = time.time) -> None:
         self._clock = clock
@@ -61,7 +64,7 @@ class Trends:
                 self._changed = True
 
     def totals(self) -> dict[str, Counter[int]]:
-        """Returns the buckets of each handler since the start of the process."""
+        """Returns each handler's histogram of durations since the process started, plus its FAILED and DEAD counts."""
         found: defaultdict[str, Counter[int]] = defaultdict(Counter)
         with self._lock:
             for (handler, number), n in self._totals.items():
@@ -69,7 +72,7 @@ class Trends:
         return dict(found)
 
     def rejoin(self) -> None:
-        """Starts the counts of a new membership. The row of the old one keeps its own."""
+        """Resets the counts after the process has joined under a new member id. The old id's row keeps its counts."""
         with self._packing, self._lock:
             self._slots.clear()
             self._delays.clear()
@@ -96,7 +99,7 @@ class Trends:
         self._rested = time.monotonic() + REST * (time.thread_time() - began)
 
     def _age(self, minute: int) -> None:
-        """Merges the slots before the last hour into whole hours, and forgets what no period includes."""
+        """Merges the slots before the last hour into whole hours, and drops data that is too old to be shown."""
         for slot in list(self._slots):
             if slot < minute - DAY - HOUR:
                 del self._slots[slot]

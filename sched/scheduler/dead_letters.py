@@ -41,7 +41,7 @@ class Collector(Inbox):
                 self.park(delivery, str(error))
                 continue
             good.append(delivery)
-            # `x-first-death-reason` does not help: after the delay ladder, it is always `expired`.
+            # `x-first-death-reason` cannot be used: for a message that was delayed, it is always `expired`.
             if newest_death(delivery.properties.headers).get("reason") != "rejected":
                 lost += [(RunKey(work.job_id, work.scheduled_for), work.dispatch) for work in runs]
         if lost:

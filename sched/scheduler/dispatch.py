@@ -1,8 +1,10 @@
-"""A scheduler's pipeline for one membership: it claims due jobs, publishes them, and waits for the broker's confirms.
+"""A scheduler's main loop: it claims due jobs, publishes them, and waits for the broker's confirms.
 
-`round` is the body of the loop. No transaction is open while it publishes. Claimed runs stay in `outstanding` until the broker
-confirms them. If a message was returned or rejected, or if its fate is unknown, the scheduler publishes it again. Workers drop
-duplicates.
+`Dispatcher.round` is the body of the loop. No transaction is open while it publishes. Claimed runs stay in
+`outstanding` until the broker confirms them. If a message was returned or rejected, or if its outcome is unknown, the
+scheduler publishes it again. Workers drop duplicates.
+
+The store gives each claimed run a rising *dispatch number*, which identifies this publication of the run.
 """
 
 from __future__ import annotations
@@ -33,16 +35,18 @@ if TYPE_CHECKING:
     from rota.sched.store.values import Fired
 
 
-# Decides which runs share a message.
-# A message costs more than a short run. So if a queue has a backlog, the scheduler publishes its runs in bundles. The size is only a
-# guess: a worker publishes runs one by one if it cannot start them soon (`workers/inbox/messages.py`).
+# Bundling decides which runs share a message.
+#
+# A message costs more than a short run. So if a queue has a backlog, the scheduler publishes its runs in bundles. The
+# size is only an estimate: a worker that cannot start a bundle's runs soon republishes them one by one
+# (`workers/inbox/messages.py`).
 
 LARGEST = 50
-"""Larger bundles save little more."""
+"""The most runs in a bundle. Larger bundles would save little more."""
 TRICKLE = 64
-"""Fewer runs than this are not a backlog."""
+"""A queue with fewer waiting runs than this has no backlog, so its runs are not bundled."""
 SHARES = 4
-"""A backlog becomes at least this many messages for each worker."""
+"""A backlog is split into at least this many messages for each worker, so that all workers get a share."""
 BUNDLE_SECONDS = 0.2
 """The runs of a bundle should take at most this long together."""
 
@@ -87,7 +91,7 @@ log = logging.getLogger(__name__)
 AGAIN_SECONDS = 1.0
 """The pause before failed messages are published again."""
 FULL_SECONDS = 0.5
-"""The longest wait for confirms when the window is full."""
+"""The longest wait for confirms when no more runs may be claimed, as when `window` runs are unconfirmed."""
 FEW = 50
 """After a round with fewer runs than this, the scheduler pauses for as long as the round took, but at most REST_SECONDS.
 
@@ -98,7 +102,13 @@ REST_SECONDS = 0.005
 
 @dataclass(eq=False)
 class Dispatcher:
-    """Claims and publishes runs under one member id. Use it only in the event loop."""
+    """Claims and publishes runs under one member id. Use it only in the event loop.
+
+    batch: the most runs of one claim.
+    window: the most runs that may be published but unconfirmed.
+    bundle: the setting `bundle`.
+    dispatched: is called with each batch of claimed runs.
+    """
 
     store: Store
     link: AsyncLink
@@ -117,11 +127,11 @@ class Dispatcher:
         self._todo: list[int] = []
         """The keys of `outstanding` to publish next."""
         self._failed: list[int] = []
-        """The keys to publish again after a pause."""
+        """The keys of `outstanding` to publish again after a pause."""
         self._confirmed = asyncio.Event()
         self._closed = False
         self._active = asyncio.Event()
-        """Clear while the store is quiet."""
+        """Cleared while the store is quiet, which means that its claims have found no activity for a while."""
         self._active.set()
         self.wake = asyncio.Event()
         """Set when the next round should start at once."""
@@ -129,7 +139,7 @@ class Dispatcher:
         self.outstanding: dict[int, list[Dispatch]] = {}
         """The runs of each unconfirmed message, by the dispatch number of the first."""
         self.unconfirmed = 0
-        """The number of these runs."""
+        """The number of runs in `outstanding`."""
         self.watermark = Watermark()
         self.numbers_back = False
 
@@ -166,7 +176,7 @@ class Dispatcher:
             self._active.set()
             return 0, FULL_SECONDS
         claimed = await self.link.run(self.store.claim(self.member, self.depths.closed, limit))
-        self._active.set()  # ends all pauses, even if it is cleared at once
+        self._active.set()  # wakes all callers of `pause`, even if it is cleared again at once
         if claimed.quiet:
             self._active.clear()
         if claimed.queues is not None:
@@ -181,7 +191,10 @@ class Dispatcher:
         return moved, claimed.wait
 
     async def pause(self, seconds: float) -> None:
-        """Sleeps between two rounds of another duty: for `seconds`, or until the next claim while the store is quiet."""
+        """Sleeps between two rounds of a background task, such as publishing events.
+
+        Sleeps for `seconds`, or while the store is quiet, until the next claim. So an idle scheduler runs few queries.
+        """
         await (asyncio.sleep(seconds) if self._active.is_set() else self._active.wait())
 
     def _count(self, fired: Fired) -> None:
@@ -219,7 +232,8 @@ class Dispatcher:
                 self._publish(number)
 
     def _publish(self, number: int) -> None:
-        if not self.trust.valid:  # another scheduler may have it now; otherwise it waits for the next heartbeat
+        # Without a valid lease, another scheduler may have taken over these runs. Retry after a pause.
+        if not self.trust.valid:
             self._later(number)
             return
         runs = self.outstanding[number]
@@ -282,5 +296,5 @@ class Dispatcher:
         return not self.outstanding
 
     def close(self) -> None:
-        """Ends the pipeline of this membership. Another scheduler finds the outstanding runs in the store and publishes them."""
+        """Ignores all further confirms. A scheduler's sweep later finds the unconfirmed runs and publishes them."""
         self._closed = True

@@ -1,13 +1,16 @@
 """Tracks the depths of the broker's queues. Each queue has a cap on runs that are published but have not started.
 
-When many jobs are due at once, the rest stays in the store, where users can list, cancel and reorder them. The scheduler queries
-the broker with passive declares, once a second for queues in use. Between two queries it counts its own publishes.
+When many jobs are due at once, those beyond the cap stay in the store, where users can list, cancel and reorder them.
+The scheduler queries the broker with passive declares, once a second for queues in use. Between two queries it counts
+its own publishes.
 
-The broker counts messages, and a message can be a bundle of runs. A scheduler assumes that the waiting messages are its own latest
-ones. If there are more, it counts one run for each of the others.
+The broker counts messages, and a message can be a bundle of runs. To estimate the runs, a scheduler assumes that the
+waiting messages are its own most recent messages. It counts any further message as one run.
 
-RabbitMQ reports a queue whose leader is gone as one without messages and consumers. Taken for empty, its backlog would be published again.
-So a scheduler believes that a queue has become vacant only after the queue has confirmed a probe. Until then, its depth is unknown.
+RabbitMQ reports no messages and no consumers for a queue whose leader is down. If a scheduler took such a queue for
+empty, it would consider the backlog lost and publish it again. So when both numbers drop to zero, the scheduler
+publishes a probe message, and trusts the numbers only once the queue has confirmed the probe. Until then, the depth is
+unknown.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("rota.sched.scheduler.depths")  # users configure this name
 
 SILENT_SECONDS = 5.0
-"""For this long, the last known depth stands in for one that is unknown."""
+"""While a queue's depth is unknown, the status keeps showing the last known depth for this many seconds."""
 
 
 @dataclass(slots=True)
@@ -42,17 +45,17 @@ class _Queue:
     runs: int = 0
     """The number of runs in these messages."""
     sizes: list[int] = field(default_factory=list)
-    """The number of runs in each message of this scheduler that may still wait, the oldest first."""
+    """The number of runs in each of this scheduler's messages that may still be in the queue, oldest first."""
     consumers: int = 0
     since: int = 0
     """The number of runs published since the last query."""
     known: bool = False
     doubted: float | None = None
-    """The time of the first query that the queue may not have answered."""
+    """When the depth became unknown: the time of the first query whose answer was not trusted."""
     probe: Literal["none", "sent", "confirmed"] = "none"
 
     def believes(self, depth: Depth, *, proven: bool) -> bool:
-        """Whether an answer is the queue's own. `proven`: the queue has just shown that it works."""
+        """Whether a reported depth can be trusted. `proven`: the queue has just confirmed a probe."""
         vacant = self.empty and not self.consumers
         return depth.known and bool(depth.messages or depth.consumers or vacant or proven)
 
@@ -73,7 +76,7 @@ class _Queue:
 
     @property
     def filling(self) -> bool:
-        """Whether the queue may reach its cap soon, or its workers may make room soon."""
+        """Whether the queue needs frequent queries: it may soon reach its cap, or drop below its cap."""
         return self.since >= self.cap / 8 or bool(self.consumers and self.runs >= self.cap / 2)
 
 
@@ -125,7 +128,7 @@ class Depths:
         return [name for name, q in self._queues.items() if q.empty]
 
     async def refresh(self, link: Link, *, filling: bool = False) -> None:
-        """Queries the broker for the queues in use, or only for those that are `filling`.
+        """Queries the broker for the queues in use, or with `filling`, only for those near their cap.
 
         Every `pause` seconds, it also queries empty queues and the parked messages.
         """
@@ -142,7 +145,8 @@ class Depths:
             q.probe = "none" if proven else q.probe
             if depth is not None and not q.believes(depth, proven=proven or not probing):
                 q.known, q.doubted = False, q.doubted or time.monotonic()
-                # A slow leader mostly answers soon. New messages may be on their way, and a probe behind them would count as one.
+                # Delay the probe in two cases. A slow leader usually answers a later query. And if messages were just
+                # published, a probe would wait behind them and be counted as a message.
                 if probing and q.probe == "none" and (q.silent or (depth.known and not q.since)):
                     q.probe = "sent"
                     probing.probe(work_queue(name), q.probed)

@@ -1,11 +1,12 @@
-"""The scheduler process. It joins as a member, claims and publishes runs, and carries out the recurring duties of the cluster.
+"""The scheduler process. It joins as a member, claims and publishes runs, and runs the cluster's recurring tasks.
 
-It has one asyncio loop and a heartbeat thread. Heartbeats and notifications have their own connections to the store. Claims,
-AMQP commands and housekeeping share one unless they are busy (`member_links.py`).
+It has one asyncio loop and a heartbeat thread. Heartbeats and notifications have their own connections to the store.
+Claims, AMQP commands and housekeeping share one connection unless they are busy (`member_links.py`).
 
-A membership ends when the process has to stop, when the store reports that the member was declared dead, or when a claim gets no
-response. Such a claim may have been committed. So the scheduler joins again under a new id, and a sweep publishes the runs of the
-old id.
+A *membership* is the time that the process works under one member id. It ends when the process has to stop, when the
+store reports that the member was declared dead, or when a claim gets no response. Such a claim may have been committed,
+with runs that this process knows nothing about. So the scheduler joins again under a new id, and a sweep (`_sweep`)
+publishes the runs of the old id.
 """
 
 from __future__ import annotations
@@ -54,11 +55,11 @@ DEPTH_SECONDS = 1.0
 QUIET_SECONDS = 10.0
 """The interval for empty queues. It is shorter if necessary, so that there are four queries within `reconcile_after`."""
 EVENT_SECONDS = 1.0
-"""The pause between two looks for events to publish."""
+"""The pause between two polls for events to publish."""
 HOUSE_SECONDS = 60.0
 """The pause between two rounds of housekeeping."""
 STUCK_SECONDS = 90.0
-"""The longest round of claims. All waits in a round are shorter, so a longer round has hung, and the membership ends."""
+"""The time limit for a round of claims. Its waits are shorter, so a longer round has hung, and ends the membership."""
 
 
 def run_scheduler(settings: Settings) -> int:
@@ -70,8 +71,8 @@ def run_scheduler(settings: Settings) -> int:
 
     async def run() -> None:
         scheduler = Scheduler(settings)
-        gc.freeze()  # or each full collection would examine all imported modules
-        gc.set_threshold(20_000)  # the rows of a claim are gone before a collection would examine them
+        gc.freeze()  # otherwise each full collection would examine all imported modules
+        gc.set_threshold(20_000)  # high enough that a claim's rows are freed before a collection examines them
         await scheduler.run(stop_on_signals(drain=settings.drain_timeout))
 
     asyncio.run(run())
@@ -192,7 +193,8 @@ class Scheduler:
             )
             if stop.is_set():
                 await dispatcher.drain(settings.drain_timeout / 2)
-                await asyncio.to_thread(heart.stop)  # a heartbeat after leaving would look like a death
+                # A heartbeat after leaving would be rejected, as if the member had been declared dead.
+                await asyncio.to_thread(heart.stop)
                 await self._link.run(store.leave(member, self._figures(trust), dispatcher.watermark.value))
                 self._member = None
                 log.info("scheduler %s left", member)
@@ -202,7 +204,7 @@ class Scheduler:
             await asyncio.to_thread(heart.stop)
 
     async def _leave(self) -> None:
-        """Leaves the last membership, if it has not ended yet."""
+        """Removes the previous member id from the cluster, unless it has left already."""
         if self._member is not None:
             await self._link.run(self._store.leave(self._member))
             self._member = None
@@ -217,13 +219,16 @@ class Scheduler:
             self._wake()
 
     def _broadcast_cancel(self, job_id: str) -> None:
-        """Makes all workers check for cancelled runs. The message is only a hint, and the store has the facts."""
+        """Makes all workers check the store for cancelled runs. The message is only a hint, so it may get lost."""
         if self._publisher.up:
             hint = Outgoing(CONTROL, "", job_id.encode(), new_job_id(), type="cancel", mandatory=False)
             self._publisher.publish(hint, lambda _: None)
 
     async def _measure(self, dispatcher: Dispatcher) -> None:
-        """Queries the depths of queues, four times as often near their cap. Otherwise the cap would limit the runs per second."""
+        """Queries the depths of queues periodically, and four times as often for queues near their cap.
+
+        A full queue gets new runs only after a query has shown room, so rare queries would limit its throughput.
+        """
         for filling in itertools.cycle((False, True, True, True)):
             if self._publisher.up:
                 closed = self._depths.closed
@@ -239,17 +244,19 @@ class Scheduler:
         try:
             live = await self._command_link.run(self._store.figures())
             bundler.run_seconds = {queue: run_seconds(live, queue) for each in live for queue in each.get("run_s", ())}
-        except Exception as error:  # noqa: BLE001 - an edited row must not stop claims, which work without these figures
+        except Exception as error:  # noqa: BLE001 - a manually edited row must not stop claims
             log.warning("cannot read the lengths of recent runs: %s", error)
 
     async def _sweep(self) -> None:
-        """Finds dead members, and the runs that lost their worker or their message."""
+        """Declares members with expired leases dead, and recovers the runs that have lost their worker or message."""
         while True:
             txn = self._store.sweep(self._settings.lease, self._depths.empty, self._settings.reconcile_after)
             done = await tolerant(log, "sweep", self._link.run(txn)) or Swept()
             if done != Swept():
                 self._swept(done)
-            if not done.adopted:  # a sweep takes only a portion, and a change of the broker leaves many
+            # A sweep takes over a limited number of unpublished runs, and a change of the broker leaves many. So repeat
+            # until none is left.
+            if not done.adopted:
                 return
 
     def _swept(self, done: Swept) -> None:
@@ -282,7 +289,7 @@ class Scheduler:
             log.info(line)
 
     async def _drop_queues(self, names: Sequence[str]) -> list[str]:
-        """Deletes unused queues from the broker. Returns the names of those that are gone, including invalid names."""
+        """Deletes unused queues from the broker. Returns the queues that no longer exist, and all invalid names."""
         if not self._publisher.up:
             return []
         queues = {name: work_queue(name) for name in names if NAME.fullmatch(name)}
@@ -290,9 +297,11 @@ class Scheduler:
         return [name for name in names if name not in queues or queues[name] in gone]
 
     async def _consumer_up(self) -> None:
-        """Declares the entrance for commands as soon as the queues exist that this process consumes.
+        """Declares the topology when the consumer connects, so that the command exchange exists before it consumes.
 
-        So a user who sees a consumer can publish at once. The publisher declares everything as well, and logs differences.
+        A user who sees a consumer on the command queue can therefore publish at once. If the two consumed queues exist,
+        this declares only the command exchange and its bindings. The publisher declares everything as well, and logs
+        differences.
         """
         there = None not in [await self._consumer.passive(queue) for queue in (COMMAND_QUEUE, DEAD)]
         await self._consumer.declare(entrance() if there else None)
@@ -313,7 +322,7 @@ class Scheduler:
             numbers_back=dispatcher is not None and dispatcher.numbers_back,
         )
         self._stats.set("queues", self._depths.figures())
-        self._stats.set("connections", self._links.most + 1)  # and the one for notifications
+        self._stats.set("connections", self._links.most + 1)  # plus the connection for notifications
         self._stats.set("parked", self._depths.parked)
         self._stats.set("unconfirmed", dispatcher.unconfirmed if dispatcher else 0)
         return self._stats.to_json()

@@ -1,4 +1,4 @@
-"""A scheduler without a process, a broker or a clock of its own. A test calls each of its duties (`rota.testing`)."""
+"""A scheduler for `rota.testing`, without a process, broker or clock of its own. The test calls each step itself."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class _DirectLink:
         return self.client.run(txn)
 
     async def close(self) -> None:
-        """The connection belongs to the client."""
+        """Does nothing, because the connection belongs to the client."""
 
 
 def _finish(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -67,7 +67,11 @@ class SimulatedScheduler:
                 return found
 
     def _settle_waiters(self) -> bool:
-        """Returns whether anything has changed. A note can open the edge of a redriven member again, which needs another scan."""
+        """Releases or cancels jobs whose needed jobs have ended. Returns whether anything has changed.
+
+        Merely recording an outcome counts as a change: it can reopen the dependency on a redriven job, which needs
+        another scan.
+        """
         done = _finish(settle_all(keeping_needs(self._store), self._link))
         return bool(done.released or done.cancelled or done.noted)
 

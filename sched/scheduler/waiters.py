@@ -1,9 +1,14 @@
-"""Decides when a scheduler looks at the jobs that wait for other jobs (`sched/store/common/needs/waiters.py`).
+"""Decides when a scheduler polls the jobs that wait for other jobs (`sched/store/common/needs/waiters.py`).
 
-Workers do not report the end of a member, so a member costs them no more than any other job. Instead, a scheduler *watches* the
-waiters of the jobs that it dispatches: it looks at once, and then with growing pauses. It keeps this list only in memory.
+A *waiter* is a job that needs other jobs to end first. These jobs are the *members* of its batch. An *edge* links a
+waiter to one member, and is *open* until the member's outcome is recorded. A *look* is a poll of a waiter's open edges.
 
-A scan finds what the watching misses. It reads one page of the open edges each second, and starts again after the last page.
+Workers do not report the end of a member, so a member costs them no more than any other job. Instead, a scheduler
+*watches* the waiters of the jobs that it dispatches: it polls them at once, and then with growing pauses. It keeps the
+list of watched waiters only in memory.
+
+A background scan finds the ended members that watching has missed. It reads one page of all open edges each second, and
+starts again after the last page.
 """
 
 from __future__ import annotations
@@ -31,47 +36,57 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 SCAN_SECONDS = 1.0
-"""The pause between two steps of the scan. It is up to five seconds while the store is quiet."""
+"""The pause between two steps of the scan. While the store is idle, the pause can last up to five seconds."""
 LOOKS, EDGES = 1000, 10_000
-"""The pauses between looks grow, so that a scheduler looks at no more waiters a second, and at no more edges of one."""
+"""Rate limits for polling: at most about LOOKS waiters a second in total, and EDGES edges a second for each waiter."""
 AT_ONCE = 100
-"""The most waiters of one look. They share a page of edges."""
+"""The most waiters in one poll. They share one page of edges."""
 BUSY = 5
-"""With this many waiters or dispatches at a time, the scheduler rests for four times as long as a look took, unless a batch is large."""
+"""After a poll with at least this many waiters and dispatched jobs, the scheduler rests for four times its duration.
+
+It does not rest while it watches a large batch.
+"""
 LONGEST_REST = 0.05
-"""The longest such rest, in seconds."""
+"""The longest rest after such a poll, in seconds."""
 LARGE, FULL = 100, 0.9
-"""If this many members of a waiter have ended in one look, it is large. If this share has, the next look follows at once."""
+"""A batch counts as large if one poll finds at least LARGE of its members ended.
+
+If more than the share FULL of the edges that a poll could read have ended, the next poll follows at once.
+"""
 LATEST = 100
-"""Each step of a long scan also reads this many edges of the latest waiters, because their notification may not arrive."""
+"""While a scan takes several steps, each step also reads this many edges of the newest waiters.
+
+Otherwise a new waiter whose notification got lost would have to wait until the scan reaches it.
+"""
 
 
 def pause_for(age: float, watched: int, open_edges: int) -> float:
-    """The seconds between two looks at a waiter that has been watched for `age` seconds.
+    """Returns the seconds between two polls of a waiter that has been watched for `age` seconds.
 
-    They grow from a millisecond to 1/64 s within a tenth of a second, and to 1/8 s within a minute. Each is a power of two, so that
-    the looks at many waiters fall together, and share a statement.
+    The pause grows from a millisecond to 1/64 s within a tenth of a second, and to 1/8 s within a minute. It is longer
+    if LOOKS or EDGES require that. It is always a power of two, so that the polls of many waiters coincide and share a
+    statement.
     """
     soon = min(age / 5, max(1 / 64, min(age / 400, 1 / 8)))
     return 2.0 ** round(math.log2(max(soon, 0.001, min(age, watched / LOOKS), open_edges / EDGES)))
 
 
 class Waiters:
-    """The duty of one scheduler. `settled` hears of each waiter that becomes due or is cancelled."""
+    """Watches and scans waiters for one scheduler. Calls `settled` whenever waiters become due or are cancelled."""
 
     def __init__(self, store: Waiting, link: AsyncLink, settled: Callable[[Settled], None]) -> None:
         self._store, self._link, self._settled = store, link, settled
         self._any = True
-        """Whether the store may have an open edge. Without one, dispatches cost nothing."""
+        """Whether the store may have an open edge. If not, `dispatched` skips the search for waiters."""
         self._left: list[str] = []
-        """Jobs that were dispatched or cancelled, and whose waiters are not known yet."""
+        """Jobs that were dispatched or cancelled, and whose waiters have not been looked up yet."""
         self._since: dict[str, float] = {}
-        """The time of the first look at each watched waiter."""
+        """The time at which watching began, for each watched waiter."""
         self._at: dict[str, float] = {}
         self._heap: list[tuple[float, str]] = []
-        """The time of the next look at each. An entry of the heap that differs from `_at` is outdated."""
+        """The time of each waiter's next poll. An entry of the heap that differs from `_at` is outdated."""
         self._large: set[str] = set()
-        """The watched waiters whose members end by the hundred."""
+        """The watched waiters with large batches (see LARGE)."""
         self._wake = asyncio.Event()
         self._running = False
 
@@ -81,7 +96,7 @@ class Waiters:
             self._wake.set()
 
     def watch(self, waiters: Iterable[str]) -> None:
-        """Looks at these waiters soon."""
+        """Starts to watch these waiters, and polls them soon."""
         now = time.monotonic()
         for waiter in waiters:
             self._any = True
@@ -90,7 +105,10 @@ class Waiters:
             self._wake.set()
 
     def _plan(self, waiter: str, now: float, seconds: float | None, open_edges: int = 0) -> None:
-        """Plans a look for when a member can end, which is in `seconds`. None looks at once."""
+        """Schedules a poll of a waiter for just after `seconds`, when a member can end at the earliest.
+
+        None means now.
+        """
         pause = pause_for(now - self._since.setdefault(waiter, now), len(self._since), open_edges)
         at = now if seconds is None else ((now + seconds) // pause + 1) * pause
         if at < self._at.get(waiter, math.inf):
@@ -98,7 +116,7 @@ class Waiters:
             heapq.heappush(self._heap, (at, waiter))
 
     async def run(self, pause: Callable[[float], Awaitable[None]]) -> None:
-        """Works until it is cancelled. `pause` sleeps between the steps of the scan."""
+        """Watches and scans until it is cancelled. `pause` sleeps between the steps of the scan."""
         self._running = True
         try:
             await until_first(self._follow(), self._scan(pause))
@@ -111,7 +129,7 @@ class Waiters:
             began = time.monotonic()
             try:
                 looked = await self._look()
-            except Exception as error:  # noqa: BLE001 - an edited row must not stop claims
+            except Exception as error:  # noqa: BLE001 - a manually edited row must not stop claims
                 log.warning("needs: %s", error)
                 self._left.clear()
                 await asyncio.sleep(SCAN_SECONDS)
@@ -126,7 +144,7 @@ class Waiters:
                 await asyncio.sleep(0)
 
     async def _look(self) -> int:
-        """Looks at the waiters whose time has come. Returns the number of them and of the dispatched jobs."""
+        """Polls the waiters that are due for it. Returns their number, plus the number of newly dispatched jobs."""
         left, self._left = self._left, []
         if left:
             self.watch(await self._link.run(edges.waiting_for(self._store, left)))
@@ -150,7 +168,7 @@ class Waiters:
         return len(left) + len(due)
 
     async def _advance(self, waiter: str) -> None:
-        """Settles a page of a large batch. Plans its next look, unless few of its members have ended."""
+        """Records the ended members in one page of a large batch. If there were many, schedules the next poll."""
         self._large.remove(waiter)
         done = self._tell(await self._link.run(edges.advance(self._store, waiter)))
         if done.noted >= LARGE and not done.released:
@@ -166,9 +184,11 @@ class Waiters:
         return done
 
     async def _act(self, found: Sequence[OpenEdge], each: int) -> bool:
-        """Settles the members that have ended, and watches the waiters of those that can end. Returns whether any had ended.
+        """Records the outcomes of ended members, and watches the waiters whose members can end soon.
 
-        each: the most edges that were read of one waiter.
+        Returns whether it has recorded any outcome.
+
+        each: the most edges that were read for one waiter.
         """
         ended = [edge for edge in found if edge.ended]
         done = self._tell(await self._link.run(edges.settle(self._store, ended))) if ended else edges.Settled()
@@ -181,7 +201,8 @@ class Waiters:
         counts, now = Counter(edge.waiter for edge in ended), time.monotonic()
         read = Counter(edge.waiter for edge in found)
         for waiter in soonest.keys() - done.released:
-            # More have probably ended. If the edges stay open, because their results are late, this must not spin.
+            # If nearly all edges read had ended, more members have probably ended, so poll again at once. But only if
+            # this poll closed some: edges stay open while their results are late, and the loop must not spin.
             behind = counts[waiter] > FULL * each and waiter not in done.locked and done.noted
             self._plan(waiter, now, None if behind else soonest[waiter], read[waiter])
             if counts[waiter] >= LARGE and done.noted >= LARGE:
@@ -189,7 +210,11 @@ class Waiters:
         return bool(done.noted)
 
     async def _scan(self, pause: Callable[[float], Awaitable[None]]) -> None:
-        """The first pass has no pauses, because the hints of the former scheduler are lost. Neither has one that finds work."""
+        """Scans all open edges in a loop, one page per step.
+
+        The first pass takes only short pauses, because the watch list of the previous scheduler is lost. The same goes
+        for a step that has found ended members.
+        """
         after: Place | None = None
         first = True
         while True:
@@ -201,10 +226,11 @@ class Waiters:
                 self._any = bool(found or after or self._since)
                 after = edges.next_place(found)
                 worked = await self._act([edge for edge in found if edge.waiter not in self._large], edges.PAGE)
-                if after and after[0] in self._large:  # its looks move faster than the scan
+                # Skip the rest of a large batch, because its own polls are faster than the scan.
+                if after and after[0] in self._large:
                     after = after[0], ADDED, "ffffffff-ffff-ffff-ffff-ffffffffffff"
                 first = first and after is not None
-            except Exception as error:  # noqa: BLE001 - an edited row must not stop claims
+            except Exception as error:  # noqa: BLE001 - a manually edited row must not stop claims
                 log.warning("needs: %s", error)
                 first, after = True, None
             if self._heap:

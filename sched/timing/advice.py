@@ -19,7 +19,8 @@ def advice(schedule: Schedule) -> list[str]:
     if schedule.cron is None:
         return []
     cron, fields = parse(schedule.cron), schedule.cron.split()
-    surprises = [*_day_rule(cron, fields), *_steps(cron, fields)] if len(fields) > 1 else []  # none in @daily
+    # Skips macros such as @daily.
+    surprises = [*_day_rule(cron, fields), *_steps(cron, fields)] if len(fields) > 1 else []
     return [*surprises, *_without_effect(schedule, cron), *_reversed_sign(schedule.tz)]
 
 

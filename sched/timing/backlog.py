@@ -1,4 +1,7 @@
-"""The due ticks of a schedule. Counts and selects them with bounded work, even after a very long outage. Pure."""
+"""The due ticks (scheduled times) of a schedule. Pure.
+
+Counts and selects them with bounded work, even after a very long outage.
+"""
 
 from __future__ import annotations
 

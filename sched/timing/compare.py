@@ -1,4 +1,7 @@
-"""Compares policies for a schedule: the ticks near clock changes, and the runs after an outage. Pure."""
+"""Previews what each policy would do to a schedule: its ticks near clock changes, and its runs after an outage.
+
+Pure.
+"""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ MACROS = {
     "@hourly": "0 * * * *",
 }
 YEARS = 40
-"""The longest search. 29 February falls on each weekday at least once in 40 years."""
+"""The most years that a search covers. 29 February falls on each weekday at least once in 40 years."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

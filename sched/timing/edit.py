@@ -1,9 +1,12 @@
-"""Plans how a stored schedule continues after a change: its next tick, and the fate of the ticks that were already due. Pure.
+"""Plans how a stored schedule continues after a user has changed it. Pure.
 
-The old definition settles the ticks that were due before the change, exactly as a claim just before the change would do: its
-misfire policy decides which of them run. The first tick of the new definition comes after the change. So a change never catches
-up ticks that the old schedule did not have, and nothing runs at once. A tick whose time has come, but whose jitter has not passed
-yet, still runs when it was due.
+The plan has the job's new cursor, which is its next tick (scheduled time). It also *settles* the ticks that were due
+before the change: each either becomes a run or is skipped.
+
+The old definition settles these ticks, exactly as a claim just before the change would do, so its misfire policy
+decides which of them run. The first tick of the new definition comes after the change. So a change never catches up
+ticks that the old schedule did not have, and does not itself cause an immediate run. A tick whose time has come, but
+whose jitter has not passed yet, still runs at its original due time.
 """
 
 from __future__ import annotations
@@ -25,8 +28,8 @@ RULES = ("cron", "every", "tz", "dst_gap", "dst_overlap", "start", "end", "exclu
 """The fields of a schedule that determine its ticks. The other fields determine how the ticks are handled."""
 
 
-class Exhausted(UsageError):  # noqa: N818 - as Rota's other errors
-    """A change would leave a schedule no tick."""
+class Exhausted(UsageError):  # noqa: N818 - named like Rota's other errors
+    """After the change, the schedule would have no tick left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +94,7 @@ def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: d
 def _left(old: Schedule | None, new: Schedule, left: int | None, ran: int) -> int | None:
     """Returns how many runs the new definition has left. `ran` is the number of runs that this change has just settled.
 
-    Runs count only from the time when the schedule had a `max_runs`.
+    Runs from a time when the schedule had no `max_runs` do not count.
     """
     if new.max_runs is None:
         return None
@@ -131,6 +134,7 @@ def _claimed(old: Schedule, job_id: str, place: Place, now: datetime) -> tuple[A
     plan = advance_all(old, job_id, place.cursor, place.due, now, live=place.live, left=left, missed=missed)
     runs, ready, missed = plan.runs, (now,) * len(plan.runs), plan.missed
     if plan.next is not None and plan.due is not None and plan.next <= now:
-        # The jitter ends later, and the live runs may have ended by then. So this tick waits for them and is not skipped.
+        # This tick is due only when its jitter ends, and the current runs may have ended by then. So the overlap policy
+        # does not skip it, and it waits for those runs.
         runs, ready, missed = (*runs, NewRun(plan.next, False, missed)), (*ready, plan.due), 0
     return Advance(runs, plan.skipped, None, None, missed), ready

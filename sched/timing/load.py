@@ -1,7 +1,8 @@
-"""Counts the fires in each minute of a day, and finds the schedules that cause spikes. Pure.
+"""Forecasts how many schedules fire in each minute of a day, and which schedules cause spikes. Pure.
 
-The ticks of a schedule are computed once for all jobs that share it. Jitter differs from job to job. If there are too many jobs,
-every n-th job is sampled and counts n times.
+A *fire* is one job becoming due at one tick (scheduled time). The ticks of a schedule are computed once for all jobs
+that share it, but jitter has to be computed for each job. If there are too many jobs, every n-th job is sampled and
+counts n times.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ if TYPE_CHECKING:
 
 MINUTES = 1_440
 MOST_JITTERS = 300_000
-"""The largest number of fires for which all jobs are computed. Beyond it, jobs are sampled."""
+"""The most fires whose jitter is computed one by one. Above this limit, jobs are sampled."""
 MOST_STEPS = 300_000
-"""The largest number of ticks of intervals that are computed. Beyond it, intervals are sampled."""
+"""The most ticks of interval schedules that are computed. Above this limit, these schedules are sampled."""
 _MINUTE = timedelta(minutes=1)
 
 

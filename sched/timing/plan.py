@@ -1,10 +1,12 @@
-"""Plans what a claim does with a due schedule: which ticks run, which are skipped, and why. Pure.
+"""Plans what a scheduler does when it claims a due schedule: which ticks run, which are skipped, and why. Pure.
 
-A tick is missed if no scheduler claimed it in time: a later tick is due as well, or it is later than `grace`. A tick is due at
-its nominal time plus its jitter, and lateness counts from there.
+A *tick* is one of the times for which a job is scheduled, and the job's *cursor* is its next tick. A tick is due at its
+nominal time plus its jitter, and lateness counts from there. A tick is missed if no scheduler claimed it in time: a
+later tick is due as well, or the tick is later than `grace`.
 
-The cursor only moves forward. Every tick before it has either become a run or is recorded in history as skipped. A long outage
-takes only a few rows there, and no code walks through it tick by tick.
+The cursor only moves forward. Every tick before it has either become a run or is recorded in history as skipped.
+History records skipped ticks as ranges, so a long outage takes only a few rows, and no code walks through it tick by
+tick.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ PER_CLAIM = 100
 GRACE = 60.0
 """The default grace in seconds. It applies if the policy can skip late ticks, and decides whether a run counts as caught up."""
 SERIES = "from this one to"
-"""History describes several skipped ticks with these words, and `series_end` reads them."""
+"""The words before the last tick in the text for a range of skipped ticks. `series_end` searches for them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +66,7 @@ def series_end(text: str) -> str | None:
 class NewRun(NamedTuple):
     """A tick that becomes a run.
 
-    catchup: a later tick is due as well, or the tick is later than its grace.
+    catchup: whether a later tick is due as well, or the tick is later than its grace.
     missed: the number of ticks that were skipped since the previous run. None if there are too many to count.
     """
 
@@ -123,8 +125,9 @@ def advance(  # noqa: PLR0913 - the state of the job
     due = None if following is None else due_time(schedule, job_id, following, cursor)
     most = 1 if schedule.overlap == "wait" else PER_CLAIM
     if len(run) > most:
-        # The ticks that the overlap policy skips come after the new cursor, so the next claim reports them. run_all skips
-        # nothing after the last of `chosen`, so the ticks in `skipped` all come before the new cursor.
+        # The ticks that the overlap policy skips come after the new cursor, so the next claim reports them. The misfire
+        # policy `run_all` skips nothing after the last tick of `chosen`, so all ticks in `skipped` come before the new
+        # cursor.
         overlapping, following, due = [], run[most], now
     run, skipped = run[:most], sorted(skipped + overlapping, key=lambda s: s.first)
     if left is not None and len(run) >= left:
@@ -170,9 +173,10 @@ def advance_all(  # noqa: PLR0913 - the state of the job
 
 
 def _missed(run: Sequence[datetime], skipped: Sequence[Skipped], count: int | None) -> list[int | None]:
-    """Counts the ticks that were skipped before each run, since the run before it.
+    """Counts the ticks that were skipped before each run, since the previous run.
 
-    The last number counts those after the last run.
+    `count` is the number carried over from earlier claims. The result has one more number at its end, for the ticks
+    skipped after the last run.
     """
     numbers, rest = [], list(skipped)
     for at in [*run, None]:
@@ -200,7 +204,8 @@ def _due(schedule: Schedule, job_id: str, cursor: datetime, now: datetime) -> tu
     last = backlog.last()
     following = next_tick(schedule, last, cursor)
     if last > cursor and last + jitter_of(schedule, job_id, last, following) > now:
-        # The last tick is still waiting for its jitter. No other tick can be, because jitter is shorter than the gap between two.
+        # The last tick is still waiting for its jitter. No earlier tick can be, because a tick's jitter always ends
+        # before the next tick.
         return backlog.before(last), last
     return backlog, following
 
@@ -221,7 +226,7 @@ def _choose(schedule: Schedule, backlog: Backlog, now: datetime, lateness: timed
 
 
 def _grace(schedule: Schedule) -> timedelta:
-    """Returns how late the last due tick may be before it counts as missed. Policies that never skip it have no limit."""
+    """Returns how late the last due tick may be before it counts as missed. No limit if the policy never skips it."""
     if schedule.grace is not None:
         return timedelta(seconds=schedule.grace)
     strict = schedule.misfire == "skip" or schedule.catchup_window is not None

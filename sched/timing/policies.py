@@ -17,13 +17,17 @@ DstOverlap = Literal["first", "last", "both", "skip"]
 Overlap = Literal["allow", "skip", "wait", "cancel_other"]
 """Decides about a tick that is due while another run of the same job is still alive."""
 BUFFERS = {"buffer_one": 1, "buffer_all": 1000}
-"""The deprecated overlap policies, each with the number of ticks that may wait as held runs. Later ticks are skipped.
+"""The deprecated overlap policies, each with the number of ticks that may wait as runs. Later ticks are skipped.
 
-They are no aliases of `wait`, which lets `misfire` decide about the ticks that waited. Here `misfire` decides only after an outage.
+They are not aliases of `wait`. Under `wait`, `misfire` decides which of the waiting ticks run. Under these policies,
+`misfire` only applies after an outage.
 """
 
 MOST_CATCHUP = 1000
-"""The largest `catchup_limit` that takes effect. Each claim finds the missed ticks one by one, while it has locked their job."""
+"""The largest `catchup_limit` that takes effect.
+
+The limit exists because a claim computes the missed ticks one by one while it holds the lock on their job.
+"""
 
 MISFIRE: dict[str, tuple[str, Callable[[Any, int, bool], list[datetime]]]] = {
     "run_latest": ("only the latest", lambda due, _limit, _on_time: due.latest(1)),

@@ -1,8 +1,9 @@
 """Recomputes stored ticks after the rules of a time zone have changed, or after the store's clock was set back. Pure.
 
-Each stored tick of a cron expression has a mark: the IANA release that computed it, and the zone's UTC offset at that time
-(`2026b 7200`). So members and clients with different releases can share a store. The newest release wins: a process with an older
-release does not change ticks that a newer one computed.
+Each stored tick (scheduled time) of a cron expression has a *mark*: the release of the IANA time zone database that
+computed it, and the zone's UTC offset at the tick in seconds, such as `2026b 7200`. The mark lets processes with
+different releases share a store. The newest release wins: a process with an older release does not change ticks that a
+newer one computed.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ def zone_mark(schedule: Schedule, tick: datetime) -> str | None:
 
 
 def by_current_rules(schedule: Schedule, tick: datetime, mark: str | None, now: datetime) -> datetime:
-    """Recomputes a stored tick with this process's zone rules. Returns it unchanged if its release is the same or newer."""
+    """Recomputes a stored tick with this process's zone rules, unless its mark names the same or a newer release."""
     release, _, offset = (mark or "").partition(" ")
     if schedule.cron is None or schedule.tz == "UTC" or release >= zone_source().iana:
         return tick
@@ -41,8 +42,9 @@ def after_set_back(schedule: Schedule, tick: datetime, now: datetime, ran: datet
     tick: the stored next tick.
     ran: the first tick after now that has already run. None if there is none.
 
-    No tick runs twice. If the next tick has already run, the schedule waits for `tick`. An interval without a start continues
-    within one interval instead. Its ticks move by a microsecond, which makes them differ from those that ran.
+    No tick runs twice. If the first tick after now has already run, the schedule waits for `tick`. An interval without
+    a start does not wait that long, and continues within one interval. Its ticks move by a microsecond, so that they
+    differ from the ticks that have already run.
     """
     if schedule.every is not None and schedule.start is None:
         step = timedelta(seconds=schedule.every)

@@ -25,7 +25,7 @@ _LONGEST = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Once:
-    """Runs a job once: at an instant, some seconds after the submit, or now if neither is given. The store's clock counts."""
+    """Runs a job once: at an instant, some seconds after the submit, or by default now. Uses the store's clock."""
 
     at: datetime | None = None
     after: float | None = None
@@ -74,7 +74,7 @@ class Schedule:
                 object.__setattr__(self, name, seconds(value, name))
         check_text("" if self.cron is None else self.cron, "cron", _LONGEST)
         check_text(self.tz, "tz", _LONGEST)
-        # The store gets the exact spellings, which schedulers of every release can read.
+        # Store the canonical spellings, which schedulers of every release can read.
         object.__setattr__(self, "tz", zone(self.tz).key)
         object.__setattr__(self, "cron", self.cron and short_names(self.cron))
         self._check_policies()
@@ -128,7 +128,7 @@ class Schedule:
 
 
 def _requested(value: dict[str, Any]) -> Schedule:
-    """Creates a schedule that a user asks for."""
+    """Creates a schedule from a user's request. Unlike `Schedule.from_json`, it warns about deprecated policies."""
     schedule = Schedule.from_json(value)
     warn_about(schedule.overlap, schedule.catchup_limit)
     return schedule

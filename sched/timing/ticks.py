@@ -1,4 +1,4 @@
-"""Computes the ticks of a schedule, and resolves local time to UTC around clock changes. Pure.
+"""Computes the ticks (scheduled times) of a schedule, and resolves local time to UTC around clock changes. Pure.
 
 The default rule is that of Debian's cron. A job with a fixed hour and minute runs once for each time that it names. If the clock
 skips that time (a gap), the job runs right after the gap. If the time occurs twice (an overlap), it runs the first time. A job
@@ -173,12 +173,12 @@ def jitter_of(schedule: Schedule, job_id: str, tick: datetime, following: dateti
 
 @lru_cache(maxsize=1024)
 def _text(tick: datetime, _zone: object) -> str:
-    """Formatting a time takes longer than hashing it. Equal times in different zones have different texts."""
+    """Caches `isoformat`, which is slow. The zone is in the key because equal instants can have different texts."""
     return tick.isoformat()
 
 
 class Fire(NamedTuple):
-    """One fire in a preview.
+    """One tick of a schedule, as a preview shows it.
 
     utc, local: the instant in UTC and in the schedule's zone.
     nominal: the local time that the expression names. It differs from `local` if a gap moved the fire.
@@ -255,9 +255,9 @@ def _next_fixed(rule: _Rule, after: datetime) -> datetime | None:
 
 
 def _next_of_all(rule: _Rule, after: datetime) -> datetime | None:
-    """As `_next_fixed`, near a clock change.
+    """Like `_next_fixed`, for times near a clock change.
 
-    There, a later local time can be the earlier instant, so this compares all candidates.
+    There, a later local time can be the earlier instant, so this function compares all candidates.
     """
     lowest, _ = _offsets(rule.tz, after)
     local = next_match(rule.cron, _wall(after, lowest) - timedelta(minutes=1), rule.without)

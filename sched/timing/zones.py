@@ -25,13 +25,14 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 
-# Suggests a zone for a name that is none.
-# People paste a suggestion without checking it, so it has to have the offset that they meant. A similar spelling does not ensure
-# that: `Etc/GMT+2` is four hours away from `GMT+2`, and `Asia/Beirut` six from `Asia/Beijing`.
+# Suggests a zone for an unknown name.
+#
+# People paste a suggestion without checking it, so it has to have the offset that they meant. A similar spelling does
+# not ensure that: `Etc/GMT+2` is four hours away from `GMT+2`, and `Asia/Beirut` five or six from `Asia/Beijing`.
 
 _ANY = "use an IANA name such as 'Europe/Paris' or 'UTC'"
 _BY_MINUTES = {0: "UTC", 210: "Asia/Tehran", 270: "Asia/Kabul", 330: "Asia/Kolkata", 345: "Asia/Kathmandu"}
-"""Zones that have one offset all year, where `Etc/` has none."""
+"""The zones to suggest for offsets, in minutes, that have no suitable `Etc/GMT` zone. None has summer time."""
 
 
 def hint(name: str, known: Collection[str]) -> str:
@@ -51,7 +52,7 @@ def hint(name: str, known: Collection[str]) -> str:
 
 
 def _by_city(name: str, known: Collection[str]) -> str | None:
-    """The zone of the same city, or of a city in the same region whose name differs by a slip."""
+    """Returns the zone of the city in `name`, or of a city in the same region if the name looks like a typo of it."""
     from difflib import get_close_matches  # noqa: PLC0415 - rarely needed
 
     *regions, city = re.split(r"\s*[/\\]\s*", name.strip().casefold())
@@ -148,7 +149,7 @@ def _offset(rules: ZoneInfo, at: datetime) -> timedelta:
 
 
 def _change(rules: ZoneInfo, at: datetime) -> datetime:
-    """Returns the first instant after `at` that has another offset. It has to be within one step."""
+    """Returns the first instant after `at` that has another offset. The change has to be within `_STEP` of `at`."""
     before = _offset(rules, at)
     seconds = range(int(_STEP.total_seconds()))
     after = bisect_left(seconds, True, key=lambda n: _offset(rules, at + timedelta(seconds=n)) != before)
@@ -199,9 +200,9 @@ def instant_of(local: datetime, name: str) -> datetime:
 
 
 def instant_in(text: str, what: str, name: str = "UTC", *, last: bool = False) -> datetime:
-    """Parses a time with an offset or the name of a zone, or a date alone, which is the start of that day in the zone `name`.
+    """Parses a time with an offset or a zone's name. A date alone means the start of the day in the zone `name`.
 
-    last: a date alone is the end of that day.
+    last: a date alone means the end of the day instead.
     """
     found = written_time(text, what)
     if found.whole_day and last:
