@@ -1,9 +1,11 @@
 """Runs handlers in the worker of another framework, the *host*. Celery's worker is one.
 
-The host starts a *bridge*, which is an ordinary worker of Rota in a process of its own. The bridge begins runs, passes them to the host
-over a socket, and stores the ends that come back. So leases go on while the host is busy, and the bridge needs none of the host's code.
+The host starts a *bridge*, which is an ordinary Rota worker in a process of its own. The bridge begins runs, passes
+them to the host over a socket, and stores the outcomes that come back. So leases are renewed even while the host is
+busy, and the bridge needs none of the host's code.
 
-    line.py     the messages between the two
-    bridge.py   the bridge
-    host.py     the host's handle on a bridge, and the attempts in the host's processes
+    line.py       the messages between the two
+    bridge.py     the bridge
+    host.py       the host's handle on a bridge, and the attempts in the host's processes
+    pool_logs.py  the logs of attempts whose process is killed
 """

@@ -1,4 +1,4 @@
-"""The process of a bridge. Its argument is the number of its socket."""
+"""The entry point of a bridge's process. Its argument is the file descriptor of its socket."""
 
 import sys
 

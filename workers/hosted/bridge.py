@@ -1,9 +1,10 @@
-"""The bridge: a worker that passes the attempts of hosted handlers to its host, and waits for their ends.
+"""The bridge: a Rota worker that passes attempts to another framework's worker, the host, and waits for their outcomes.
 
-The host decides when it stops, so it ignores signals. If the host dies, the runs that have not started go back without a loss. The others
-count as lost, like those of any dead worker.
+The host decides when the bridge stops, so the bridge ignores signals. If the host dies, the runs that have not started
+return to their queues, and do not count as lost. The others count as lost, like those of any dead worker.
 
-A run that must not be repeated is dead after a loss only if its code has started. So the bridge notes those starts in the store.
+Some handlers must not be repeated. A lost run of such a handler becomes a dead run only if its code had started. So the
+bridge records those starts in the store.
 """
 
 from __future__ import annotations
@@ -46,18 +47,22 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 NOTE_SECONDS = 0.05
-"""The bridge collects starts for this long. A run that has ended by then needs no note."""
+"""The bridge collects starts for this long before it records them. A run that has ended by then needs no record."""
 LINGER_SECONDS = 0.02
 UNSTARTED_SECONDS = 60.0
-"""A retired bridge waits this long for the start of an attempt that its host has kept. The host may have dropped it."""
+"""A retired bridge waits this long for the host to start the attempts that the host has kept.
+
+Then the bridge takes them back, because the host may have dropped them.
+"""
 LOOK_SECONDS = (5.0, 60.0)
-"""The time until the first look for a scheduler, and between the later ones."""
+"""The time until the first check that a scheduler is running, and the interval of later checks."""
 _CHUNK = 1 << 18
 
 
 def live(descriptor: int) -> int:
     """The main function of the process. Returns its exit code."""
-    for number in STOP_SIGNALS:  # a service manager may signal all processes. Programs would inherit SIG_IGN
+    # A service manager may signal all processes. Not SIG_IGN, which child programs would inherit.
+    for number in STOP_SIGNALS:
         signal.signal(number, lambda *_: None)
     hide_environment()
     line, received = socket.socket(fileno=descriptor), bytearray()
@@ -82,7 +87,7 @@ def live(descriptor: int) -> int:
 
 
 class _Remote(Handler[..., Any]):
-    """Stands for a handler of the host."""
+    """A stand-in for a handler that runs in the host. It has the handler's name and options, but not its code."""
 
     def __init__(self, described: Described, app: App) -> None:
         row, limit, repeatable = described
@@ -111,7 +116,7 @@ def _app_of(spec: Spec) -> App:
 
 @dataclass(eq=False, slots=True)
 class _Passed:
-    """An attempt that the host has."""
+    """An attempt that the bridge has passed to the host."""
 
     attempt: Attempt
     ended: asyncio.Event = field(default_factory=asyncio.Event)
@@ -239,7 +244,11 @@ class Bridge(Worker):
         self._stop.set()
 
     async def _linger(self) -> None:
-        """The host has enough to do. Its messages wait in the socket, where they outlast its death, and their ends share a statement."""
+        """Stops reading from the host for a moment, while the host has enough to do.
+
+        The outcomes that collect meanwhile are then stored with one statement. They wait in the socket, so they survive
+        even if the host dies.
+        """
         transport: Any = self._writer.transport
         transport.pause_reading()
         await asyncio.sleep(LINGER_SECONDS)
@@ -294,10 +303,10 @@ class Bridge(Worker):
             return False
         return True
 
-    # What the host has to hear of.
+    # Conditions that the bridge reports to the host.
 
     async def _watch_schedulers(self) -> None:
-        """People who come from a broker do not expect that anything else has to run."""
+        """Logs an error while no scheduler is running. Users who come from a plain broker do not expect to need one."""
         await asyncio.sleep(LOOK_SECONDS[0])
         while True:
             members = await tolerant(log, "cannot look for a scheduler", self._end_link.run(_members(self._store)))
@@ -306,6 +315,7 @@ class Bridge(Worker):
             await asyncio.sleep(LOOK_SECONDS[1])
 
     async def _watch_wear(self) -> None:
+        """Asks the host to replace this bridge once it has reached the worker's limit of runs or memory."""
         if self._spec.loads and self._settings.replaces_processes:
             while not (self._pipeline and self._pipeline.executor.runs and self._state().worn):  # noqa: ASYNC110 - it has no event
                 await asyncio.sleep(1)

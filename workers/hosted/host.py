@@ -1,4 +1,4 @@
-"""The host's side: its handle on a bridge, and the attempts that its processes run."""
+"""The host's side of `rota.workers.hosted`: its handle on a bridge, and the execution of attempts in its processes."""
 
 from __future__ import annotations
 
@@ -43,15 +43,16 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 TEND_SECONDS = 5.0
-"""The time after which a process of the host stores the progress of its runs, and looks for idle connections."""
+"""The interval at which a process of the host stores the progress of its runs, and closes idle connections."""
 
 
 class Start(NamedTuple):
-    """What a command gives to `App.launch`. `prepare` and `main` are those of a `Spec`.
+    """The argument that `rota worker` and `rota dev` pass to `App.launch`.
 
-    apps: all that the worker serves.
+    apps: all apps that the worker serves.
     chosen: the names of the settings that the user has given.
-    keeps_logging: the host must leave the logging as it is.
+    prepare, main: as in `Spec`.
+    keeps_logging: the host must not reconfigure logging.
     """
 
     settings: Settings
@@ -69,12 +70,12 @@ def describe(app: App) -> list[Described]:
 
 
 def _portable(limit: Limit | None) -> Limit | None:
-    """A bridge cannot import the errors of a breaker, and does not need them."""
+    """Returns a limit without its breaker's exception classes, which a bridge cannot import and does not need."""
     return replace(limit, breaker=replace(limit.breaker, on=(Exception,))) if limit and limit.breaker else limit
 
 
 class BridgeProcess:
-    """Starts a bridge. Any thread may send to it."""
+    """Starts a bridge's process, and exchanges messages with it. Any thread may send."""
 
     def __init__(self, spec: Spec) -> None:
         self.socket, theirs = socket.socketpair()
@@ -90,14 +91,14 @@ class BridgeProcess:
             )
         self.retired = False
         self.died: float | None = None
-        """The monotonic time at which the host has noticed its end."""
+        """The monotonic time at which the host noticed that the bridge had ended."""
         self._received, self._sending = bytearray(), threading.RLock()
         self._ends: deque[End] = deque(maxlen=1000)
-        """The latest ends, which the bridge may not have stored yet."""
+        """The latest outcomes sent to the bridge, which it may not have stored yet."""
         self.send(spec)
 
     def send(self, *message: object) -> None:
-        with self._sending, suppress(OSError):  # `receive` notices its end
+        with self._sending, suppress(OSError):  # `receive` notices if the bridge has ended
             self.socket.sendall(encode(*message))
 
     def end(self, number: int, end: End, *, noted: bool = False) -> None:
@@ -117,7 +118,10 @@ class BridgeProcess:
         return None
 
     def store_ends(self) -> None:
-        """Does the work of a bridge that has died. The store rejects the ends that it already has."""
+        """Stores the latest outcomes on behalf of a bridge that has died.
+
+        The store rejects outcomes that it already has.
+        """
         with self._sending:
             ends = [end._replace(redispatch=end.kind in {"retry", "snooze"}) for end in self._ends]
             self._ends.clear()
@@ -168,7 +172,10 @@ class _Context(RunContext):
 
 
 class _Here:
-    """What the attempts of a process share. It has a thread only after one of them has used the store."""
+    """The state that the attempts in one process of the host share.
+
+    Its thread, which stores progress and closes idle connections, starts only once an attempt has used the store.
+    """
 
     def __init__(self) -> None:
         self.trust = Trust(math.inf)  # the bridge watches the lease

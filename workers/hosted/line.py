@@ -2,13 +2,13 @@
 
 From the bridge:
 
-    run, number, Order     run this attempt
-    cancel, number         a user has asked to stop it
-    kill, number           it belongs to another worker by now
+    run, number, Order     run this attempt. Later messages refer to it by the number
+    cancel, number         a user has asked to stop the attempt
+    kill, number           stop the attempt at once, because its run may belong to another worker by now
     log, name, level, text
-    failed, error          the bridge cannot start
-    worn                   the bridge should be replaced
-    leave, value           `Spec.main` has returned this, and the host should end
+    failed, error          the bridge cannot start or continue
+    worn                   the bridge has reached its limit of runs or memory, and should be replaced
+    leave, value           `Spec.main` has returned this value, and the host should exit
 
 From the host:
 
@@ -38,7 +38,7 @@ _LENGTH = struct.Struct(">I")
 
 
 class Described(NamedTuple):
-    """What a bridge has to know of a handler."""
+    """The description of a hosted handler that the host sends to its bridge."""
 
     row: HandlerRow
     limit: Limit | None
@@ -46,13 +46,14 @@ class Described(NamedTuple):
 
 
 class Spec(NamedTuple):
-    """What a bridge does.
+    """The configuration of a bridge.
 
     app: the name of the host's app.
     ahead: whether runs may begin before the host has room for them.
     loads: whether the bridge also loads `settings.app`, to run the handlers and hooks that the host does not.
     prepare: sets up the logging of a process. Without it, the bridge passes its log to the host.
-    main: a coroutine function that runs the worker among other things. It gets the settings, the app, the worker and its stop.
+    main: a coroutine function to run instead of the worker alone, as `rota dev` needs. It gets the settings, the app,
+        the worker and the event that stops the worker.
     """
 
     settings: Settings
@@ -65,7 +66,10 @@ class Spec(NamedTuple):
 
 
 class Order(NamedTuple):
-    """An attempt for the host. `started` says that its code has started before, under a worker that has not ended it."""
+    """An attempt for the host to run.
+
+    `started` is true if its code has already started once, under a worker that did not finish it.
+    """
 
     queue: str
     run: Begun
@@ -74,7 +78,7 @@ class Order(NamedTuple):
 
 
 def close_in_forks(end: socket.socket) -> None:
-    """Each side notices the death of the other only if no fork keeps the socket open."""
+    """Closes a socket in forked children. Each side notices the other's death only if no fork keeps the socket open."""
 
     def close() -> None:
         if end.fileno() >= 0:
@@ -89,7 +93,7 @@ def encode(*message: object) -> bytes:
 
 
 def decode(received: bytearray) -> list[tuple[Any, ...]]:
-    """Removes the whole messages from the bytes, and returns them."""
+    """Removes the complete messages from the start of the buffer, and returns them."""
     messages, start = [], 0
     while len(received) >= (body := start + _LENGTH.size):
         if len(received) < (end := body + _LENGTH.unpack_from(received, start)[0]):

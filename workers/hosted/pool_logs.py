@@ -1,4 +1,7 @@
-"""The logs and stacks of attempts in the forks of a host, for the case that a fork is killed (`workers/running/last_words.py`)."""
+"""Preserves the logs and stacks of attempts that run in a host's forked processes, in case such a process is killed.
+
+Each attempt writes its log to a *slot* in a file that the host shares with its forks (`workers/running/last_words.py`).
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,10 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
 
 SLOTS = 1024
-"""Further attempts at the same time lose their logs if they are killed. A slot takes memory only once it is used."""
+"""The number of slots.
+
+Further concurrent attempts lose their logs if they are killed. A slot takes memory only once it is used.
+"""
 
 _files: list[LastWords] = []
 _free = deque(range(SLOTS))
@@ -38,13 +44,17 @@ def take_slot() -> int | None:
 
 
 def give_back(slot: int | None, *, killed: bool) -> None:
-    """A process that is being killed may write on, so its slot is used last."""
+    """Frees a slot. A process that is being killed may still write to its slot, so that slot is reused last."""
     if slot is not None:
         _free.appendleft(slot) if killed else _free.append(slot)
 
 
 def begin(attempt: Attempt, slot: int | None, size: int) -> None:
-    """Call this in a process of the pool, before the handler. One that is no fork lacks the file."""
+    """Directs an attempt's log to its slot.
+
+    Call this in the pool process, before the handler. A process that was spawned instead of forked lacks the shared
+    file, and keeps the log only in its own memory.
+    """
     log_capture.keep(size)
     if _files and slot is not None:
         _write_stacks(os.getpid())
@@ -57,7 +67,10 @@ def _write_stacks(_pid: int) -> None:
 
 
 def recover(attempt: Attempt, slot: int | None, error: BaseException, living: int | None) -> None:
-    """Gives an attempt its log, and the error its stack. living: its process, if that is about to be killed."""
+    """Attaches the log from a slot to an attempt whose process has died, and the process's stack to the error.
+
+    living: the id of the process, if it is still alive and about to be killed.
+    """
     if slot is None:
         return
     file, deadline = _files[0], time.monotonic() + ANSWER_SECONDS

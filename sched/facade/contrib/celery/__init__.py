@@ -2,10 +2,12 @@
 
     app.conf.broker_transport = "rota.contrib.celery:Transport"
 
-Celery's own worker runs the tasks (docs/guides/celery.md). A sender imports only the first of these groups:
+Celery's own worker runs the tasks (docs/guides/celery.md). The modules fall into three groups. A process that only
+sends tasks imports only the first group.
 
     send      transport, mailboxes, groups, sending, messages
-    run       intake, pooled and delivery (the worker's main process), running and commits (its pool), ends, adoption, launch
+    run       intake, pooled and delivery (the worker's main process), running and commits (its pool), ends,
+              adoption, launch
     schedule  beat, periodic_tasks
 """
 
@@ -31,7 +33,7 @@ __all__ = ["Transport", "adopt"]
 def adopt(celery: Any) -> App:
     """Returns the app that runs the tasks of a Celery app. `rota worker proj.celery:app` calls this, and so can a test with a `Sandbox`.
 
-    It imports the modules of the tasks. Raises UsageError for what Rota cannot run.
+    This imports the task modules. Raises UsageError if the Celery app uses something that Rota cannot run.
     """
     from rota.contrib.celery.adoption import with_schedules  # noqa: PLC0415 - a sender does not need it
 

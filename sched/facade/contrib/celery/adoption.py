@@ -1,4 +1,4 @@
-"""Makes an app of Rota from an app of Celery: a handler for each task, and a schedule for each entry of beat."""
+"""Builds a Rota app from a Celery app: a handler for each task, and a schedule for each beat entry."""
 
 from __future__ import annotations
 
@@ -37,17 +37,17 @@ if TYPE_CHECKING:
 log = logging.getLogger("rota.celery")
 
 CANCEL_SECONDS = 30
-"""The time between two looks for tasks that were cancelled in Rota."""
+"""The interval at which a schedule searches for tasks that were cancelled through Rota, to report them to Celery."""
 _OTHER_CODE = "If this worker has older code than others, or another project has the name of its app, run `rota apply` with the right code"
 _BY_CELERY = Retry(attempts=1_000_000_000, base=1, cap=60, on=RetryAfter)
-"""Celery decides about retries, and counts them."""
+"""The retry policy of tasks. It has no practical limit, because Celery decides about retries and counts them."""
 _REPORTS = Retry(attempts=20, cap="10m")
-"""The result backend may be away for a while."""
+"""The retry policy of the handlers that report to Celery. It has to outlast an outage of the result backend."""
 
 
 @cache
 def app_of(celery: Any) -> App:
-    """The app with the handlers of the tasks that Celery knows by now."""
+    """Returns the Rota app for a Celery app, with a handler for each task that is registered at the first call."""
     private_parts.check()
     app = App(app_name(celery))
     if config := sys.modules.get("rota.contrib.django.config"):  # so `rota dev` does not open a store of its own
@@ -76,7 +76,11 @@ def with_schedules(celery: Any) -> App:
 
 
 def app_name(celery: Any) -> str:
-    """Projects without a name differ in their queues. With one name, they would end each other's schedules."""
+    """Returns the name of the Rota app.
+
+    A Celery app without a name is named after its default queue. Two projects must not share a name, because each would
+    remove the other's schedules.
+    """
     return name_of(celery.main if celery.main not in {None, "__main__"} else celery.conf.task_default_queue)
 
 
@@ -89,27 +93,30 @@ def load(celery: Any) -> None:
 
 
 def django_variables() -> dict[str, str]:
-    """The settings of a Django project, as variables of the environment."""
+    """Returns a Django project's `ROTA` setting as environment variables.
+
+    The result is empty without Rota's Django app.
+    """
     config = sys.modules.get("rota.contrib.django.config")
     return config.variables(config.values()) | {"ROTA_STORE": config.store_url(config.store_alias())} if config else {}
 
 
 def queue_names(celery: Any) -> list[str]:
-    """Celery's names of the app's queues, with those to which its tasks are routed."""
+    """Returns Celery's names for the queues that the app declares or routes tasks to."""
     routes = routes_of(celery)
     return [*{_queue_of(routes, task) for task in celery.tasks.values()}, *routes.queues]
 
 
 def _queue_of(routes: Any, task: Any) -> str:
-    """The queue to which a task goes without options."""
+    """Returns the queue to which Celery routes a task that is sent without options."""
     options = {name: value for name in ("queue", "exchange", "routing_key") if (value := getattr(task, name, None))}
-    with suppress(Exception):  # a router of the project may need the arguments
+    with suppress(Exception):  # a custom router may fail without the task's arguments
         return str(routes.router.route(options, task.name, (), {}, task)["queue"].name)
     return str(routes.app.conf.task_default_queue)
 
 
 def limit_of(task: Any) -> Limit | None:
-    """The task's `rota_limit`, or else its `rate_limit` for all workers together."""
+    """Returns the task's `rota_limit`, or else its `rate_limit` as a limit that all workers share."""
     if (limit := getattr(task, "rota_limit", None)) is not None:
         return limit  # type: ignore[no-any-return]  # the handler checks it
     if task.app.conf.worker_disable_rate_limits or not (per_second := rate(task.rate_limit)):
@@ -118,13 +125,16 @@ def limit_of(task: Any) -> Limit | None:
 
 
 def handler_of(celery: Any, name: str) -> Handler[..., Any]:
-    if name not in (app := app_of(celery)).handlers:  # a process of the pool may be older than the task
+    if name not in (app := app_of(celery)).handlers:  # the task may be newer than this pool process
         add_tasks(app, celery)
     return app.handlers[name]
 
 
 def add_tasks(app: App, celery: Any, report_to: Collection[str] = ()) -> None:
-    """Brings the handlers up to date. report_to: the queues of the worker, one of which gets the reports of its dead runs."""
+    """Adds a handler for each new task, and updates the limits of the existing handlers.
+
+    report_to: the queues that this worker consumes. The handler that reports dead runs moves to one of them.
+    """
     routes = routes_of(celery)
     for name, task in sorted(celery.tasks.items(), key=lambda item: (item[0].startswith("celery."), item[0])):
         if (known := app.handlers.get(name_of(name))) is None:
@@ -146,12 +156,16 @@ def _add_task(app: App, task: Any, queue: str) -> None:
     run.__doc__, vars(run)["task"] = task.__doc__, task
     options: Any = {"queue": queue, "retry": _BY_CELERY, "timeout": task.time_limit or None, "limit": limit}
     handler = app.handler(name=name_of(task.name), **options)(run)
-    builtin = task.name.startswith("celery.")  # these only send other tasks, and a chord would hang without them
+    # Built-in tasks are safe to repeat: they only send other tasks, and a chord would hang without them.
+    builtin = task.name.startswith("celery.")
     handler.hosted, handler.gets_arguments, handler.repeatable = True, False, bool(builtin or task.acks_late)
 
 
 def _with_key(signature: inspect.Signature, task: Any, key: str) -> inspect.Signature:
-    """Shows the argument by which a limit counts, with its default. If the task lacks it, the handler says so."""
+    """Adds the argument that is the key of the task's limit to the handler's signature, with the task's default for it.
+
+    If the task has no such argument, the signature stays unchanged, and registering the handler reports the mistake.
+    """
     own = inspect.signature(task.run).parameters
     if key not in own and not any(each.kind is each.VAR_KEYWORD for each in own.values()):
         return signature
@@ -163,7 +177,10 @@ def _with_key(signature: inspect.Signature, task: Any, key: str) -> inspect.Sign
 
 
 def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
-    """Adds the handlers that tell Celery of the ends that it has not seen. They run in its pool, because they call the project's hooks."""
+    """Adds the handlers that report outcomes to Celery which its worker has not seen, such as a dead run or a cancel.
+
+    They run in Celery's pool, because they call the project's hooks.
+    """
     how: Any = {"queue": name_of(celery.conf.task_default_queue), "retry": _REPORTS}
 
     @app.on_dead
@@ -208,7 +225,7 @@ def _cancels_name(app: App) -> str:
 
 @contextmanager
 def _fresh_connections() -> Iterator[None]:
-    """Celery closes Django's old connections only around tasks."""
+    """Closes Django's old connections after a reporting handler. Celery itself does that only around tasks."""
     django = None if default.sandbox_of(None) else sys.modules.get("django.db")
     try:
         yield
@@ -218,7 +235,10 @@ def _fresh_connections() -> Iterator[None]:
 
 
 def apply_schedules(celery: Any, *, everything: bool) -> None:
-    """Stores the schedules, as beat reads its own at each start. Without `everything`, the project's beat keeps its entries."""
+    """Stores the app's schedules when a worker starts, just as beat reads its entries at each start.
+
+    everything: if false, store only the schedule that searches for cancels, because the project still runs beat.
+    """
     app = whole = app_of(celery)
     if not everything:
         app = App(whole.name)

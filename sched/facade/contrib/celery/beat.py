@@ -1,4 +1,4 @@
-"""Turns the entries of Celery's beat into schedules with the same times, and refuses those that have no equal."""
+"""Converts Celery beat entries to Rota schedules with the same times. Refuses entries that Rota cannot express."""
 
 from __future__ import annotations
 
@@ -31,30 +31,31 @@ _KEYS = {"task", "schedule", "args", "kwargs", "options", "relative", "descripti
 _ROUTE = ("queue", "exchange", "routing_key", "priority")
 _OPTIONS = {*_ROUTE, "expires", "expire_seconds", "time_limit", "soft_time_limit", "headers", "ignore_result", "shadow"}
 _OF_THE_WIRE = {"serializer", "compression", "delivery_mode", "retry", "retry_policy"}
-"""The options that only say how a message travels."""
+"""The options that only affect how a message is transported. A schedule accepts them, but does not store them."""
 _WEEKS = [set(range(first, min(first + 7, 32))) for first in range(1, 32, 7)]
 
 
 class Tick(NamedTuple):
-    """What a schedule submits."""
+    """The call that a schedule makes at each of its times, and the call's time limit in seconds."""
 
     call: Call
     timeout: float | None
 
 
 def declare(app: App, celery: Any) -> None:
-    """Declares a schedule for each entry. Raises UsageError for the first that has no equal."""
+    """Declares a schedule for each beat entry. Raises UsageError for the first entry that Rota cannot express."""
     for name, entry in entries(celery).items():
         declare_entry(app, celery, name, entry)
 
 
 def declare_entry(app: App, celery: Any, name: str, entry: Mapping[str, Any]) -> str:
-    """Returns the name of the schedule."""
+    """Declares the schedule for one beat entry, and returns the schedule's name."""
     own = name_of(f"{app.name}-backend-cleanup" if name == CLEANUP else name)  # names are unique among all apps
     with naming(f"the entry {name!r} of beat_schedule"):
         if unknown := entry.keys() - _KEYS:
             raise UsageError(f"Rota has no equal of its key {min(unknown)!r}: leave that out")
-        if "django_celery_beat" in sys.modules:  # as its scheduler does. django-celery-results stores the name
+        # Add the header that the scheduler of django-celery-beat adds, and that django-celery-results stores.
+        if "django_celery_beat" in sys.modules:
             options = entry.get("options") or {}
             entry = {
                 **entry,
@@ -66,9 +67,13 @@ def declare_entry(app: App, celery: Any, name: str, entry: Mapping[str, Any]) ->
 
 
 def entries(celery: Any) -> dict[str, Any]:
-    """The entries that beat would have, once the app is finalized."""
+    """Returns the entries that beat would run, including its cleanup of the result backend.
+
+    The app must be finalized.
+    """
     found = dict(celery.conf.beat_schedule or {})
-    backend, _ = by_url(celery.backend_cls or celery.conf.result_backend, celery.loader)  # an instance may connect
+    # Look up only the class, because an instance may connect.
+    backend, _ = by_url(celery.backend_cls or celery.conf.result_backend, celery.loader)
     if celery.conf.result_expires and not backend.supports_autoexpire:
         cleanup = {"task": CLEANUP, "schedule": schedules.crontab(0, 4), "options": {"expires": 12 * 3600}}
         found.setdefault(CLEANUP, cleanup)
@@ -77,7 +82,10 @@ def entries(celery: Any) -> dict[str, Any]:
 
 @contextmanager
 def naming(what: str) -> Iterator[None]:
-    """Makes each error a UsageError that names the entry. Routers and parsers raise errors of any class."""
+    """Converts any error in the block to a UsageError that begins with `what`.
+
+    Routers and parsers raise errors of any class.
+    """
     try:
         yield
     except UsageError as error:
@@ -104,7 +112,7 @@ def times_of(celery: Any, given: Any, *, relative: bool = False) -> Schedule:
         if given.relative:
             raise UsageError("Rota has no equal of relative=True: use a crontab for times that follow the clock")
         return every(given.run_every)
-    if not zoned and given.nowfun is not None:  # it may stand for a zone, which an interval does not need
+    if not zoned and given.nowfun is not None:  # `nowfun` may imply a time zone, which matters only to a crontab
         raise UsageError("Rota cannot call its nowfun: leave that out, and set the app's timezone")
     policies: Any = {"dst_gap": "shift"} if len(given.hour) < 24 else {}
     if (deadline := celery.conf.beat_cron_starting_deadline) is not None:
@@ -120,7 +128,11 @@ def _zone_name(zone: Any) -> str:
 
 
 def expression_of(crontab: Any) -> str:
-    """Celery needs both day fields to match. Rota does so if one of them begins with `*`."""
+    """Returns the cron expression for a Celery crontab.
+
+    Celery requires both the day of the month and the weekday to match. Rota requires both only if one of the two fields
+    begins with `*`, so this rewrites the fields into such a form.
+    """
     days, weekdays = crontab.day_of_month, crontab.day_of_week
     day, weekday = _field(days, 1, 31), _field(weekdays, 0, 6)
     if not (day.startswith("*") or weekday.startswith("*")):
@@ -128,7 +140,7 @@ def expression_of(crontab: Any) -> str:
         if days == {each for n in weeks for each in _WEEKS[n - 1]}:
             day, weekday = "*", ",".join(f"{each}#{n}" for n in weeks for each in sorted(weekdays))
         elif 1 in days:
-            day = f"*/32,{day}"  # `*/32` is only the first day
+            day = f"*/32,{day}"  # `*/32` matches only day 1
         elif 0 in weekdays:
             weekday = f"*/7,{weekday}"
         else:
@@ -136,13 +148,16 @@ def expression_of(crontab: Any) -> str:
                 f"no cron expression of Rota means both day_of_month {day} and day_of_week {weekday}: "
                 "leave out day_of_week, and let the task return on the other weekdays"
             )
-    # Without a `*`, Rota runs each time of day once when the clock changes, as Celery does.
+    # If the minute and the hour have no `*`, Rota runs each time of day once across a clock change, as Celery does.
     stars = len(crontab.hour) == 24
     return f"{_field(crontab.minute, 0, 59, stars=stars)} {_field(crontab.hour, 0, 23, stars=stars)} {day} {_field(crontab.month_of_year, 1, 12)} {weekday}"
 
 
 def _field(values: set[int], low: int, high: int, *, stars: bool = True) -> str:
-    """Writes the values that Celery has parsed, because the two parsers differ."""
+    """Formats a cron field from the values that Celery has parsed.
+
+    The original text cannot be reused, because Rota's parser differs from Celery's.
+    """
     ordered = sorted(values)
     if stars and ordered == [*range(low, high + 1)]:
         return "*"
@@ -156,7 +171,11 @@ def _field(values: set[int], low: int, high: int, *, stars: bool = True) -> str:
 
 
 def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
-    """The call of an entry. It is the same at each start, and its envelope needs no checksum."""
+    """Builds the call for a beat entry.
+
+    The call is identical at each worker start, so the stored schedule does not change. Its envelope (see messages.py)
+    has only fields that are accepted without a checksum.
+    """
     name, args, kwargs = entry["task"], list(entry.get("args") or ()), dict(entry.get("kwargs") or {})
     task = celery.tasks.get(name)
     options = {option: value for option, value in (entry.get("options") or {}).items() if value is not None}
@@ -188,7 +207,7 @@ def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
 
 
 def _read(arguments: Mapping[str, Any]) -> messages.Message:
-    """Reads a tick as a worker will."""
+    """Unpacks the arguments of a schedule as a worker will. Raises UsageError if the worker would refuse them."""
     if "body" in arguments[ENVELOPE]:
         raise UsageError(
             "JSON in a store cannot hold its arguments exactly: look for an argument that is given twice, "

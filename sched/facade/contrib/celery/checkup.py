@@ -30,7 +30,10 @@ _KEEP_BEAT = "keep `celery beat`, and start workers with `celery worker`"
 
 
 def examine(celery: Any) -> list[Check]:
-    """A check fails for what Rota refuses, and warns of what it does in another way."""
+    """Returns the checks of a Celery app.
+
+    A check fails if Rota refuses something, and warns if Rota behaves differently.
+    """
     load(celery)
     checks = [check for part in (_settings, _tasks, _queues, _names, _schedules) for check in part(celery)]
     if not any(check.state == "failed" for check in checks):
@@ -42,7 +45,7 @@ def examine(celery: Any) -> list[Check]:
 
 
 def django_has(name: str) -> bool | None:
-    """Whether the Django project has an app. None without Django."""
+    """Whether an app is installed in the Django project. None if Django is not set up."""
     registry = getattr(sys.modules.get("django.apps"), "apps", None)
     return bool(registry.is_installed(name)) if registry and registry.ready else None
 
@@ -52,7 +55,7 @@ def _warn(name: str, text: str, remedy: str) -> Check:
 
 
 def _settings(celery: Any) -> Iterator[Check]:
-    """Shows no values, because some are secret."""
+    """Checks Celery's settings. The messages contain no values, because some values are secret."""
     conf = celery.conf
     if conf.broker_transport not in {TRANSPORT, TRANSPORT.replace(":", "."), Transport}:
         yield _warn("broker_transport", "tasks still go to Celery's broker", f'to move, set it to "{TRANSPORT}"')
@@ -122,7 +125,7 @@ def _names(celery: Any) -> Iterator[Check]:
 
 
 def _schedules(celery: Any) -> Iterator[Check]:
-    """All of this holds only for those who choose Rota's schedules in place of beat."""
+    """Checks the beat entries. The findings matter only to projects that replace beat with Rota's schedules."""
     app, entries, only = App("celery"), beat.entries(celery), "With Rota's schedules in place of beat,"
     for name, entry in entries.items():
         try:

@@ -1,7 +1,8 @@
-"""Joins the commit of a task's writes with what Celery does after the task: the next steps of its chain, and its result.
+"""Keeps a task's commit consistent with what Celery does afterwards: storing the result and continuing the chain.
 
-No transaction spans them all. So the commit does not complete the run, but stores a checkpoint. If the process dies after it, the next
-attempt skips the task's code, and Celery's tracer does the rest.
+No transaction covers all of these. So the commit of the task's writes does not complete the run, but stores a
+checkpoint that contains the result. If the process dies after the commit, the next attempt finds the checkpoint and
+skips the task's code. Celery's tracer, the function that wraps each task, then does the remaining work.
 """
 
 from __future__ import annotations
@@ -32,17 +33,24 @@ if TYPE_CHECKING:
 log = logging.getLogger("rota.celery")
 
 SUCCEEDED = "celery-succeeded"
-"""The handler of the jobs in which Rota 0.4 has kept the result of a task beside its commit."""
+"""The name of the handler for the jobs in which Rota 0.4 saved a task's result when the task committed."""
 
 
 def commit(ctx: Any, batch: Sequence[sending.Sent]) -> None:
-    """Commits a run's writes together with the jobs of messages, or nothing. Unlike `ctx.follow`, this has no limit."""
+    """Commits a run's pending writes and the jobs for `batch` in one transaction.
+
+    Unlike `ctx.follow`, this does not limit the number of jobs.
+    """
     with ctx.transaction():
         sending.submit(batch)
 
 
 def checkpoint(sender: sending.Sender, backend: Any) -> str:
-    """Raises EncodeError for a result that the backend will refuse. Before the task has returned, its result is that of `ctx.result`."""
+    """Returns the checkpoint to commit with a task's writes: the encoded result, and whether the next steps were sent.
+
+    If the task has not returned yet, the result is the value given to `ctx.result`. Raises EncodeError if the backend
+    cannot encode the result.
+    """
     (value,) = sender.kept or sender.attempt.result or (None,)
     result = base64.b64encode(ensure_bytes(backend.encode(backend.prepare_value(value)))).decode()
     if len(result) > JSON_LIMIT - 100:
@@ -52,13 +60,19 @@ def checkpoint(sender: sending.Sender, backend: Any) -> str:
 
 
 def committed(text: str | None) -> dict[str, Any] | None:
-    """The content of such a checkpoint. None for one of the task's own."""
+    """Parses a checkpoint that `checkpoint` has written.
+
+    Returns None if there is none, or if the task has stored its own.
+    """
     found = text and ENVELOPE in text and json.loads(text)
     return found.get(ENVELOPE) if isinstance(found, dict) else None
 
 
 def has_committed(key: RunKey) -> bool:
-    """Asks the store, because the process of the task has died."""
+    """Whether a task whose process has died had committed its writes.
+
+    Queries the store, and returns False if that fails.
+    """
     with suppress(RotaError):
         runs = sending.quickly(lambda store: store.show(key.job_id)).runs
         own = (run for run in runs if sending.instant(run["scheduled_for"]) == sending.instant(key.scheduled_for))
@@ -67,7 +81,11 @@ def has_committed(key: RunKey) -> bool:
 
 
 def resume(task: Any, request: dict[str, Any], message: messages.Message, done: Mapping[str, Any]) -> tuple[Any, ...]:
-    """Traces a task whose writes have committed, without its code. Returns what the function of Celery's pool does."""
+    """Finishes a task whose writes have committed.
+
+    Runs Celery's tracer with the saved result instead of the task's code. Returns the same tuple as Celery's pool
+    function: whether the task failed, its error or result, and its duration.
+    """
     if task.app.conf.result_backend and task.backend.get_state(request["id"]) == states.SUCCESS:
         return 0, None, 0.0
     log.warning(
@@ -89,7 +107,11 @@ def resume(task: Any, request: dict[str, Any], message: messages.Message, done: 
 
 
 def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
-    """Makes a backend commit a run's writes before it stores the success, and store no end of a run that goes on. Each thread has its own."""
+    """Wraps the methods with which a result backend stores a task's outcome. Each thread has its own backend.
+
+    The wrapped backend commits the run's pending writes before it stores a success. It stores nothing if this attempt
+    has lost the run, and no failure if another attempt will finish the run.
+    """
     if "mark_as_done" in vars(backend):
         return
     mark_as_done, mark_as_failure = backend.mark_as_done, backend.mark_as_failure
@@ -105,7 +127,7 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
                 later, sender.later = (
                     sender.later,
                     [],
-                )  # they include the next steps, which a failed commit must not start
+                )  # the deferred messages include a chain's next steps, which a failed commit must not start
                 commit(sender.ctx, later)
                 sender.resumes = True
         mark_as_done(task_id, result, request, store_result, **more)
@@ -139,7 +161,7 @@ def has_succeeded(run: str) -> bool:
 
 
 def store_result(celery: Any, task: str, sealed: Mapping[str, Any], meta: Mapping[str, Any]) -> None:
-    """Does the work of the handler `SUCCEEDED`."""
+    """Stores a result that Rota 0.4 saved in the result backend. This is the body of the handler `SUCCEEDED`."""
     if not messages.checksum(sealed).items() <= meta.items():
         raise NoRetry("this result was not written by a task, or has been changed: discard the run")
     backend = celery.tasks.get(task, celery).backend

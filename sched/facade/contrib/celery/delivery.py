@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 
 
 def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> Any:
-    """Raises NoRetry if the task must not run.
+    """Builds the kombu message for an attempt. Raises NoRetry if the task must not run.
 
-    started: its code has started before, under a worker that has not ended it.
-    around: the channel and the delivery tag.
+    started: the task's code has already started once in this attempt, under a worker that did not finish it.
+    around: the channel and the delivery tag of the message.
     """
     run, conf, arguments = attempt.run, task.app.conf, attempt.arguments()
     if started and run.losses and not (attempt.handler.repeatable or commits.committed(attempt.checkpoint)):
@@ -40,11 +40,12 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
     headers, properties, route = fields_of(task.app, message, str(run.key), attempt.delivered.queue)
     headers["task"] = task.name
     headers["retries"] += run.attempt - 1
-    if attempt.policy.timeout is not None:  # an operator may have changed it
+    if attempt.policy.timeout is not None:  # an operator may have changed the timeout
         headers["timelimit"] = [attempt.policy.timeout, (headers["timelimit"] or [None, None])[1]]
     _adjust_times(headers, message, attempt)
     if "id" not in message.headers and run.attempt > 1 and sending.is_revoked(headers["id"]):
-        state.revoked.add(headers["id"])  # no key leads to the run of a tick
+        # A schedule's run has no task id as its key, so the revoke could not cancel it.
+        state.revoked.add(headers["id"])
     accepted = serialization.prepare_accept_content(conf.accept_content)
     if (whole := arguments.get(ENVELOPE, {}).get("body")) and whole["type"] in accepted:
         kind, encoding, body = whole["type"], whole["encoding"], messages.bytes_of(whole)
@@ -65,7 +66,7 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
 
 
 def request_of(celery: Any, task: Any, message: Message, run: str = "", queue: str = "") -> Request:
-    """The request of a task that no worker has, with all the fields on which result backends and hooks rely."""
+    """Builds Celery's request for a task outside a worker, with all the fields that result backends and hooks use."""
     headers, properties, route = fields_of(celery, message, run, queue)
     answer = {name: properties.get(name) for name in ("reply_to", "correlation_id")}
     route |= {"priority": properties.get("priority"), "redelivered": False}
@@ -75,20 +76,28 @@ def request_of(celery: Any, task: Any, message: Message, run: str = "", queue: s
 
 
 def fields_of(celery: Any, message: Message, run: str, queue: str) -> tuple[dict[str, Any], ...]:
-    """The headers, the properties and the route. A job that Celery has not sent, such as a tick, gets an id that follows from its run."""
+    """Returns the headers, the properties and the route of a message.
+
+    A job that Celery did not send, such as the run of a schedule, gets a task id that is derived from the run's key.
+    """
     headers, properties = {**dict.fromkeys(messages.OPTIONAL), **message.headers}, dict(message.properties)
     if "id" not in headers:
         usual = messages.usual({"id": (task_id := str(uuid5(NAMESPACE_URL, run)))})
         shown = {"argsrepr": saferepr(tuple(message.args)), "kwargsrepr": saferepr(message.kwargs)}
         headers, properties = {**usual[0], **shown, **headers, "id": task_id}, usual[1] | properties
     route = {"exchange": properties.pop("exchange", ""), "routing_key": properties.pop("routing_key", None)}
-    if queue and not route["exchange"] and name_of(route["routing_key"] or "-") != queue:  # an operator has moved it
+    # An operator has moved the job to another queue.
+    if queue and not route["exchange"] and name_of(route["routing_key"] or "-") != queue:
         route["routing_key"] = next((name for name in celery.amqp.queues if name_of(name) == queue), queue)
     return headers, properties, route
 
 
 def _adjust_times(headers: dict[str, Any], message: Message, attempt: Attempt) -> None:
-    """Rota has decided that the task is due. A task that someone has redriven runs although it has expired."""
+    """Adjusts the headers `eta` and `expires`, so that Celery's worker agrees with Rota about when the task runs.
+
+    Rota has decided that the task is due, so the worker must not wait for its eta. A task that a user has redriven runs
+    even if it has expired.
+    """
     now, key = datetime.now(UTC), attempt.run.key
     if (eta := sending.instant(headers["eta"])) and eta > now:
         headers["eta"] = now.isoformat()
@@ -102,6 +111,7 @@ def _adjust_times(headers: dict[str, Any], message: Message, attempt: Attempt) -
 
 
 def _check_key(task: Any, attempt: Attempt, arguments: Mapping[str, Any], message: Message) -> None:
+    """Raises NoRetry if the task's limit is keyed by an argument that the job has, but does not store by name."""
     key = getattr(attempt.handler.limit, "key", None)
     given = (*sending.parameters(task)[: len(message.args)], *message.kwargs) if key not in {None, "tenant"} else ()
     if key in given and key not in arguments:

@@ -1,4 +1,7 @@
-"""Tells Celery of the ends that its worker has not seen, such as a lost worker or a cancel, and marks those that it has."""
+"""Reports outcomes to Celery that its worker has not seen, such as a lost worker or a cancel.
+
+Also marks the outcomes that Celery has seen, so that none is reported twice.
+"""
 
 from __future__ import annotations
 
@@ -23,13 +26,13 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
 
 REPORTED = "Celery has reported this failure."
-"""The line at the end of a traceback whose error Celery has handled."""
+"""Ends the stored traceback of a failure that Celery has already reported, so that Rota does not report it again."""
 DISCARDED = "Celery has discarded the task, because it was revoked or has expired"
 EXPECTED = "the task has raised the expected error"
 _KNOWN = (DISCARDED, EXPECTED, "the task has expired")
 """If the reason of a cancelled run begins with one of these, Celery has already reported its end."""
 OVERLAP = timedelta(minutes=1)
-"""A look for cancels goes back this far before the last one, because a cancel may commit late."""
+"""Each search for cancels overlaps the previous search by this much, because a cancel may commit late."""
 
 
 def error_of(info: Any) -> BaseException:
@@ -39,12 +42,16 @@ def error_of(info: Any) -> BaseException:
 
 
 def reported(error: BaseException) -> BaseException:
+    """Marks an error as one that Celery has reported, and returns it."""
     vars(error)[FOOTNOTE] = f"{REPORTED}\n"
     return error
 
 
 def discarded(attempt: Attempt) -> End:
-    """The end of a task whose revoke or expiry Celery has reported. The reason of a cancel replaces that of the end."""
+    """Returns the outcome of a task that Celery has reported as revoked or expired.
+
+    DISCARDED is also stored as an error, because the reason of a user's cancel would replace the outcome's reason.
+    """
     return attempt.end("cancelled", DISCARDED, error=entry(attempt.run.attempt, "Revoked", DISCARDED))
 
 
@@ -61,7 +68,7 @@ def revoked(celery: Any, request: Request, reason: str) -> None:
     backend = (task or celery).backend
     stranger = not request.get("task") and not isinstance(backend, DisabledBackend) and backend.persistent
     if stranger and backend.get_state(request.id) != states.PENDING:
-        return  # Rota has no job of it, so it runs on another broker, or has ended long ago
+        return  # Rota has no job for this id, so the task runs on another broker, or ended long ago
     backend.mark_as_revoked(request.id, reason, request=request, store_result=_stores_errors(task, request))
     if task is not None:
         how = {"terminated": reason == "terminated", "signum": None, "expired": reason == "expired"}
@@ -69,14 +76,14 @@ def revoked(celery: Any, request: Request, reason: str) -> None:
 
 
 def failed(celery: Any, task: Any, request: Request, dead: DeadRun) -> None:
-    """Does for a dead run what the tracer does for an exception."""
+    """Reports a dead run as Celery's tracer reports an exception: to the result backend, hooks and signals."""
     error: Exception = WorkerLostError(dead.reason)
     if task is None:
         error = NotRegistered(request.get("task") or dead.handler)
     elif dead.error_type == "TimeoutError":
         error = TimeLimitExceeded((request.timelimit or [None])[0] or task.time_limit)
     elif not isinstance(task.backend, DisabledBackend) and task.backend.get_state(request.id) == states.SUCCESS:
-        return  # it was lost after its end. A failure would call its errbacks, and count twice in its chord
+        return  # the worker died after the task succeeded. A failure would call errbacks, and count twice in a chord
     try:
         raise error  # noqa: TRY301 - receivers expect a traceback
     except Exception:  # noqa: BLE001
@@ -95,9 +102,11 @@ def failed(celery: Any, task: Any, request: Request, dead: DeadRun) -> None:
 
 
 def find_cancels(ctx: Context, handlers: set[str], queues: set[str]) -> int:
-    """Reports the tasks that people have cancelled in Rota since the last successful look. Returns their number.
+    """Reports to Celery the tasks that were cancelled or expired in Rota since the last successful search.
 
-    queues: those of the app. A task there counts even if its code is gone.
+    Returns their number.
+
+    queues: the app's queues. A task in one of them is reported even if its code no longer exists.
     """
     client, found = default.clients_of(None).blocking, 0
     last = next(iter(client.runs(job=ctx.job_id, state="succeeded", limit=1)), None)

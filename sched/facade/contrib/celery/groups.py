@@ -1,6 +1,10 @@
-"""Stores the tasks of a group, or of a chord's header, in batches. Celery publishes them one by one, and a transport cannot see the last.
+"""Stores the tasks of a Celery group, or of a chord's header, in batches.
 
-Only a group that was given a list has batches. A generator may wait for the tasks that it has yielded, or end a transaction between them.
+Celery publishes the tasks one by one, and a transport cannot see which is the last. So this module wraps the method
+that sends a group.
+
+Only a group that was given a list or a tuple is batched. A generator may wait for the tasks that it has yielded, or end
+a transaction between them.
 """
 
 from __future__ import annotations
@@ -19,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
 BATCH_SECONDS = 0.2
-"""The time for which a group collects messages. It bounds their delay, and their memory, too."""
+"""The longest time that a batch collects messages. This limits both their delay and the memory that they use."""
 
 
 class _Batch:
@@ -27,16 +31,24 @@ class _Batch:
         self.messages: list[sending.Sent] = []
         self.until = time.monotonic() + BATCH_SECONDS
         self.transaction = sending.transaction()
-        """A signal's receiver or a task's own `apply_async` may open another, which has to get only its own messages."""
+        """The transaction in which the group is sent.
+
+        A signal receiver or a custom `apply_async` may open another transaction, which must get only the messages that
+        are sent inside it.
+        """
 
     def until_last(self, tasks: Iterable[Any]) -> Iterator[Any]:
-        """Celery reads one task ahead. So the last publish stores the batch, and Celery's `retry_policy` holds for it."""
+        """Yields the tasks, and then makes the next publish store the batch.
+
+        Celery reads one task ahead, so that publish is the group's last one, and Celery's `retry_policy` applies to
+        storing the batch.
+        """
         yield from tasks
         self.until = 0
 
     def store(self, *more: sending.Sent) -> None:
         messages, self.messages = self.messages, []
-        token = _BATCH.set(None)  # an eager sandbox runs the tasks meanwhile
+        token = _BATCH.set(None)  # an eager sandbox runs the tasks now, and their messages must not join this batch
         try:
             sending.send(*messages, *more)
         except Unreachable:  # kombu may repeat the publish of `more`
@@ -69,13 +81,13 @@ def _in_batches(self: Any, tasks: Iterable[Any], *args: Any, **options: Any) -> 
     token = _BATCH.set(batch if type(self.tasks) in {list, tuple} else None)
     try:
         return list(_one_by_one(self, batch.until_last(tasks), *args, **options))
-    except OperationalError:  # Celery has given the store up
+    except OperationalError:  # Celery has run out of retries
         batch.messages.clear()
         raise
     finally:
         _BATCH.reset(token)
-        batch.until = 0  # a receiver may have copied the context variables
-        batch.store()  # as on Celery, the tasks before a faulty one are sent
+        batch.until = 0  # a signal receiver may have copied the context, and must not add to this batch later
+        batch.store()  # as with any broker, the tasks before a faulty one are sent
 
 
 group._apply_tasks = _in_batches  # noqa: SLF001 - as above

@@ -1,7 +1,11 @@
-"""The part of Rota in the main process of Celery's worker. It keeps a bridge (`rota.workers.hosted`), and delivers its runs as messages.
+"""Feeds Rota's runs to Celery's worker. This code runs in the worker's main process.
 
-It delivers a task only when the pool has room, because Celery cannot give one back. A task that waits too long returns to its queue.
-A bridge serves one set of queues and tasks. If they change, it retires, and a new one starts.
+The intake starts a *bridge*: a Rota worker in a child process, which begins runs and stores their outcomes
+(`rota.workers.hosted`). The intake delivers each run from the bridge to Celery as a message.
+
+It delivers a task only when the pool has room, because Celery cannot give a task back. A task that waits too long for
+room returns to its queue. A bridge serves a fixed set of queues and tasks. If the set changes, the intake starts a new
+bridge and *retires* the old one, which finishes its runs but takes no more.
 """
 
 from __future__ import annotations
@@ -47,10 +51,12 @@ _numbers = itertools.count()
 
 @dataclass
 class Launch:
-    """What `rota worker` and `rota dev` ask of the worker, and learn from it. `loads`, `prepare` and `main` are those of its `Spec`.
+    """The options that `rota worker` and `rota dev` pass to Celery's worker, and the outcome that they read afterwards.
 
-    queues: those of Rota's own handlers.
-    error, value: why a bridge has ended the worker.
+    queues: the queues of the native Rota handlers that the worker also serves.
+    loads, prepare, main: as in the bridge's `Spec`.
+    error: the error with which a bridge has stopped the worker.
+    value: the return value of `main`, if that has stopped the worker.
     """
 
     settings: Settings
@@ -111,7 +117,10 @@ class Intake:
         self._hub: Any = None
         self._timer: Any = None
         self._serves: object = None
-        """What the current bridge was started for. None if a new one is due."""
+        """The queues, pool size and rate limits that the current bridge was started with.
+
+        None if a new bridge is needed.
+        """
         self._bridges_started = 0
         self._room, self._check_at, self._backoff, self._thread = 0, 0.0, Backoff(1.0, 30.0), 0
 
@@ -129,7 +138,7 @@ class Intake:
         hub.call_soon(self._tick)
 
     def stop(self) -> None:
-        """Takes no more runs. Those in the pool go on, however long they take."""
+        """Stops taking runs. Tasks that are already in the pool continue without a time limit."""
         if self._timer is not None:
             self._timer.cancel()
         self._retire()
@@ -137,7 +146,7 @@ class Intake:
         self._transport, self._check_at = None, 0.0
 
     def drain(self) -> None:
-        """Limits the time for Rota's own handlers."""
+        """Makes the bridges stop within the drain timeout, which limits the time left for native Rota handlers."""
         for bridge in list(self._bridges.values()):
             bridge.send("drain")
 
@@ -146,7 +155,7 @@ class Intake:
             taken.abandon("its worker was stopped")
 
     def close(self) -> None:
-        """Waits until the bridges have stored the last ends."""
+        """Abandons the remaining tasks, and waits until the bridges have stored the last outcomes."""
         self.stop()
         self.abandon()
         self._hub, deadline = None, time.monotonic() + self._settings.drain_timeout + EXIT_SECONDS
@@ -157,7 +166,7 @@ class Intake:
             self.wait(LOOK_SECONDS)
 
     def wait(self, seconds: float) -> None:
-        """One turn of a worker that has no event loop."""
+        """Polls the bridges once, for a worker that has no event loop."""
         self._tick()
         for each in select.select([self._woken, *self._bridges], [], [], seconds)[0]:
             self._read(each)
@@ -168,7 +177,7 @@ class Intake:
         if self._transport is None:
             return
         if self._transport.look() and self._serves is not None:
-            self._check_at = 0.0  # a command may have changed a queue, a rate or the pool
+            self._check_at = 0.0  # a remote control command may have changed a queue, a rate or the pool
         now, settings = time.monotonic(), self._settings
         for taken in [each for each in self._held if each.since < now - HOLD_SECONDS]:
             self._held.remove(taken)
@@ -195,7 +204,8 @@ class Intake:
         weights, launch = parse_queues(self._settings.queues), self._launch
         words = tuple(f"{queue}:{weights[queue]}" if weights.get(queue) else queue for queue in queues)
         settings = replace(self._settings, queues=words, concurrency=min(self._room, 10_000))
-        solo = self._pool.__module__.endswith(".solo")  # it could not give a task back while it runs another
+        # The solo pool cannot give back a waiting task while it runs another.
+        solo = self._pool.__module__.endswith(".solo")
         more = (launch.loads, launch.prepare, launch.main) if launch else ()
         bridge = host.BridgeProcess(Spec(settings, self._app.name, host.describe(self._app), not solo, *more))
         self._bridges[bridge.socket] = bridge
@@ -224,6 +234,10 @@ class Intake:
         self._deliver()
 
     def _bury(self, bridge: host.BridgeProcess) -> None:
+        """Cleans up after a bridge whose process has ended.
+
+        Unless the bridge was retired, a new one starts after a pause.
+        """
         if self._hub is not None:
             self._hub.remove(bridge.socket)
         del self._bridges[bridge.socket]
@@ -243,12 +257,13 @@ class Intake:
             self._backoff.reset()
             ticket = Ticket(order, self._celery, self._settings.attempt_log)
             taken = Taken(bridge, number, f"rota:{next(_numbers)}", ticket, self._ended)
-            self._prepare(taken)  # now, and not while a process of the pool waits for it
+            self._prepare(taken)  # build the message now, so that no pool process has to wait for it later
             self._held.appendleft(taken) if order.run.paced else self._held.append(taken)
 
     def _on_cancel(self, bridge: host.BridgeProcess, number: int) -> None:
         if self._transport is not None:
-            self._transport.look(after=time.monotonic())  # a revoke may name a signal
+            # Read Celery's commands first: a revoke may name the signal to send.
+            self._transport.look(after=time.monotonic())
         if taken := self._find(bridge, number):
             taken.cancel() if taken.pool else self._give_back(taken)
 
@@ -263,7 +278,11 @@ class Intake:
         self._serves = None
 
     def _on_failed(self, _: object, error: Exception) -> None:
-        """Like Celery, it waits for a server that is away. `rota worker` does so only after its start."""
+        """Handles the failure of a bridge.
+
+        The worker stops, unless a server is unreachable. In that case it keeps trying, as Celery does, except that
+        `rota worker` stops if its very first bridge fails.
+        """
         if self._launch is None or (isinstance(error, Unreachable) and self._bridges_started > 1):
             log.error("Rota cannot serve this worker: %s", error)
             if isinstance(error, Unreachable):
@@ -287,17 +306,20 @@ class Intake:
             if (taken := self._held.popleft()).over:
                 continue
             self._given[taken.tag] = taken
-            if taken.message is None:  # a report, which is no task of Celery
-                if not self._pool.num_processes:  # Celery's autoscaler knows nothing of it
+            if taken.message is None:  # a handler that reports to Celery, and not a Celery task
+                if not self._pool.num_processes:  # Celery's autoscaler does not count it
                     self._pool.grow()
                 taken.enter(self._pool, self._apply)
                 continue
-            if taken.message.headers["stamped_headers"]:  # a revoke by stamps may have been sent before it
+            if taken.message.headers["stamped_headers"]:  # a revoke by stamped headers may be waiting in the mailbox
                 self._transport.look(after=taken.since)
             taken.receive(taken.message)
 
     def _prepare(self, taken: Taken) -> None:
-        """Makes the message of a task, or ends its attempt."""
+        """Builds the message for a task.
+
+        Ends the attempt if that fails, or if this worker no longer consumes the queue.
+        """
         order, attempt = taken.ticket.order, taken.ticket.attempt
         if (task := getattr(attempt.handler, "task", None)) is None:
             return
@@ -312,24 +334,30 @@ class Intake:
             taken.end(host.end_of(attempt, None, error))
 
     def _any_consumer(self, queue: str) -> tuple[Any, Callable[[Any], None]] | None:
-        """A task may be in a queue of Rota's own handlers."""
+        """Returns any consumer for a task in a queue of native Rota handlers, which Celery does not consume."""
         return next(iter(self.consumers.values()), None) if self._launch and queue in self._launch.queues else None
 
     def _apply_async(self, function: Any, args: Any = None, kwargs: Any = None, **options: Any) -> Any:
-        """Takes the place of the pool's method. Broadcasts, and what the project itself gives to the pool, pass through."""
+        """Replaces the pool's `apply_async`, to track the tasks that are runs of Rota.
+
+        Broadcasts, and functions that the project itself submits to the pool, pass through unchanged.
+        """
         request = getattr(options.get("callback"), "__self__", None) or state.requests.get(
             options.get("correlation_id")
         )
         if not str(tag := getattr(getattr(request, "message", None), "delivery_tag", "")).startswith("rota:"):
             return self._apply(function, args, kwargs, **options)
-        if (taken := self._given.get(tag)) is None:  # it has returned to its queue meanwhile
+        if (taken := self._given.get(tag)) is None:  # the run has returned to its queue meanwhile
             state.task_ready(request)
             raise TaskRevokedError(request.id)
         taken.request = request
         return taken.enter(self._pool, self._apply, (function, *args), **options)
 
     def settled(self, tag: str, how: str) -> None:
-        """Celery has acknowledged or rejected a message. That decides only about one that has not reached the pool."""
+        """Handles Celery's ack or reject of a message.
+
+        This ends the attempt only if the task has not reached the pool.
+        """
         if (taken := self._given.get(tag)) is None or taken.pool is not None:
             return
         if how == "requeue":
@@ -348,5 +376,5 @@ class Intake:
         if self._hub is not None and threading.get_ident() == self._thread:
             self._hub.call_soon(self._deliver)
         else:
-            with suppress(OSError):  # it is awake
+            with suppress(OSError):  # the buffer is full, so the main thread will wake anyway
                 self._waker.send(b"!")

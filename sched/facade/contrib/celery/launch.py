@@ -27,7 +27,10 @@ log = logging.getLogger("rota.celery")
 
 
 def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
-    """Returns the exit code, and the value of `start.main`. Each further app of Celery gets a worker in a fork."""
+    """Runs Celery's worker, and returns its exit code and the value of `start.main`.
+
+    Each further Celery app gets its own worker in a forked process.
+    """
     settings, others = start.settings, [each for each in start.apps if each is not own]
     forks = [
         multiprocessing.get_context("fork").Process(target=each.launch, args=[start._replace(apps=[each], main=None)])
@@ -36,7 +39,7 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
     ]
     for each in forks:
         each.start()
-    os.environ["ROTA_STORE"] = settings.store  # a pool may spawn its processes
+    os.environ["ROTA_STORE"] = settings.store  # for a pool that spawns its processes instead of forking
     default.use_store(settings.store)
     client = default.clients_of(None).blocking
     client.run(client.store.identity())  # fails at once if the store is not usable
@@ -48,7 +51,10 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
     stopping = threading.Event()
 
     def drain() -> None:
-        """Celery would wait for its tasks for ever. They have to end just before the bridge hands their runs back."""
+        """Kills the remaining tasks just before the bridge's drain ends and it hands their runs back.
+
+        Celery itself would wait for them for ever.
+        """
         for each in forks:
             each.terminate()
         if launch.intake is not None:
@@ -75,7 +81,10 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
 
 
 def _words(celery: Any, own: App, start: Start) -> list[str]:
-    """Prepares the app, and returns the command line. What the user has not chosen is left to the app's settings."""
+    """Configures the Celery app, and returns the command line of its worker.
+
+    Options that the user has not given are omitted, so that the app's own settings apply.
+    """
     settings, conf = start.settings, celery.conf
     celery.set_current()
     celery.set_default()
@@ -91,7 +100,8 @@ def _words(celery: Any, own: App, start: Start) -> list[str]:
         each = settings.concurrency if "concurrency" in start.chosen else conf.worker_concurrency
         words += ["--concurrency", str(settings.processes * (each if isinstance(each, int) else os.cpu_count() or 2))]
     pool = conf.worker_pool if isinstance(conf.worker_pool, str) else conf.worker_pool.__module__
-    if "gevent" in pool or "eventlet" in pool:  # their patches have to come before the project's imports
+    # It is too late for the monkey patches of these pools, which must precede the project's imports.
+    if "gevent" in pool or "eventlet" in pool:
         words += ["--pool", pool := "threads"]
     if settings.replaces_processes and ("thread" in pool or "solo" in pool):
         log.warning("the pool %s replaces no processes, so --max-runs and --max-memory do not hold for its tasks", pool)

@@ -1,6 +1,7 @@
 """Keeps Celery's short-lived queues in the store: those of commands, replies, events, broadcasts and `rpc://` results.
 
-Such a queue is a mailbox with a lease, which its consumer renews. A message that no mailbox listens to is not stored.
+Each such queue is a *mailbox*, which expires unless its consumer renews its lease. A message is stored only if a
+mailbox exists for it.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
 LEASE_SECONDS, LETTER_SECONDS, RESULT_SECONDS = 60.0, 300.0, 86_400.0
-"""The shortest lease, and how long a message waits for its consumer. A result waits longer, and so does its mailbox."""
+"""A mailbox's shortest lease, the lifetime of a message, and the lifetime of an `rpc://` result and its mailbox."""
 
 
 @dataclass
@@ -42,7 +43,11 @@ class Mailboxes(dict[str, _Box]):
     """The mailboxes that one connection has declared, by the names of their queues."""
 
     def declare(self, queue: str, arguments: Mapping[str, Any], *, durable: bool) -> None:
-        """A worker must not get the commands for a dead one of the same name, so their mailboxes differ."""
+        """Creates or renews the mailbox of a queue.
+
+        A mailbox for remote control gets a random suffix, so that a worker does not receive the commands for a dead
+        worker of the same name.
+        """
         own = f"{queue[-200:]}:{CHANCE.getrandbits(48):x}" if queue.endswith(".pidbox") else queue
         self.setdefault(queue, _Box(own, arguments, durable)).keep()
 
@@ -60,7 +65,7 @@ class Mailboxes(dict[str, _Box]):
         return int(quickly(lambda store: store.count_letters(self[queue].name)))
 
     def take(self, queues: Iterable[str], most: int) -> list[tuple[str, Any]]:
-        """Returns the oldest messages, each with its queue."""
+        """Removes and returns the oldest messages of these queues, each with its queue. Also renews the leases."""
         names = {self[queue].name: queue for queue in queues if queue in self}
         for queue in names.values():
             self[queue].keep()
@@ -69,6 +74,9 @@ class Mailboxes(dict[str, _Box]):
 
 
 def post(message: Mapping[str, Any], exchange: str, fits: Callable[[str], bool] | str) -> int:
-    """Returns the number of mailboxes that have got the message."""
+    """Stores a message in each matching mailbox, and returns their number.
+
+    fits: a test for the routing key of a binding or, without an exchange, the name of the mailbox.
+    """
     body, seconds = kombu_json.dumps(message), LETTER_SECONDS if exchange else RESULT_SECONDS
     return int(quickly(lambda store: store.post(exchange, fits, body, seconds)))

@@ -1,16 +1,17 @@
-"""Turns Celery's messages into the arguments of jobs, and back. Pure.
+"""Converts Celery's messages to the arguments of jobs, and back. It does no I/O.
 
-A job has the arguments of its task by name, so that people can read them, and filters and limits can use them. Everything else is in the
-argument `_celery`, the *envelope*:
+A job stores its task's arguments by name, so that people can read them, and filters and limits can use them. Everything
+else is in the argument `_celery`, the *envelope*:
 
     positional  the names of the arguments that were given by position
-    orders      the keys of those objects whose order Rota's JSON would change
+    orders      the original key order of each dict whose keys are not sorted, because stored JSON loses the order
     headers, properties, embed   as in Celery's protocol, without the values that nearly all messages have
-    body        the whole body, instead of named arguments and `embed`, if JSON in a store cannot hold it exactly
-    lifetime    for a schedule: the seconds after which a tick expires
+    body        the serialized body, instead of named arguments and `embed`, if stored JSON cannot hold it exactly
+    lifetime    for a schedule: the seconds after which one of its runs expires
 
-An envelope can name other tasks, and hold a pickle. So it counts only with its checksum in the job's `meta`, which neither AMQP nor SQL can
-set. Without that, a job can only have what a plain call of its own task has.
+An envelope can name other tasks and contain a pickle. So a worker trusts an envelope only if its checksum is in the
+job's `meta`, where jobs submitted through AMQP or SQL cannot put it. Without the checksum, an envelope may only
+describe a plain call of the job's own task.
 """
 
 from __future__ import annotations
@@ -39,9 +40,13 @@ _HARMLESS = {"positional", "orders", "headers", "properties", "lifetime"}
 _OWN_HEADERS = {*vars(Context), "task"} - {"timelimit", "ignore_result", "shadow"}
 """The headers that only Celery sets."""
 OPTIONAL = ("eta", "expires", "group", "group_index", "parent_id", "shadow", "stamped_headers")
-"""The headers that are left out if they are None, which is what a request has without them."""
+"""The headers that are not stored if they are None, because None is their default in Celery's request."""
 OF_THE_WIRE = {"sent", "by", "exchange", "routing_key", "reply_to", "correlation_id", "expiration", "delivery_mode"}
-"""The properties that differ between two messages for the same work. `sent` names a publish, and `by` its place in a task's run."""
+"""The properties that can differ between two messages for the same work.
+
+Rota adds two of them: `sent` identifies one publish, and `by` identifies the run that sent the message, and the
+message's position in that run.
+"""
 _SCALARS = frozenset({str, int, bool, type(None)})
 _EMBEDDED = ("callbacks", "errbacks", "chain", "chord")
 _canonical = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode
@@ -64,11 +69,11 @@ class Message:
 
 
 class _Inexact(Exception):  # noqa: N818 - a signal
-    """JSON in a store would change a value."""
+    """A value would not survive being stored as JSON."""
 
 
 def in_protocol_2(sent: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """Returns a message that this process is sending, with the fields of protocol 1 moved to their places. None if it is no task."""
+    """Converts an outgoing message to Celery's protocol 2, if it uses protocol 1. Returns None if it is not a task."""
     headers = dict(sent["headers"])
     if {"task", "id"} <= headers.keys():
         return sent
@@ -107,7 +112,10 @@ def pack(sent: Mapping[str, Any], parameters: Sequence[str] = ()) -> dict[str, A
 
 
 def usual(headers: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The headers and properties that the message of a task has unless it says otherwise. Stored jobs rely on these values."""
+    """Returns the default headers and properties of a task's message.
+
+    Stored jobs omit these values, so the defaults must never change.
+    """
     if "id" not in headers:
         return {}, {}
     first = {"lang": "py", "retries": 0, "timelimit": [None, None], "replaced_task_nesting": 0, "stamps": {}}
@@ -115,7 +123,7 @@ def usual(headers: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
 
 
 def _unusual(fields: Mapping[str, Any], implied: Mapping[str, Any]) -> dict[str, Any]:
-    """The other fields, as JSON."""
+    """Returns the fields that differ from the defaults in `implied`, as JSON values."""
     kept = {name: value for name, value in fields.items() if name not in implied or value != implied[name]}
     for name, value in kept.items():
         try:
@@ -126,7 +134,10 @@ def _unusual(fields: Mapping[str, Any], implied: Mapping[str, Any]) -> dict[str,
 
 
 def _by_name(body: list[Any], around: dict[str, Any], parameters: Sequence[str]) -> dict[str, Any]:
-    """Raises _Inexact or UsageError."""
+    """Returns a job's named arguments with their envelope.
+
+    Raises _Inexact or UsageError if JSON cannot hold them exactly.
+    """
     args, kwargs, embed = body
     names = [parameters[n] if n < len(parameters) else f"arg{n}" for n in range(len(args))]
     named = {**dict(zip(names, args, strict=True)), **kwargs}
@@ -146,7 +157,11 @@ def _by_name(body: list[Any], around: dict[str, Any], parameters: Sequence[str])
 
 
 def _note_orders(value: Any, orders: dict[frozenset[str], list[str]]) -> None:
-    """Notes the order of each set of keys. Raises _Inexact if one has two, or for a number that Postgres would write in another way."""
+    """Records in `orders` the key order of each dict in `value`.
+
+    Raises _Inexact if two dicts have the same keys in different orders, or if Postgres would store a float in another
+    form.
+    """
     if type(value) is dict:
         if len(keys := list(value)) > 1 and orders.setdefault(frozenset(keys), keys) != keys:
             raise _Inexact
@@ -160,12 +175,12 @@ def _note_orders(value: Any, orders: dict[frozenset[str], list[str]]) -> None:
 
 
 def checksum(arguments: Mapping[str, Any]) -> dict[str, str]:
-    """The `meta` that vouches for the envelope of a job."""
+    """Returns the entry of a job's `meta` that marks its envelope as written by this transport."""
     return {CHECKSUM: hashlib.sha256(_canonical(arguments.get(ENVELOPE)).encode()).hexdigest()[:40]}
 
 
 def headers_of(arguments: Mapping[str, Any], part: str = "headers") -> dict[str, Any]:
-    """The headers of a job as JSON, or its properties, without a check of their origin."""
+    """Returns the stored headers of a job, or its properties. Does not verify the checksum."""
     envelope = arguments.get(ENVELOPE) or {}
     headers: dict[str, Any] = (json.loads(envelope["around"]) if "around" in envelope else envelope).get(part, {})
     return headers
@@ -224,7 +239,7 @@ def _load(body: Mapping[str, str], packed: str | None, accept: Sequence[str]) ->
 
 
 def _decoded(value: Any, orders: Mapping[frozenset[str], list[str]]) -> Any:
-    """A copy with the keys in their order, and with kombu's types, such as dates."""
+    """Returns a copy of a stored value, with the original key order and with kombu's types, such as dates, restored."""
     if type(value) is list:
         return [_decoded(each, orders) for each in value]
     if type(value) is not dict:

@@ -21,9 +21,11 @@ if TYPE_CHECKING:
 
 
 class Found(NamedTuple):
-    """A periodic task. It has a tick and its times, or a note on why it needs no schedule, or an error.
+    """The result of converting one periodic task. It has either `tick` and `when`, or a `note`, or an `error`.
 
-    owed: the time of a run that beat would send at once.
+    note: why the task needs no imported schedule.
+    declared: the task comes from the app's `beat_schedule`.
+    owed: the time of an overdue run, which beat would send at once.
     """
 
     source: str
@@ -37,7 +39,10 @@ class Found(NamedTuple):
 
 
 def read(celery: Any) -> list[Found]:
-    """Raises UsageError if the project has no such tables."""
+    """Reads and converts all periodic tasks.
+
+    Raises UsageError if the project lacks django-celery-beat or its tables.
+    """
     load(celery)
     if not django_has("django_celery_beat"):
         raise UsageError("django_celery_beat is not in INSTALLED_APPS: check the app and DJANGO_SETTINGS_MODULE")
@@ -65,7 +70,11 @@ def convert(celery: Any, rows: Iterable[Any], now: datetime) -> Iterator[Found]:
 
 
 def _copy(celery: Any, row: Any, found: Found) -> Found:
-    """Beat has copied this row from the code, but has kept what people have changed in these columns."""
+    """Checks a row that beat has copied from `beat_schedule`.
+
+    Rota takes that schedule from the code, so it refuses a row that someone has disabled or limited in time in the
+    table.
+    """
     if not row.enabled or row.one_off or row.start_time or row.expires:
         raise UsageError(
             "the table disables it or limits its time, but the app declares it, so Rota runs it regardless: "
@@ -113,15 +122,16 @@ def _times(celery: Any, row: Any, now: datetime) -> tuple[Schedule, datetime | N
             if (deadline := celery.conf.beat_cron_starting_deadline) is not None:
                 last = max(last, now - timedelta(seconds=deadline))
             first = next_tick(when, last, last)
-        else:  # it keeps its rhythm
+        else:  # an interval continues from its last run
             first = last + timedelta(seconds=when.every)
             first = start if start and (not row.last_run_at or start > first) else first
             when = replace(when, start=first)
         if not row.one_off:
             return when, first
-    if first is None or first <= now:  # an earlier import may have run it, and the table does not learn that
+    if first is None or first <= now:  # an earlier import may have run it, which the table would not show
         raise UsageError(f"it was to run once, at {first}: send the task yourself if it has not run, and disable it")
-    return every("1d", start=first, max_runs=1), first  # unlike a key, its name lasts until it has run
+    # Use a schedule for the single run, because its name lasts until then, while a key would expire.
+    return every("1d", start=first, max_runs=1), first
 
 
 def _aware(time: datetime | None) -> datetime | None:

@@ -1,4 +1,4 @@
-"""Follows an attempt through the pool of Celery's worker, from `apply_async` to the first of its callbacks that ends it."""
+"""Tracks an attempt in the pool of Celery's worker, from `apply_async` until one of the pool's callbacks ends it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ if TYPE_CHECKING:
 
 @dataclass(eq=False)
 class Ticket:
-    """An attempt on its way to the pool. A thread gets this very object, and so sees a cancel. A process gets a copy."""
+    """Carries an attempt into the pool.
+
+    A pool thread shares this object, and so sees a cancel. A pool process gets a copy.
+    """
 
     order: Order
     celery: Any = None
@@ -39,7 +42,7 @@ class Ticket:
     def attempt(self) -> Attempt:
         celery = (
             self.celery or import_module("celery._state").default_app
-        )  # a task may make another app the current one
+        )  # not the current app, which a task may change
         return host.attempt_of(self.order, adoption.handler_of(celery, self.order.run.handler))
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -52,10 +55,13 @@ class _Returned(NamedTuple):
 
 
 def _in_pool(ticket: Ticket, function: Callable[..., Any] | None = None, *args: Any) -> _Returned:
-    """Runs in the pool. The handlers that report ends have no `function` of Celery."""
+    """Executes an attempt inside the pool.
+
+    `function` is Celery's, or None for a handler that only reports to Celery.
+    """
     traced = function and Traced(function, args)
     before = TRACED.set(traced)
-    if ticket.celery is None:  # in a process of its own
+    if ticket.celery is None:  # pickling has dropped the app, so this is a pool process
         pool_logs.begin(ticket.attempt, ticket.slot, ticket.log_size)
     try:
         end = None if ticket.attempt.lost else host.execute(ticket.attempt)
@@ -68,13 +74,14 @@ def _in_pool(ticket: Ticket, function: Callable[..., Any] | None = None, *args: 
 
 @dataclass(eq=False)
 class Taken:
-    """An attempt that a worker has got from a bridge.
+    """An attempt that Celery's worker has received from a bridge (see `rota.workers.hosted`).
 
-    tag: the delivery tag of its message.
-    ended: is called once, in any thread, when the attempt needs no place in the pool any more.
-    message, receive: the message of a task, and the callback of its consumer.
-    request: Celery's, once the task is in the pool.
-    silent: Celery must not report its end, because its run goes on elsewhere, or Rota reports it.
+    tag: the delivery tag of the task's message.
+    ended: a callback, which is called once, in any thread, when the attempt no longer needs a place in the pool.
+    message: the task's message.
+    receive: the callback of the consumer that gets the message.
+    request: Celery's request, once the task is in the pool.
+    silent: Celery must not report the outcome, because another attempt continues the run, or because Rota reports it.
     """
 
     bridge: host.BridgeProcess
@@ -93,9 +100,12 @@ class Taken:
     over: bool = False
 
     def enter(self, pool: Any, apply: Callable[..., Any], words: tuple[Any, ...] = (), **options: Any) -> Any:
-        """Calls the pool's `apply_async` for a function of Celery and its arguments."""
+        """Submits the attempt to the pool through `apply`, with callbacks that track it.
+
+        `words` are Celery's function and its arguments.
+        """
         self.pool, self._callbacks, self.ticket.slot = pool, options, pool_logs.take_slot()
-        if self.request is not None:  # Celery's loop would pass a reject on too late
+        if self.request is not None:  # intercept a reject, which Celery's loop would pass on too late
             self.request.on_reject = partial(self._rejected, self.request.on_reject)
         own = {"accept_callback": self._accepted, "callback": self._returned, "error_callback": self._failed}
         return apply(_in_pool, (self.ticket, *words), **options | own | {"timeout_callback": self._timed_out})
@@ -152,7 +162,7 @@ class Taken:
     def _finish(self, end: End | None, error: BaseException) -> None:
         attempt, request = self.ticket.attempt, self.request
         if end is not None and end.kind == "retry" and request and request.id in state.revoked:
-            request.revoked()  # Celery would say so only when the retry is due
+            request.revoked()  # Celery would report the revoke only when the retry is due
         if end is not None and (end.kind == "completed" or not (self.requeued or self._revoked)):
             self.end(end)
         elif self._revoked:
@@ -174,7 +184,10 @@ class Taken:
             self.ended(self)
 
     def cancel(self) -> None:
-        """Carries out a request to stop a task in the pool, unless Celery has. A thread can only look at `ctx.cancelled`."""
+        """Terminates a cancelled task in the pool, unless Celery already has.
+
+        A thread cannot be terminated, so a task in a thread has to check `ctx.cancelled`.
+        """
         self.ticket.attempt.cancelled = True
         if self.request is not None and not self._revoked:
             with suppress(NotImplementedError):

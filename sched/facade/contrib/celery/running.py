@@ -1,6 +1,8 @@
-"""The handler of a task. It calls Celery's tracer with the run at hand, and turns the outcome into the end of the attempt.
+"""The Rota handler of a Celery task. It calls Celery's tracer, and converts the task's outcome to that of the attempt.
 
-A retry that changes nothing but the time is the next attempt of the same run. Any other is a new job.
+The tracer is Celery's wrapper around a task, which also stores the result and sends the next steps of a chain.
+
+A retry that changes nothing but the time becomes the next attempt of the same run. Any other retry becomes a new job.
 """
 
 from __future__ import annotations
@@ -37,19 +39,30 @@ if TYPE_CHECKING:
 
 REQUEUE_SECONDS = 1.0
 _SIGNALS = (RotaError, NoRetry, Cancel, Snooze, RetryAfter)
-"""The errors that would make Rota repeat or cancel a run, although Celery has reported its failure."""
+"""The exceptions that would make Rota retry or cancel a run.
+
+If a task fails with one, Celery has already reported the failure, so NoRetry replaces the exception.
+"""
 _LONGEST_RESULT = 10_000
-"""Rota's history keeps a result up to this many characters of JSON, for people. Programs read the result backend."""
+"""The longest result that Rota's history keeps, in characters of JSON.
+
+The history is for people. Programs read the result backend.
+"""
 _OF_TRACING = ("sentry-", "baggage", "headers", "traceparent", "tracestate", "x-datadog-", "newrelic")
-"""The beginnings of the headers that monitoring tools write anew for each message."""
+"""The prefixes of headers that monitoring tools set on each message.
+
+A change in them does not make a retry a new job.
+"""
 
 
 @dataclass
 class Traced:
-    """A call of the function of Celery's pool, whose arguments begin with the task's name, its id and its request.
+    """One call of the function that Celery runs in its pool.
 
-    outcome: what it has returned: whether the task has failed, its error or result, and its time.
-    escaped: what it has raised, such as SystemExit.
+    `args` begins with the task's name, its id and its request.
+
+    outcome: the function's return value: whether the task failed, its error or result, and its duration.
+    escaped: an exception that the function raised, such as SystemExit.
     """
 
     function: Callable[..., tuple[Any, ...]]
@@ -64,7 +77,7 @@ TRACED: ContextVar[Traced | None] = ContextVar("traced", default=None)
 def run(task: Any, ctx: Any) -> Any:
     if (traced := TRACED.get()) is not None:
         return _run(task, ctx, traced)
-    # A sandbox has no worker of Celery, so this does its part.
+    # A sandbox has no Celery worker, so the rest of this function does the worker's part.
     attempt, client, requeued = ctx._attempt, default.clients_of(None).blocking, []  # noqa: SLF001 - no part of the public interface
     number = attempt.run.key, attempt.run.attempt
     started = bool(attempt.run.losses) or (attempt.run.returned and client.run(client.store.has_started(*number)))
@@ -109,7 +122,8 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
     try:
         return _end(task, sender, traced.outcome)
     except BaseException:
-        if attempt.completed:  # as for any handler, its error spoils a run that has taken effect
+        # The writes have committed: store the success, to which the error is then added, as for any handler.
+        if attempt.completed:
             ctx._pools.run(ctx._pools.store.settle([success(attempt)._replace(goes_on=True, waits=True)]))  # noqa: SLF001
         raise
 
@@ -121,7 +135,7 @@ def _end(task: Any, sender: Sender, outcome: Sequence[Any]) -> Any:
         attempt.completed = False
         raise Unreachable(f"the task may have committed, and the next attempt does the rest: {error!r}") from error
     if failed and not isinstance(error, Ignore) and sender.pending:
-        attempt.pending = NOTHING  # its writes are void, but Celery sends what a failed task has sent
+        attempt.pending = NOTHING  # discard a failed task's writes. As in Celery, its messages are still sent
     again = _same_run(task, sender, attempt.arguments()) if isinstance(error, Retry) else None
     _send_rest(sender, [each for each in sender.own if each is not again])
     if again is not None:
@@ -133,7 +147,7 @@ def _end(task: Any, sender: Sender, outcome: Sequence[Any]) -> Any:
             NoRetry(f"the task failed with {type(error).__name__}: {error}") if isinstance(error, _SIGNALS) else error
         )
         raise ends.reported(final) if sender.heard or isinstance(error, Reject) else final
-    attempt.completed = False  # a commit has only stored a checkpoint
+    attempt.completed = False  # a task's commit has stored only a checkpoint, so the run is not complete yet
     if isinstance(error, Retry):
         return f"retried as another job, with the key {sending.key_of(sender.task_id)} or that key and #2"
     if error is not None:
@@ -155,9 +169,9 @@ def _read(task: Any, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> M
 
 
 def _same_run(task: Any, sender: Sender, arguments: Mapping[str, Any]) -> Sent | None:
-    """The task's retry, if the next attempt of this run does what it asks for."""
+    """Returns the message of the task's retry if the next attempt of this run can serve as that retry, or else None."""
     for sent in sender.own:
-        with suppress(Exception):  # arguments of any class are compared
+        with suppress(Exception):  # comparing arguments of arbitrary classes may raise
             old, new = _read(task, arguments, sender.ctx.meta), _read(task, sent.call.args, sent.options["meta"])
             here = (sent.call.queue, sent.call.handler) == (sender.attempt.delivered.queue, sender.ctx.handler)
             counted = new.headers["retries"] == sender.request["retries"] + 1
@@ -174,7 +188,7 @@ def _same_run(task: Any, sender: Sender, arguments: Mapping[str, Any]) -> Sent |
 
 
 def _essence(task: Any, message: Message) -> tuple[object, ...]:
-    """All that a retry could change about a message, except its time, its queue and its properties."""
+    """Returns everything that a retry could change about a message, except its time, its queue and its properties."""
     hard, soft = message.headers.get("timelimit") or (None, None)
     own = {k: v for k, v in (Request(message.headers).headers or {}).items() if not k.startswith(_OF_TRACING)}
     embed = {name: value for name, value in message.embed.items() if value}
@@ -183,7 +197,8 @@ def _essence(task: Any, message: Message) -> tuple[object, ...]:
 
 def _again(task: Any, sent: Sent) -> Exception:
     seconds = max(0.0, (sent.eta - datetime.now(UTC)).total_seconds()) if sent.eta else 0.0
-    polls = task.name == "celery.chord_unlock" and task.max_retries is None  # it has not failed, and counts nothing
+    # A retry of chord_unlock only polls, so it should not count as a failed attempt.
+    polls = task.name == "celery.chord_unlock" and task.max_retries is None
     return Snooze(seconds) if polls else RetryAfter(seconds)
 
 

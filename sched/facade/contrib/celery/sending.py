@@ -1,7 +1,7 @@
-"""Stores the job for a message of Celery, and revokes it.
+"""Stores Celery's messages as jobs, and cancels those jobs when a task is revoked.
 
-A job has the id of its task as its key, so that `revoke` and `rota show` find it. Celery lets several messages have one id. If the job with
-that key is still alive, the next one gets the key `ID#2`, and so on.
+A job's idempotency key is the id of its task, so that `revoke` and `rota show` find the job. Celery lets several
+messages have the same id. If the job with that key is still alive, the next job gets the key `ID#2`, and so on.
 """
 
 from __future__ import annotations
@@ -39,9 +39,12 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Transaction
 
 REVOKED = "celery-revoked"
-"""The handler that tells the result backend of a task that will not run."""
+"""The name of the handler that marks a task as revoked in the result backend."""
 MOST_TWINS = 20
-"""A revoke does not find further live jobs with the same task id. Only the workers that hear of it discard them."""
+"""The most live jobs with one task id that a revoke can cancel.
+
+Further ones are discarded only by the workers that have received the revoke.
+"""
 QUICK_SECONDS = 3.0
 
 
@@ -78,14 +81,17 @@ class Sent:
 
 @dataclass
 class Sender:
-    """The run of a task, as its messages meet it. `running.py` decides about those that wait here.
+    """The state of a running task that decides what happens to the messages it sends.
+
+    `running.py` stores the deferred messages when the task ends.
 
     request: the fields of Celery's request.
-    own: the messages with the task's own id: its retry, or its replacement.
-    later: the messages that were sent while writes were pending.
-    result, kept: once the task has returned, its result, and the same unless Celery ignores it.
-    resumes: its writes may have committed, and another attempt has to do the rest if this one fails.
-    heard: the result backend has its failure.
+    own: the deferred messages that have the task's own id: its retry, or its replacement.
+    later: the messages that were deferred because the task had uncommitted writes.
+    result: the task's return value, in a tuple. None until the task has returned.
+    kept: like `result`, but the value is None if Celery ignores the result.
+    resumes: the task's writes may have committed, so another attempt has to finish the run if this one fails.
+    heard: the result backend has stored the task's failure.
     """
 
     ctx: Any
@@ -105,16 +111,19 @@ class Sender:
 
     @property
     def pending(self) -> bool:
-        """Whether the run has writes that wait for its completion."""
+        """Whether the run has recorded writes that will commit only when it completes."""
         return bool(self.attempt.pending) and self.attempt.block is None and not self.attempt.completed
 
     @property
     def repeats(self) -> bool:
-        """Whether an earlier try of this attempt may have sent the same messages."""
+        """Whether an earlier execution of the task may have sent the same messages."""
         return bool(self.request["delivery_info"]["redelivered"] or self.attempt.checkpoint)
 
     def in_its_place(self, sent: Sent) -> Sent:
-        """A retry with other arguments, or a replacement, is another job. It keeps the task's place in the line of its order key."""
+        """Lets the job that continues this task keep the task's position among the jobs of its order key.
+
+        Such a job is a retry with other arguments, or a replacement.
+        """
         run = self.attempt.run
         if run.order_key is None or sent.order_key not in {None, run.order_key}:
             return sent
@@ -125,7 +134,10 @@ SENDER: ContextVar[Sender | None] = ContextVar("celery", default=None)
 
 
 def sending_app() -> Any:
-    """The app of Celery that uses the transport. In a thread that has not created it, Celery's current app is an empty one."""
+    """Returns the Celery app that uses this transport.
+
+    In a thread that did not create the app, Celery's current app is an unconfigured default, so this searches all apps.
+    """
     if (current := get_current_app()).conf.broker_transport:
         return current
     return next((app for app in list(_get_active_apps()) if "rota." in str(app.conf.broker_transport)), current)
@@ -142,14 +154,17 @@ def parameters(task: Any) -> tuple[str, ...]:
 
 
 def instant(value: str | datetime | None) -> datetime | None:
-    """A time of a message. Without a zone, it is in UTC, as for Celery's worker."""
+    """Parses a time from a message. A naive time is UTC, as it is for Celery's worker."""
     found = datetime.fromisoformat(value) if isinstance(value, str) else value
     return found if found is None or found.tzinfo else found.replace(tzinfo=UTC)
 
 
 @contextmanager
 def without_waiting_for_rights() -> Iterator[None]:
-    """Rota treats a missing right like an outage, and kombu would try again for ever."""
+    """Converts a missing Postgres privilege to UsageError.
+
+    Rota raises Unreachable for it, which kombu would retry for ever.
+    """
     try:
         yield
     except Unreachable as error:
@@ -159,19 +174,23 @@ def without_waiting_for_rights() -> Iterator[None]:
 
 
 def patiently(request: Callable[[Store], Transaction[Any]]) -> Any:
-    """Asks the store, outside the caller's transaction."""
+    """Runs a request on the store, outside the caller's transaction."""
     client = default.clients_of(None).blocking
     with without_waiting_for_rights():
         return client.run(request(client.store))
 
 
 def quickly(request: Callable[[Store], Transaction[Any]]) -> Any:
-    """The same with a short time limit, for the loop of Celery's worker."""
+    """Like `patiently`, but with a short time limit, so that it does not block the loop of Celery's worker for long."""
     return patiently(lambda store: replace(request(store), deadline=time.monotonic() + QUICK_SECONDS))
 
 
 def origin(task_id: str) -> dict[str, str]:
-    """The property that a message gets again if its sender runs again. For the body of a chord, any of its parts is that sender."""
+    """Returns the property `by`, which lets Rota recognize a message that a task sends again after a redelivery.
+
+    The value identifies the attempt, and the message's position in it. For the body of a chord it identifies the group
+    instead, because any task of the group may send the body.
+    """
     if (sender := SENDER.get()) is None:
         return {}
     sender.sends[task_id] += 1
@@ -182,7 +201,7 @@ def origin(task_id: str) -> dict[str, str]:
 
 
 def send(*batch: Sent) -> None:
-    """Stores the jobs of messages, or leaves that to the end of the task that is running."""
+    """Stores the jobs for messages. Inside a task, some messages are deferred until the task ends (see `Sender`)."""
     if (sender := SENDER.get()) is None:
         submit(batch)
         return
@@ -195,24 +214,25 @@ def send(*batch: Sent) -> None:
 
 
 def transaction() -> tuple[object, ...]:
-    """Stands for the transaction that a message would join now."""
+    """Returns a value that identifies the transaction that a message would join now. It is only for comparison."""
     return default.depth(), _block()
 
 
 def _block() -> Any:
-    """The `ctx.transaction()` that is open."""
+    """Returns the open `ctx.transaction()` block, if there is one."""
     run: Any = current_run()
     return run and run._attempt.block  # noqa: SLF001 - no part of the public interface
 
 
 def submit(batch: Sequence[Sent], *, repeated: bool = False) -> None:
-    """Stores jobs. A publish that kombu repeats has the same request, so it stores no second one.
+    """Stores the jobs for messages. If kombu repeats a publish, the request is identical, so no second job is stored.
 
-    repeated: the sender runs for a second time, so it may have sent these messages before.
+    repeated: the sending task is running for a second time, so it may have sent these messages before.
     """
     if len(batch) > 1:
         items = [Submission(sent.call, sent.when, key_of(sent.task_id), **sent.options) for sent in batch]
-        with suppress(Conflict, UsageError):  # alone, each finds its key, or raises its own error
+        # Fall back to single submits, which find a free key or raise their own error.
+        with suppress(Conflict, UsageError):
             default.run_or_client(items[0].call).submit_many(items)
             return
     for sent in batch:
@@ -246,25 +266,25 @@ def keys_of(task_id: str) -> Iterator[str]:
 def _rows(task_id: str) -> Iterator[Mapping[str, Any]]:
     """The jobs and runs that have the keys of a task."""
     client = default.clients_of(None).blocking
-    with suppress(NotFound):  # there is no further one, or the caller's transaction has stored it
+    with suppress(NotFound):  # no job has this key, or only an uncommitted job of the caller
         for key in keys_of(task_id):
             view = (_block() or client).run(client.store.show(f"key:{key}"))
             yield from filter(None, (view.job, *view.runs, *view.dead, *view.history))
 
 
 def is_revoked(task_id: str) -> bool:
-    """Whether a revoke has found no job of the task, and has taken its key."""
+    """Whether the task was revoked while it had no job. Such a revoke stores a job of its own under the task's key."""
     return any(row["handler"] == REVOKED for row in _rows(task_id))
 
 
 def pass_on_revoke(job_id: str, task_id: str) -> None:
-    """Revokes the job that continues a task, if its present one was cancelled while it ran."""
+    """Revokes the job that continues a task, such as a retry, if the task's current job was cancelled while it ran."""
     if any(run["cancel_reason"] for run in default.clients_of(None).blocking.get(job_id).runs):
         revoke(task_id, terminate=False)
 
 
 def purge(queue: str) -> int:
-    """Cancels what waits in a queue, but no delay, retry or schedule. Returns the number."""
+    """Cancels the due jobs that wait in a queue, and returns their number. Delayed jobs, retries and schedules stay."""
     client, now = default.clients_of(None).blocking, datetime.now(UTC)
     jobs = [job for job in client.jobs(queue=queue) if "id" in messages.headers_of(job["args"])]
     due = [
@@ -275,7 +295,11 @@ def purge(queue: str) -> int:
 
 
 def revoke(task_id: str, *, terminate: bool) -> None:
-    """Cancels the jobs of a task. If there is none yet, one that is sent within the lifetime of a key does not run."""
+    """Cancels the jobs of a task.
+
+    If the task has no job yet, this reserves its key, so that the task does not run if it is sent before the key
+    expires.
+    """
     client, found = default.clients_of(None).blocking, False
     for key in keys_of(task_id):
         try:
@@ -289,7 +313,8 @@ def revoke(task_id: str, *, terminate: bool) -> None:
             done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
         except NotFound:
             break
-        if view and row and (done.job or done.runs) and not (done.asked or done.running):  # or its worker reports it
+        # If the task is running, its worker reports the revoke instead.
+        if view and row and (done.job or done.runs) and not (done.asked or done.running):
             report_cancelled(view.id, row, "revoked")
     if not found:
         with suppress(Conflict):  # the task has just been sent
@@ -299,7 +324,11 @@ def revoke(task_id: str, *, terminate: bool) -> None:
 
 
 def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
-    """Reports the cancel of a job once, whoever notices it. The history has no checksums, so this vouches for no pickle."""
+    """Submits the job that reports a cancelled task to Celery. The job's key prevents a second report.
+
+    The history keeps no checksums, so the arguments cannot be verified. A body that is not JSON is therefore dropped,
+    because it could be a pickle.
+    """
     arguments = row["args"]
     if row["submitter"] is None and "id" in (headers := messages.headers_of(arguments)):
         if "body" in arguments[ENVELOPE] and arguments[ENVELOPE]["body"]["type"] != messages.JSON:
@@ -310,6 +339,10 @@ def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
 
 
 def report_revoked(arguments: Mapping[str, Any], reason: str, key: str | None = None) -> JobRef:
-    """Lets a worker mark a task as revoked. Only a worker has the task's signals, and is sure to have the result backend."""
+    """Submits a job that marks a task as revoked.
+
+    A worker has to do that, because only a worker has the task's signal receivers, and is sure to have the result
+    backend.
+    """
     call = Call(REVOKED, {"arguments": arguments, "reason": reason}, name_of(sending_app().conf.task_default_queue))
     return default.run_or_client(call).submit(call, key=key, meta=messages.checksum(arguments))

@@ -1,7 +1,9 @@
-"""The transport of kombu. The message of a task becomes a job, and all others go through mailboxes.
+"""Rota's transport for kombu, the messaging library of Celery.
 
-kombu calls it in the thread of the sender, so the job joins the sender's transaction in Django. It has no connection of its own.
-In a worker, `intake.py` feeds the consumers of the task queues.
+The message of a task becomes a job. All other messages go through mailboxes in the store (`mailboxes.py`).
+
+kombu calls the transport in the sender's thread, so in Django the job joins the sender's transaction. The transport has
+no connection of its own. In a worker, `intake.py` feeds the consumers of the task queues.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ log = logging.getLogger("rota.celery")
 
 TRANSPORT = "rota.contrib.celery:Transport"
 LOOK_SECONDS, PAUSE_SECONDS = 0.2, 5.0
-"""The time between two looks into the mailboxes, and after an error of the store in a worker."""
+"""The interval at which mailboxes are polled, and the pause of a worker's polling after an error of the store."""
 _SAME_KEY = re.compile("submit it again with the same key.*")
 _LOOK_FIRST = (
     "look for the task in `rota jobs` and `rota runs`. If you send it again, it may run twice, even with the same id"
@@ -51,11 +53,14 @@ _failed: WeakSet[Any] = WeakSet()
 
 
 class _NoRedis(UsageError, AttributeError):  # noqa: N818 - never caught by name
-    """`hasattr` says no, and a direct use says why."""
+    """Raised when code asks the channel for a Redis client.
+
+    As an AttributeError, it also makes `hasattr` return False.
+    """
 
 
 class _Declared:
-    """The answer to a declare. Every sender declares, so it counts the messages only on request."""
+    """The result of `queue_declare`. Every sender declares its queue, so the messages are counted only on demand."""
 
     consumer_count = 0
 
@@ -75,7 +80,11 @@ _unchecked = Producer.publish
 
 @wraps(_unchecked)
 def _publish_checked(self: Any, body: Any, *args: Any, **options: Any) -> Any:
-    """Kombu writes the whole JSON before a transport sees a message. A pickle or compression can make a large task fit."""
+    """Refuses a task that is far too large, before kombu serializes it.
+
+    The transport sees a message only after that. Only plain JSON is checked, because a pickle or compression can make a
+    large task fit.
+    """
     plain = (options.get("serializer") or self.serializer) == "json" and not (
         options.get("compression") or self.compression
     )
@@ -115,7 +124,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
         elif exchange == celery.conf.event_exchange:
             self.connection.tolerantly("drops Celery's events", lambda: self._post(message, exchange, key))
         elif (task := in_protocol_2(message)) is None:
-            if not (self._post(message, exchange, key) or "correlation_id" in message["properties"]):  # as of rpc://
+            # An rpc:// result need not have a listener.
+            if not (self._post(message, exchange, key) or "correlation_id" in message["properties"]):
                 raise UsageError(f"nothing listens to {exchange or key!r}, and the message is no task. {_ONLY_TASKS}")
         elif (queues := self._queues(celery, exchange, key)) is None:
             self._post(message, exchange, key)
@@ -129,11 +139,11 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
                 groups.send(sending.Sent.of(celery, {**task, "properties": kept}, queue))
 
     def _queues(self, celery: Any, exchange: str, key: str) -> list[str] | None:
-        """The queues of a task. None for a broadcast."""
+        """Returns the queues to which a task is routed, or None for a broadcast."""
         if not exchange:
             return [key]
         if (queues := list(celery.amqp.queues.values())) != self._bound:
-            for queue in queues:  # in a broker, workers would have bound them
+            for queue in queues:  # with a real broker, the workers would have declared these bindings
                 (queue.exchange if is_broadcast(queue) else queue)(self).declare()
             self._bound = queues
         if (kind := self.typeof(exchange)).type == "fanout":
@@ -144,7 +154,11 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
         return queues
 
     def _command(self, message: dict[str, Any], exchange: str, key: str) -> None:
-        """A revoke also cancels the task's jobs, even for a role that cannot reach the workers. These have to hear of it first."""
+        """Posts a remote control command or its reply.
+
+        A revoke also cancels the task's jobs, even if the database role may not post to the workers. The command is
+        posted first, so that a worker receives it before the cancel.
+        """
         body = serialization.loads(message["body"], message["content-type"], message["content-encoding"], force=True)
         if exchange.startswith("reply.") or body.get("method") != "revoke":
             self._post(message, exchange, key)
@@ -220,7 +234,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
         super().basic_cancel(consumer_tag)
         if queue and (box := transport.boxes.get(queue)):
             if box.bindings and not box.durable:
-                with suppress(RotaError):  # its lease ends
+                with suppress(RotaError):  # otherwise the mailbox expires with its lease
                     transport.boxes.drop(queue)
         elif queue and transport.intake:
             transport.intake.consumers.pop(name_of(queue), None)
@@ -254,7 +268,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     recoverable_connection_errors = connection_errors
     """Without this, kombu repeats a publish only once, and ignores the `max_retries` of a `retry_policy`."""
     intake: Any = None
-    """That of the worker whose main connection this is."""
+    """The worker's `Intake`, if this is the main connection of a worker."""
 
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
@@ -264,14 +278,21 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         _use_django_store()
 
     def establish_connection(self) -> Any:
-        """After a failure, it asks the store. kombu waits for the intervals of a `retry_policy` only while it cannot connect."""
+        """Pings the store if the last request has failed.
+
+        kombu observes the intervals of a `retry_policy` only while it cannot connect, so connecting has to fail during
+        an outage.
+        """
         if self.client in _failed:
             sending.patiently(lambda _: ping())
             _failed.discard(self.client)
         return super().establish_connection()
 
     def tolerantly(self, what: str, request: Callable[[], object]) -> None:
-        """For short-lived messages, whose errors must neither stop nor hold up the tasks. Warns once for each outage."""
+        """Runs a request for short-lived messages, whose errors must neither stop nor delay tasks.
+
+        After an error, it skips requests for PAUSE_SECONDS. It logs one warning for each outage.
+        """
         if time.monotonic() >= self._away_until:
             try:
                 request()
@@ -282,13 +303,19 @@ class Transport(virtual.Transport):  # type: ignore[misc]
                 self._warned, self._away_until = True, time.monotonic() + PAUSE_SECONDS
 
     def _letters(self, most: int) -> list[tuple[str, Any]]:
-        """The mail of a worker. An error would end its remote control."""
+        """Takes messages from a worker's mailboxes.
+
+        It suppresses errors of the store, which would end remote control.
+        """
         letters: list[tuple[str, Any]] = []
         self.tolerantly("gets no commands", lambda: letters.extend(self.boxes.take(self._callbacks, most)))
         return letters
 
     def look(self, *, after: float | None = None) -> bool:
-        """Delivers the mail of a worker, unless it has done so recently, or `after` this monotonic time. Returns whether there was any."""
+        """Delivers the messages in a worker's mailboxes, and returns whether there were any.
+
+        Does nothing if the last poll was very recent or, if `after` is given, later than that monotonic time.
+        """
         if self._looked > (time.monotonic() - LOOK_SECONDS / 2 if after is None else after):
             return False
         self._looked = time.monotonic()
@@ -311,7 +338,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         self._deliver(letters[0][1], letters[0][0])
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
-        """The intake does this."""
+        """Does nothing, because the intake registers itself with the event loop."""
 
     @property
     def default_connection_params(self) -> dict[str, Any]:
@@ -323,7 +350,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
 
 
 def _use_django_store() -> None:
-    """Commands such as `celery status` read Django's settings, but do not set up its apps."""
+    """Selects the Django project's store if Django's apps are not set up, as in commands such as `celery status`."""
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
     installed = settings is not None and settings.configured and "rota.contrib.django" in settings.INSTALLED_APPS
     if installed and not import_module("django.apps").apps.ready:
@@ -332,7 +359,10 @@ def _use_django_store() -> None:
 
 
 def routes_of(celery: Any) -> Any:
-    """A copy of the app's `amqp`. The original would keep today's settings, and gain each queue that a route names."""
+    """Returns a copy of the app's `amqp`, for looking up routes without side effects.
+
+    The original would cache the current settings, and add each queue that a route names.
+    """
     amqp = type(celery.amqp)(celery)
     if "queues" in vars(celery.amqp):
         amqp.queues.update(celery.amqp.queues)
@@ -344,7 +374,10 @@ def is_broadcast(queue: Any) -> bool:
 
 
 def has_tasks(name: str) -> bool:
-    """Whether a queue is one of the app's, or a worker's own. Its messages are jobs."""
+    """Whether the messages of a queue are jobs.
+
+    They are for the app's queues, except broadcasts, and for a worker's direct queue.
+    """
     queue = dict.get(sending.sending_app().amqp.queues, name)
     return name.endswith(".dq2") if queue is None else not is_broadcast(queue)
 
