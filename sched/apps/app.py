@@ -45,7 +45,10 @@ SubmitHookT = TypeVar("SubmitHookT", bound="SubmitHook")
 WorkerHook = TypeVar("WorkerHook", bound="Callable[[], Iterator[None] | AsyncIterator[None]]")
 
 _APPS: WeakValueDictionary[str, App] = WeakValueDictionary()
-"""Each app by its token, which stands for it in this process and its forks."""
+"""The live apps, by token.
+
+A token identifies an app in this process and its forks, so a pickled call can find its app.
+"""
 
 
 class _Decorator(Protocol):
@@ -85,7 +88,10 @@ class NamedSchedule(Submission):
 
 
 def _own_name(schedule: Callable[P, None]) -> Callable[P, None]:
-    """Lets `App.schedule` take the options of a submit, which can have `name=None` in addition to the schedule's own name."""
+    """Wraps `App.schedule` so that it accepts the options of a submit, which may include `name=None`.
+
+    The keyword would otherwise clash with the schedule's own parameter `name`.
+    """
 
     @wraps(schedule)
     def declare(*args: P.args, **kwargs: P.kwargs) -> None:
@@ -140,13 +146,20 @@ class App:
         self.run_hooks: list[Hook] = []
         self.worker_hooks: list[Hook] = []
         self.queues: set[str] = set()
-        """Queues that a worker serves although no handler declares them. An adapter sets this, and `defaults`."""
+        """Queues that a worker serves although no handler declares them.
+
+        The adapter for another framework sets them.
+        """
         self.defaults: dict[str, object] = {}
-        """Settings for a worker that neither an option nor a variable gives."""
+        """Worker settings that apply unless a command-line option or an environment variable overrides them."""
         self.launch: Callable[[Any], tuple[int, Any]] | None = None
-        """Starts the worker of another framework in place of Rota's, for a `Start` of `rota.workers.hosted.host`."""
+        """Set by an adapter to start another framework's worker instead of Rota's.
+
+        It takes a `rota.workers.hosted.host.Start`.
+        """
 
     def _recipe(self, call: Call) -> tuple[Callable[..., Call], tuple[Any, ...]]:
+        """Returns the function and the arguments with which `pickle` and `copy` rebuild a call of this app."""
         handler, own = self.handlers.get(call.handler), bool(self.store or self.submit_hooks)
         module = handler and getattr(handler.function, "__module__", None)
         return _restored, (self._token, self.name, module, (call.handler, call.args, call.queue), own)
@@ -156,14 +169,15 @@ class App:
 
     @property
     def apps(self) -> Sequence[App]:
-        """The apps that this one stands for: only itself, unless a worker or a sandbox has joined several."""
+        """The apps in this app: only itself, unless a worker or a sandbox has combined several apps into it."""
         return (self,)
 
     @property
     def client(self) -> Client:
         """The default client. It connects on first use, and threads and forked processes can share it. You need not close it.
 
-        While a sandbox is open, this is its client. Raises UsageError if neither `store` nor ROTA_STORE is set.
+        While a sandbox is open, this is the sandbox's client. Raises UsageError if neither `store` nor ROTA_STORE is
+        set.
         """
         from rota.sched.client import default  # noqa: PLC0415 - a module of handlers does not load the client
 
@@ -181,8 +195,8 @@ class App:
 
             app.discover("shop", modules=["jobs"])
 
-        Rota imports them when a worker, a command or a sandbox loads the app. So a program that only submits does not import them,
-        and they can import the app. Rota leaves out `__main__`, tests and migrations.
+        Rota imports the modules when a worker, a command or a sandbox loads the app. So a program that only submits
+        does not import them, and they can import the app without a cycle. Rota skips `__main__`, tests and migrations.
 
         Args:
             packages: the dotted names of the packages.
@@ -195,7 +209,7 @@ class App:
 
     def load(self) -> Self:
         """Imports the modules that `discover` has named, and returns the app. An error in one of them is raised here."""
-        for package, modules in self._packages:  # a module may name more
+        for package, modules in self._packages:  # an imported module may call `discover`, too
             import_package(package, modules)
         return self
 
@@ -253,7 +267,8 @@ class App:
             def alert(dead: DeadRun) -> None:
                 log.error("%s is dead: %s", dead.run, dead.reason)
 
-        If this job dies, or a job that it submits, Rota stores no further one.
+        If this handler's own job dies, or a job that the handler submits, Rota does not call the handler for that dead
+        run.
 
         Args:
             function: a function that takes a `DeadRun`, or such a handler of this app.
@@ -284,8 +299,8 @@ class App:
             def carry(call: Call) -> dict[str, str]:
                 return {"request_id": request_id.get()}
 
-        Rota calls it in the caller's thread or task, for each job of this app's handlers that runs once. If it raises an exception,
-        the submit raises that, and stores nothing.
+        Rota calls the hook in the caller's thread or task, for each one-off job of this app's handlers. If the hook
+        raises an exception, the submit raises it too, and stores nothing.
 
         Args:
             function: a plain function that receives the call. It returns a dict of JSON values, or None.
@@ -305,9 +320,9 @@ class App:
                 yield
                 log.info("%s took %.3f s", ctx.handler, time.monotonic() - began)
 
-        The first hook of an app is the outermost. All of them run in the thread of the handler. An exception of the handler is
-        raised at the `yield`. If the hook catches it, Rota raises it again. An exception of a hook counts as an exception of
-        the handler.
+        The first hook of an app is the outermost. All hooks run in the handler's thread. An exception from the handler
+        is raised at the `yield`. If the hook catches that exception, Rota raises it again. An exception from a hook
+        counts as an exception from the handler.
 
         Args:
             function: a generator function, which receives the context. It can be async if all handlers of the app are.
@@ -343,7 +358,7 @@ class App:
     def _check_async_hooks(self) -> None:
         hook = next((each.name for each in self.run_hooks if each.is_async), None)
         for handler in self.handlers.values() if hook else ():
-            # The hook needs the event loop, so a plain decorator above `async def` has to run there, too.
+            # An async hook needs the event loop. So an `async def` under a sync decorator has to run there, too.
             handler.is_async = handler.is_async or inspect.iscoroutinefunction(innermost(handler.function))
             if not handler.is_async:
                 raise UsageError(
@@ -374,7 +389,7 @@ class App:
         if check_name(name, "name") in self.schedules:
             raise UsageError(f"app {self.name} already has a schedule {name!r}: give this one another name")
         every_option: Any = options if expect is None else {**options, "expect": expect}
-        new_job(call, when, name=name, **every_option)  # checks everything
+        new_job(call, when, name=name, **every_option)  # only to validate the arguments
         self.schedules[name] = NamedSchedule(call, when, name, **every_option)
 
 
@@ -385,11 +400,11 @@ def _restored(
     fields: tuple[str, dict[str, Any], str | None],
     own: bool,  # noqa: FBT001 - pickle passes it by position
 ) -> Call:
-    """Returns a copied or pickled call with its app, which decides its store and its `on_submit` hooks.
+    """Rebuilds a copied or pickled call, and attaches its app, which supplies the store and the `on_submit` hooks.
 
-    Another process imports the module of the handler, and finds the app by its name.
+    The token is unknown in another process. There, this imports the handler's module and finds the app by its name.
 
-    own: the call would do something else without its app.
+    own: the app has its own store or submit hooks, so the call must not be used without the app.
     """
     app = _APPS.get(token)
     if app is None:

@@ -16,13 +16,17 @@ if TYPE_CHECKING:
     from types import ModuleType
 
 ADAPTERS = {"celery.app.base": "rota.contrib.celery"}
-"""For the module of another framework's app, the module whose function `adopt` makes an App of it."""
+"""The adapters for other frameworks, by the module that defines the framework's app class.
+
+An adapter's function `adopt` converts such an app to an `App`.
+"""
 
 
 def load_app(reference: str) -> App:
     """Imports the module in `module:attribute` and returns its App. The current directory is on the import path.
 
-    Commas separate several apps. Raises UsageError if a module cannot be imported or has no such App. Its own error is the cause.
+    Commas separate several apps. Raises UsageError if a module cannot be imported or has no such App. The error of the
+    import becomes the cause of the UsageError.
     """
     return together([_load(each.strip()) for each in reference.split(",")])
 
@@ -54,7 +58,10 @@ def find_app(reference: str) -> App:
 
 
 def call_adapter(reference: str, module: str, function: str) -> Any:
-    """Gives another framework's app to a function in a module of its adapter, without adopting it. Raises UsageError."""
+    """Calls `function` from a submodule of an adapter with another framework's app, without converting that app.
+
+    Raises UsageError.
+    """
     module_name, attribute = _split(reference)
     foreign = getattr(_import(module_name, reference), attribute, None)
     if not (adapter := _adapter(foreign)):

@@ -33,7 +33,7 @@ class _Together(App):
 
 
 def together(apps: Iterable[App]) -> App:
-    """One app in the place of several that are loaded. Raises UsageError if a job could belong to two of them."""
+    """Combines loaded apps into one app. Raises UsageError if a job could belong to two of them."""
     found = list(dict.fromkeys(each for app in apps for each in app.apps))
     for one, other in combinations(found, 2):
         if why := clash(one, other):
@@ -49,7 +49,10 @@ def queues_of(app: App) -> set[str]:
 
 
 def rows_of(app: App, *, limits: bool = True) -> list[HandlerRow]:
-    """The handlers of an app, as a worker announces them. A sandbox can leave out their `limits`."""
+    """Returns the rows with which a worker announces an app's handlers to the store.
+
+    A sandbox can omit their `limits`.
+    """
     return [
         HandlerRow(h.name, app.name, h.queue, h.schema, {k: v for k, v in h.options.items() if limits or k != "limit"})
         for h in app.handlers.values()
@@ -57,7 +60,10 @@ def rows_of(app: App, *, limits: bool = True) -> list[HandlerRow]:
 
 
 def clash(one: App, other: App) -> str | None:
-    """Why one worker cannot serve both apps, with the remedy. A job names only its handler and its queue."""
+    """Returns why one worker cannot serve both apps, with the remedy, or None if it can.
+
+    A job names only its handler and its queue, so two apps must not share both a handler name and a queue.
+    """
     if one.name == other.name:
         return f"two apps have the name {one.name}: rename one"
     names, queues = one.handlers.keys() & other.handlers.keys(), queues_of(one) & queues_of(other)
@@ -68,7 +74,11 @@ def clash(one: App, other: App) -> str | None:
 
 
 def picker(app: App) -> Callable[[Handler[..., Any], str], Handler[..., Any]]:
-    """A function that takes one of the app's handlers and the queue of a run, and returns the handler of that name for that queue."""
+    """Returns a function that chooses between handlers of the same name in combined apps.
+
+    The function takes a handler and the queue of a run, and returns the handler with the same name in the app that
+    declares the queue.
+    """
     twins = {
         (name, queue): handler
         for each in app.apps

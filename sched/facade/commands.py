@@ -9,10 +9,10 @@ Anyone who can submit jobs for this handler can run any command on its workers. 
 The command runs with `sh -c` as the worker's user, in that user's home directory. It gets the same small environment as under
 cron, and none of the worker's variables. The run's result keeps the end of the output, with stdout and stderr combined.
 
-On Linux, a running worker hides its environment, which holds the passwords in ROTA_STORE and ROTA_BROKER, from commands. That
-does not contain hostile commands. They can read and change the user's files, they can read the environment of a process that is
-just starting, and as root they can read everything. Run untrusted commands on a separate worker, with separate users on the host,
-in Postgres and in RabbitMQ.
+On Linux, a running worker hides its environment from commands, because ROTA_STORE and ROTA_BROKER contain passwords.
+This does not protect against hostile commands. They can read and change the user's files, they can read the environment
+of a process that is just starting, and as root they can read everything. Run untrusted commands on a separate worker,
+with separate users on the host, in Postgres and in RabbitMQ.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.context import Context
 
 KEPT = 8_000
-"""The length of the output that is kept, in characters from the end."""
+"""The number of characters that are kept from the end of the output."""
 GRACE = 5.0
 """Seconds between SIGTERM and SIGKILL when a command has to stop."""
 _POLL = 0.2
@@ -75,7 +75,8 @@ def rota_command(
     }
     variables |= {"ROTA_JOB_ID": ctx.job_id, "ROTA_SCHEDULED_FOR": ctx.scheduled_for.isoformat()}
     variables |= {"ROTA_ATTEMPT": str(ctx.attempt), "ROTA_IDEMPOTENCY_KEY": ctx.idempotency_key, **(env or {})}
-    # The process of an isolated handler leads a process group. The worker kills that group, or the kernel if the worker dies.
+    # The process of an isolated handler leads a process group, in which the command can stay. The worker kills that
+    # group, and the kernel does so if the worker dies.
     isolated = mp.parent_process() is not None and os.getpgrp() == os.getpid()
     with tempfile.TemporaryFile() as source:
         source.write(stdin.encode())
@@ -117,7 +118,7 @@ def _wait(ctx: Context, process: subprocess.Popen[bytes]) -> int:
 
 
 def _signal_group(group: int, number: int) -> None:
-    with suppress(PermissionError):  # the answer of macOS if the command has just ended
+    with suppress(PermissionError):  # macOS raises this if the command has just ended
         os.killpg(group, number)
 
 

@@ -78,10 +78,16 @@ ENDLESS = 10_000
 """A call of `run_due` or `advance` fails after this many runs at the same time, because the jobs seem to submit each other."""
 
 _PATIENCE = 5.0
-"""An eager submit waits this long for the jobs of another thread. Their handler may have started this thread, and wait for it."""
+"""The seconds that an eager submit waits while another thread runs jobs.
+
+The wait is limited, because a handler in that thread may be waiting for the submitting thread.
+"""
 
 _UPKEEP = timedelta(hours=1)
-"""The shortest time between two rounds of maintenance, except those at both ends of `advance`."""
+"""The shortest simulated time between two rounds of maintenance.
+
+`advance` also runs a round at its start and its end.
+"""
 
 Fault = Literal["killed", "delivered twice"]
 
@@ -108,7 +114,10 @@ class Ran:
 
 @contextmanager
 def _marking_ctrl_c() -> Iterator[None]:
-    """Makes Ctrl-C raise Interrupted. It stops the test, while the KeyboardInterrupt of a handler only fails its attempt."""
+    """Makes Ctrl-C raise Interrupted, which stops the test.
+
+    A KeyboardInterrupt that a handler raises only fails its attempt.
+    """
     main = threading.current_thread() is threading.main_thread()
     if not (main and signal.getsignal(signal.SIGINT) is signal.default_int_handler):
         yield
@@ -141,7 +150,10 @@ class _Reporting(SharedLink):
 
 @transaction()
 def _next_room(store: SandboxStore) -> Steps[datetime | None]:
-    """The next start of a rate or end of a pause that a held run waits for."""
+    """Returns when a limit next lets a waiting run start, because its rate allows a start or its pause ends.
+
+    None if never.
+    """
     now = yield from store.clock()
     turns = yield from store.turns(now, 1)
     wait = 0.0 if turns.take else turns.soonest
@@ -179,13 +191,16 @@ class Sandbox:
         self.url = f"sqlite:///{file}"
         """The URL of the sandbox's database. If your app uses it in the test, handlers and endpoints see the same tables."""
         self._store.adjust = self._tick
-        self._store.bookmarks.window = 10**9  # each look sees all keys, so it knows which one has room next
+        self._store.bookmarks.window = 10**9  # each scan covers all keys of a limit, and so finds the next free one
         self._store.migrate()
         self.client = Client(self._store, "test")
-        """A client for the sandbox's store, to submit, change, cancel and look at jobs."""
+        """A client for the sandbox's store, to submit, change, cancel and inspect jobs."""
         self._own_client = Client(self._store, "test")
         self._one_thread, self._busy = threading.Lock(), set[int | None]([None])
-        """`_busy` has the threads that are in `run_due`, and None before and after the hooks of the worker."""
+        """`_busy` has the ids of the threads in `run_due`.
+
+        It has None while the sandbox opens or closes, when no job may run.
+        """
         if eager:
             self.client._link = _Reporting(self._store, self._committed)  # noqa: SLF001 - the sandbox's own client
             self._store.committed = self._committed
@@ -219,7 +234,7 @@ class Sandbox:
         self.close()
 
     def close(self) -> None:
-        """Leaves the hooks of the worker, and removes the store."""
+        """Exits the app's `around_worker` hooks, and deletes the store."""
         self._busy.add(None)
         self._await(self._hooks.aclose(), self._in_hooks)
         self._await(self._pools.close())
@@ -232,7 +247,7 @@ class Sandbox:
     # Time.
 
     def run_due(self) -> list[Ran]:
-        """Runs everything that is due now, and what it submits. Returns the attempts."""
+        """Runs all jobs that are due now, including the due jobs that those submit. Returns the attempts."""
         before = len(self.runs)
         self._busy.add(threading.get_ident())
         try:
@@ -248,7 +263,10 @@ class Sandbox:
         return self.runs[before:]
 
     def _committed(self) -> None:
-        """Follows each commit of an eager sandbox. Threads take turns, and the jobs of a handler wait for its end."""
+        """Runs the due jobs after each commit in an eager sandbox.
+
+        Only one thread does so at a time. Jobs that a handler submits wait until the handler has ended.
+        """
         if CURRENT.get() is not None or self._busy & {None, threading.get_ident()}:
             return
         if self._one_thread.acquire(timeout=_PATIENCE):
@@ -270,19 +288,19 @@ class Sandbox:
         return self.runs[before:]
 
     def _move(self, to: datetime) -> None:
-        """Moves the clock, and runs what is due then."""
+        """Moves the clock, and runs the jobs that are due at the new time."""
         if to - self._kept_at >= _UPKEEP:
             self._keep_up()
         self.now = max(self.now, to)
-        if self._store.bookmarks.any_held:  # a run that has expired must not take the turn of another
+        if self._store.bookmarks.any_held:  # remove expired runs first, so that they use up no limit
             self._sweep()
         self.run_due()
 
     def _keep_up(self) -> None:
-        """Does what members do now and then."""
+        """Does the periodic maintenance of schedulers and workers."""
         self._sweep()
         self._worker.announce()
-        self._duties.keep_house(keep=1e11)  # tests look at their jobs after any time
+        self._duties.keep_house(keep=1e11)  # keep all history, which a test may read at any time
         self._kept_at = self.now
 
     def _sweep(self) -> None:
@@ -290,7 +308,7 @@ class Sandbox:
         self._duties.sweep()
 
     def _tick(self, _: datetime) -> datetime:
-        """The store's clock. It moves a little with each look, so that events keep their order."""
+        """Returns the store's time. Each reading advances it by a microsecond, so that events keep their order."""
         self.now += timedelta(microseconds=1)
         return self.now
 
@@ -307,14 +325,14 @@ class Sandbox:
     # Faults.
 
     def kill_worker(self) -> None:
-        """The next attempt loses its worker just before its end is stored. So the run begins again."""
+        """Makes the next attempt lose its worker just before its outcome is stored. The run then starts again."""
         self._faults.append("killed")
 
     def deliver_twice(self) -> None:
-        """The message of the next run arrives again after its end, as when its acknowledgement was lost."""
+        """Delivers the next run's message again after the attempt, as if its acknowledgement had been lost."""
         self._faults.append("delivered twice")
 
-    # The members.
+    # The simulated worker.
 
     def _run(self, message: Dispatch) -> None:
         attempt = self._worker.begin(message)
@@ -359,7 +377,10 @@ class Sandbox:
         return _in_thread(partial(event_loop.run_in, self._loop, coroutine, variables))
 
     def _lose_worker(self, end: End) -> End:
-        """The worker is gone, and another one takes its place."""
+        """Replaces the worker as if it had died.
+
+        Returns the attempt's outcome, which is `lost` unless the handler had already committed.
+        """
         self._worker.leave()
         self._duties.sweep()
         self._worker = SimulatedWorker(self._own_client, self.app, limits=self._limits, pools=self._pools)

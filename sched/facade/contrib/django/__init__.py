@@ -3,14 +3,16 @@
     INSTALLED_APPS = [..., "rota.contrib.django"]
     ROTA = {"BROKER": "amqp://rota:secret@127.0.0.1/", "APP": "shop.jobs:app"}
 
-The keys of `ROTA` are those of the environment variables `ROTA_*`, and `DATABASE` and `MODULES`.
+The keys of `ROTA` are the names of the environment variables `ROTA_*` without that prefix, plus `DATABASE` and
+`MODULES`.
 """
 
 import sys
 
 from rota.sched.member.process_one import step_aside
 
-if sys.argv[1:2] == ["rota"]:  # Django loads the command only after all models, which can take long
+# A supervisor takes over process 1 now, because Django loads the command only after all models.
+if sys.argv[1:2] == ["rota"]:
     step_aside()
 
 from rota.contrib.django.config import setting

@@ -18,7 +18,10 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
     label = "rota_contrib"
 
     def ready(self) -> None:
-        """Opens no connection, and imports no handlers."""
+        """Installs Rota's checks, signal receivers and submit functions.
+
+        Opens no connection, and imports no handlers.
+        """
         private_parts.check()
         config.remember_databases()
         sizes.SOURCES.insert(0, lambda: config.values().get("MAX_ARGS"))

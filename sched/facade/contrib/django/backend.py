@@ -36,7 +36,7 @@ log = logging.getLogger("rota.django")
 
 _OPTIONS = ("ATTEMPTS", "TIMEOUT", "ISOLATE")
 _JOB_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-"""A result needs the whole id. Rota would also find a job by a few digits, which a visitor could guess."""
+"""`get_result` requires a full job id. Rota would also find a job by a few digits, which a visitor could guess."""
 
 
 class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
@@ -53,7 +53,10 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
 
     @property
     def handler_options(self) -> dict[str, Any]:
-        """The OPTIONS as those of a handler. As in Django's own backends, a task has one attempt by default."""
+        """The backend's OPTIONS, as options of a Rota handler.
+
+        As in Django's own backends, a task has one attempt by default.
+        """
         try:
             if not isinstance(self.options, Mapping):
                 raise UsageError(f'it is {self.options!r}: give a dict, such as {{"ATTEMPTS": 3}}')  # noqa: TRY301
@@ -80,7 +83,10 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
         return []
 
     def validate_task(self, task: Any) -> None:
-        """Django calls this for each task that it creates, so workers learn of their tasks here."""
+        """Validates and registers a task.
+
+        Django calls this for each task that it creates, so workers find their tasks here.
+        """
         try:
             super().validate_task(task)
         except exceptions.TaskException as error:
@@ -94,7 +100,7 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         """Stores the task. If Rota's store is Django's database, the task exists only once the transaction commits."""
         self.validate_task(task)
-        refuse_far_too_large([args, kwargs], objects=False)  # Django would copy them first
+        refuse_far_too_large([args, kwargs], objects=False)  # before Django spends time on copying them
         result = base.TaskResult(
             task=task,
             id="",
@@ -116,7 +122,11 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
         return result
 
     def _queue_of(self, task: Any) -> str:
-        """Empty QUEUES allow every name. If no worker serves the one that `using` has chosen, the task stays in its own queue."""
+        """Returns the queue for a task's job.
+
+        With empty QUEUES, Django accepts any name in `using(queue_name=...)`. If no worker serves that queue, the job
+        goes to the queue that the task declares.
+        """
         name, queue = task_results.remember(task), str(task.queue_name)
         if self.queues or queue in {each.queue_name for each in task_results.KNOWN.values()}:
             return queue
@@ -128,7 +138,10 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
         return own
 
     def _job_options(self, task: Any) -> Any:
-        """The handler of a task has the OPTIONS of the backend that declares it. `using(backend=...)` can choose others."""
+        """Returns the job options that are needed if `using(backend=...)` has moved a task to this backend.
+
+        The task's handler has the OPTIONS of the backend that declares the task, so the job has to override them.
+        """
         declared = backends[task_results.KNOWN[task_results.remember(task)].backend]
         own = self.handler_options
         other = declared.handler_options if isinstance(declared, RotaBackend) else {**own, "retry": None}
@@ -162,7 +175,11 @@ def _warn_unserved(queue: str, own: str, alias: str) -> None:
 
 @cache
 def _app(reference: str | None) -> App | None:
-    """The app whose hooks the tasks get at their submit. A program that only submits may lack what its module imports."""
+    """Returns the app whose submit hooks apply to tasks, or None.
+
+    A failed import is only logged, because a program that only submits may lack the packages that the app's module
+    needs.
+    """
     try:
         return find_app(reference) if reference else None
     except UsageError as error:

@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 def client(alias: str | None) -> Client:
-    """A client for the store that is this database of Django. With None, for the store in the settings."""
+    """Returns a client for the store in this Django database.
+
+    With None, the client is for the store that the settings name.
+    """
     return _open(config.store_url(alias))
 
 
@@ -28,7 +31,10 @@ def _open(url: str) -> Client:
 
 @contextmanager
 def driver(alias: str, *, writes: bool = True) -> Iterator[Any]:
-    """Yields the driver's connection, inside Django's transaction or a new one. Its errors become those of Django."""
+    """Yields the driver's connection, inside Django's open transaction or a new one.
+
+    Converts the driver's errors to Django's.
+    """
     database = connections[alias]
     database.validate_no_broken_transaction()
     with write_transaction(database) if writes else transaction.atomic(alias), database.wrap_database_errors:
@@ -37,14 +43,17 @@ def driver(alias: str, *, writes: bool = True) -> Iterator[Any]:
 
 @contextmanager
 def write_transaction(database: Any) -> Iterator[None]:
-    """`transaction.atomic`, which in SQLite waits for other writers at its start. Later, SQLite would fail without waiting."""
+    """Like `transaction.atomic`, but in SQLite it takes the write lock at the start.
+
+    SQLite waits for other writers only at that point. Later in the transaction, it would fail at once.
+    """
     if database.vendor != "sqlite":
         with transaction.atomic(database.alias):
             yield
         return
     database.ensure_connection()
     if not (database.get_autocommit() or database.connection.in_transaction):
-        database.connection.execute("begin immediate")  # or the end of the block's savepoint would commit
+        database.connection.execute("begin immediate")  # otherwise releasing the block's savepoint would commit
     mode, database.transaction_mode = database.transaction_mode, "IMMEDIATE"
     try:
         with transaction.atomic(database.alias):
@@ -54,7 +63,7 @@ def write_transaction(database: Any) -> Iterator[None]:
 
 
 def in_transaction(database: Any) -> bool:
-    """Whether the code has a transaction open. That of a TestCase does not count."""
+    """Whether the application has a transaction open. The transaction that wraps a TestCase does not count."""
     if database.in_atomic_block:
         return not all(getattr(block, "_from_testcase", False) for block in database.atomic_blocks)
     return not (database.settings_dict["AUTOCOMMIT"] if database.connection is None else database.autocommit)

@@ -21,7 +21,10 @@ from rota.sched.store import open_store
 
 
 def _check_app() -> None:
-    """Imports nothing, because a project that only submits may lack what its handlers need."""
+    """Checks ROTA["APP"] and ROTA["MODULES"] without importing them.
+
+    A project that only submits may lack the packages that its handlers need.
+    """
     app, names = config.values().get("APP"), config.modules()
     if app is not None and not re.fullmatch(r"\w[\w.]*:\w.*", str(app)):
         raise UsageError(f'ROTA["APP"] is {app!r}: write MODULE:ATTRIBUTE, such as "shop.jobs:app"')
@@ -36,7 +39,10 @@ def _check_app() -> None:
 
 
 def _check_file(alias: str | None, url: str) -> None:
-    """A server can have several addresses, but a file has one."""
+    """Checks that a SQLite store is the file of Django's database.
+
+    Postgres cannot be checked like this, because a server can have several addresses.
+    """
     if alias is not None and connections[alias].vendor == "sqlite" and not config.is_file_of(alias, url):
         raise UsageError(
             f'ROTA["DATABASE"] is {alias!r}, but the store {mask(url)} is not its file, so no worker would find the jobs: '
@@ -50,7 +56,7 @@ def _effective() -> Settings:
 
 
 def _check_addresses(own: Settings, store: str) -> None:
-    """Reads each address as the command that uses it would. Opens no connection."""
+    """Parses each address in the settings, as the command that uses it would. Opens no connection."""
     from rota.sched.broker.rabbitmq.policies import management_url  # noqa: PLC0415 - web servers need none of these
     from rota.sched.member.monitor import host_and_port  # noqa: PLC0415
 
@@ -65,7 +71,10 @@ def _check_addresses(own: Settings, store: str) -> None:
 
 
 def check_settings(**_: Any) -> list[Any]:
-    """Reports only warnings, because an error would also stop the commands that need no jobs."""
+    """Checks the setting `ROTA`.
+
+    Reports only warnings, because an error would also stop the commands that need no jobs.
+    """
     try:
         own = _effective()
         config.modules()
@@ -89,7 +98,7 @@ def check_settings(**_: Any) -> list[Any]:
 
 
 def check_databases(**_: Any) -> list[Any]:
-    """Warns of settings in DATABASES with which jobs outlive a rollback, or runs wait for connections."""
+    """Warns of settings in DATABASES that let jobs survive a rollback, or make runs wait for connections."""
     try:
         store = config.store_alias()
         concurrency = _effective().concurrency
@@ -114,7 +123,10 @@ def check_databases(**_: Any) -> list[Any]:
 
 
 def check_backends(**_: Any) -> list[Any]:
-    """Django 6 checks the backends of TASKS only if some module has imported `django.tasks`. The backport always does."""
+    """Runs the checks of Rota's backends in TASKS, unless Django will.
+
+    Django 6 runs them only if some module has imported `django.tasks`. The backport always runs them.
+    """
     own = [
         alias for alias, each in getattr(settings, "TASKS", {}).items() if str(each.get("BACKEND")).startswith("rota.")
     ]

@@ -24,7 +24,10 @@ T = TypeVar("T")
 
 
 def _joining(request: Callable[..., Any]) -> Any:
-    """Gives a request the connection of Django while that is in a transaction, also in that of a TestCase."""
+    """Wraps a client method so that it runs in Django's open transaction, if there is one.
+
+    A TestCase's transaction counts.
+    """
 
     @wraps(request)
     def run(client: Client, /, *args: Any, connection: object | None = None, **options: Any) -> Any:
@@ -44,7 +47,10 @@ class _JoiningClient(Client):
 
 
 class _InTests(SharedLink):
-    """Runs requests on Django's connection, so that a test case takes them back, and no connection keeps its database from being dropped."""
+    """Runs a client's requests on Django's connection during tests.
+
+    A TestCase then rolls them back, and no open connection prevents dropping the test database.
+    """
 
     def __init__(self, store: Store, alias: str) -> None:
         super().__init__(store, "client")
@@ -69,7 +75,7 @@ class InOrmThread(ThreadedLink):
 
 
 def of_project() -> Clients:
-    """The default clients."""
+    """Returns the project's default clients, sync and async."""
     alias = config.store_alias()
     return _open(config.store_url(alias), alias if alias and config.is_for_tests(alias) else None)
 

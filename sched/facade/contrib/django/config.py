@@ -20,7 +20,7 @@ OWN = ("DATABASE", "MODULES")
 MODULES = ("jobs", "tasks")
 """The modules of installed apps that a worker imports by default."""
 VENDORS = ("postgresql", "sqlite")
-"""The databases on whose connections of Django Rota can store jobs."""
+"""The database vendors for which Rota can store jobs on Django's own connection."""
 _NOT_FOR_LIBPQ = (
     "assume_role",
     "context",
@@ -49,7 +49,7 @@ def setting(name: str) -> Any:
 
 
 def variables(given: Mapping[str, Any]) -> dict[str, str]:
-    """The setting `ROTA` as environment variables. None stands for the default."""
+    """Converts the setting `ROTA` to environment variables. A value of None is omitted, so that the default applies."""
     known = [*(field.name.upper() for field in fields(Settings)), *OWN]
     for name in given:
         if name not in known:
@@ -94,7 +94,7 @@ def named_store() -> str | None:
 def store_alias() -> str | None:
     """The alias of the database that is Rota's store. None if Rota has a database of its own.
 
-    Raises UsageError if the settings leave a doubt, because jobs in the wrong database would never run.
+    Raises UsageError if the settings are ambiguous, because jobs in the wrong database would never run.
     """
     store = named_store()
     if store is not None and "DATABASE" not in values():
@@ -115,7 +115,7 @@ def store_alias() -> str | None:
 
 
 def store_url(alias: str | None) -> str:
-    """The URL of the store, for connections of Rota's own. In tests, it is that of the test database."""
+    """Returns the store's URL, for Rota's own connections. In tests, this is the URL of the test database."""
     store = named_store()
     if alias is not None and (store is None or is_for_tests(alias)):
         store = _url(connections[alias].vendor, connections[alias].settings_dict)
@@ -151,7 +151,7 @@ def _alias_of(store: str) -> str | None:
 
 
 def _place(url: str) -> _Place:
-    """What a URL points to, without the user and the driver."""
+    """Returns the database and the server that a URL points to, ignoring the user and the driver."""
     kind = url.partition("://")[0].partition("+")[0]
     if kind == "sqlite":
         return _Place((kind, str(Path(url.partition(":///")[2].partition("?")[0]).resolve())))

@@ -46,7 +46,7 @@ _SYNC_ONLY = (
     "Django has no transactions in async code: put atomic() into a sync function, and await sync_to_async(function)()"
 )
 _CHECKED: WeakKeyDictionary[Pools, set[str]] = WeakKeyDictionary()
-"""The databases that have turned out to be the store of a worker."""
+"""For each worker's pools, the aliases of the Django databases that were verified to be the worker's store."""
 
 
 @overload
@@ -65,8 +65,8 @@ def atomic(first: Any = None, /, *, using: str | None = None, checkpoint: Any = 
 
     Args:
         first: the context of the run. Only a thread that the handler has started needs it.
-        using: the alias of Django's database, which has to be Rota's store. Default: the one that is.
-        checkpoint: commit the block together with this value, and let the run go on, as in `ctx.transaction`.
+        using: the alias of the Django database, which has to be Rota's store. Default: the alias of the store.
+        checkpoint: commit the block together with this value, and let the run continue, as in `ctx.transaction`.
 
     Raises:
         Superseded: the run was taken from this attempt, so nothing was committed.
@@ -84,7 +84,10 @@ class Atomic:
     """The block or the decorator that `atomic` returns."""
 
     in_worker = False
-    """Whether this process is a worker, in which a block without a run would silently lose its promise."""
+    """Whether this process is a worker.
+
+    There, a block that finds no run is refused, because its writes would not commit with any run's completion.
+    """
 
     def __init__(self, ctx: Context | None, using: str | None, checkpoint: Any) -> None:
         self._ctx, self._using, self._checkpoint = ctx, using, checkpoint
@@ -158,7 +161,10 @@ class DjangoTransaction(HandlerTransaction):
         self._callbacks: list[Any] = []
 
     def _committed(self) -> None:
-        """Calls the functions of `on_commit`. Django would do that before the attempt knows of the commit."""
+        """Runs the `on_commit` callbacks.
+
+        They were held back, because Django would run them before the attempt has recorded the commit.
+        """
         if self._callbacks:
             self.database.run_on_commit = self._callbacks
             self.database.run_and_clear_commit_hooks()
@@ -194,14 +200,17 @@ class DjangoTransaction(HandlerTransaction):
         self._callbacks, self.database.run_on_commit = self.database.run_on_commit, []
 
     def _prepare(self, *, to_end: bool) -> None:  # noqa: ARG002 - the ORM holds no writes back
-        if self.database.needs_rollback or self.database.closed_in_transaction:  # Django would roll back in silence
+        if self.database.needs_rollback or self.database.closed_in_transaction:  # Django would roll back silently
             raise Refused(
                 "nothing in atomic() was committed, because Django has marked it for rollback after an error, set_rollback() or "
                 "close(): put a statement that may fail into a transaction.atomic() of its own"
             )
 
     def _check_store(self) -> None:
-        """In another database, the completion would not find its run, and the run would begin again for ever."""
+        """Raises UsageError unless Django's database is the worker's store.
+
+        In another database, the completion would not find its run, and the run would start again for ever.
+        """
         pools, alias = self._pools, self.database.alias
         if alias in _CHECKED.setdefault(pools, set()):
             return
@@ -226,7 +235,10 @@ class DjangoTransaction(HandlerTransaction):
 
     @contextmanager
     def _outages(self, error: BaseException | None) -> Iterator[None]:
-        """An error counts only if this connection is lost or has waited in vain. Another database may have caused it."""
+        """Raises Unreachable for a database error if this connection is lost, or timed out on SQLite's lock.
+
+        Other errors are not treated as outages, because they may come from another database.
+        """
         try:
             yield
         except Exception as raised:
@@ -256,7 +268,8 @@ class SandboxTransaction(DjangoTransaction):
         self._enter_block()
 
 
-# Looks at Django's statements while a handler has a transaction open. Warns of writes that are not part of it.
+# The rest of this module inspects Django's statements while a handler has a transaction open. It refuses a commit or
+# rollback in SQL, and warns of writes on other connections.
 
 log = logging.getLogger("rota.django")
 
@@ -269,7 +282,10 @@ _REPORTED: set[tuple[str, str]] = set()
 
 
 def watch(*, connection: Any, **_: Any) -> None:
-    """Watches a connection of Django. The wrapper goes first, because `execute_wrapper` removes the last one."""
+    """Installs `_look` on a Django connection.
+
+    It goes first in the list, because Django's `execute_wrapper` pops the last entry.
+    """
     if _look not in connection.execute_wrappers:
         connection.execute_wrappers.insert(0, _look)
 

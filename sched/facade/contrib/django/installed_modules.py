@@ -22,7 +22,7 @@ log = logging.getLogger("rota.django")
 
 
 def import_modules() -> list[ModuleType]:
-    """Imports the modules of ROTA["MODULES"] that the installed apps have, with those inside them."""
+    """Imports the modules named in ROTA["MODULES"] from each installed app, with their submodules. Returns them all."""
     found: list[ModuleType] = []
     for installed in apps.get_app_configs():
         for name in config.modules():
@@ -41,7 +41,8 @@ def _import(name: str, *, library: bool) -> list[ModuleType]:
     except ModuleNotFoundError as error:
         if not library:
             raise _failed(name, error) from error
-        log.warning("module %s was skipped, because it needs %s", name, error.name)  # such as optional tasks for Celery
+        # For example, a library has optional tasks for Celery.
+        log.warning("module %s was skipped, because it needs %s", name, error.name)
         return []
     except Exception as error:
         raise _failed(name, error) from error

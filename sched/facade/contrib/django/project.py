@@ -23,13 +23,14 @@ if TYPE_CHECKING:
 log = logging.getLogger("rota.django")
 
 _FOR_TASKS = App("django")
-"""The app of a project that names none."""
+"""The app that runs `django.tasks` in a project without ROTA["APP"]."""
 
 
 def load(reference: str | None = None) -> App:
-    """Returns an app with the handlers of all installed apps. That of ROTA["APP"] also runs the tasks.
+    """Returns the app that a worker serves, after importing the modules of all installed Django apps.
 
-    Without a reference, returns that one together with the apps that installed apps have in their MODULES.
+    The app in ROTA["APP"] also gets a handler for each task of `django.tasks`. Without `reference`, the result combines
+    that app with the Rota apps found in the modules of ROTA["MODULES"].
     """
     own = config.values().get("APP")
     app = load_app(named) if (named := reference or own) else _FOR_TASKS
@@ -49,7 +50,10 @@ def load(reference: str | None = None) -> App:
 
 
 def _apps_in(modules: list[ModuleType]) -> list[App]:
-    """The apps that modules have, or have handlers of. One with a store of its own needs a worker for that store."""
+    """Returns the Rota apps that the modules contain, directly or through a handler.
+
+    Skips an app that has its own store, because it needs a separate worker.
+    """
     values = [value for module in modules for value in list(vars(module).values())]
     # `isinstance` would evaluate Django's lazy objects.
     found = [value.app if issubclass(type(value), Handler) else value for value in values]
@@ -67,7 +71,7 @@ def add_tasks(app: App) -> list[ModuleType]:
 
 
 def _uses_backend() -> bool:
-    """Whether Django has imported Rota's backend for one of the aliases in TASKS."""
+    """Whether an entry of TASKS uses Rota's backend. Imports each backend to find out."""
     for each in getattr(settings, "TASKS", {}).values():
         with suppress(ImportError):  # Django reports it when code uses that backend
             import_string(each.get("BACKEND", ""))

@@ -61,7 +61,7 @@ def submit(
     if default.sandbox_of(call.app) is not None:
         return default.submit(call, when, None, options)
     alias = None
-    with suppress(UsageError):  # a Postgres database without Rota's tables says so itself
+    with suppress(UsageError):  # if a Postgres database lacks Rota's tables, the submit reports that
         alias = config.store_alias()
     if using != alias and connections[using].vendor != "postgresql":
         raise _apart(using)
@@ -70,12 +70,15 @@ def submit(
 
 
 def submit_call(call: Call, when: When, **options: Any) -> JobRef:
-    """`call.submit()`."""
+    """Implements `call.submit()` in a Django project."""
     return _store(call, when, alias_to_join(), options)
 
 
 def alias_to_join() -> str | None:
-    """The database that is Rota's store. Raises UsageError if a job would outlive the rollback of the transaction around it."""
+    """Returns the alias of the database that is Rota's store, or None.
+
+    Raises UsageError if transactions are open only on other databases, because the job would survive their rollback.
+    """
     alias, open_ = config.store_alias(), _open_transactions()
     if open_ and alias not in open_:
         raise _apart(open_[0])
@@ -90,21 +93,21 @@ def alias_to_join() -> str | None:
 
 
 async def asubmit_call(call: Call, when: When, **options: Any) -> JobRef:
-    """`call.asubmit()`. It uses the thread and the connection of the ORM's async methods."""
+    """Implements `call.asubmit()`. It uses the same thread and connection as the ORM's async methods."""
     return await sync_to_async(submit_call)(call, when, **options)
 
 
 def joins(ctx: Context) -> bool:
-    """Whether a handler is inside a plain `transaction.atomic`, which takes its jobs as that of a view does.
+    """Whether a handler's submits should join a plain `transaction.atomic` that it has open, as a view's submits do.
 
-    An attempt that has lost its run submits through its context, which refuses.
+    False if the attempt has lost its run. The submit then goes through the run's context, which refuses it.
     """
     plain = open_transaction(ctx) is None and bool(_open_transactions()) and not in_sandbox(ctx)
     return plain and not ctx._attempt.lost  # type: ignore[attr-defined]  # noqa: SLF001
 
 
 def depth() -> int:
-    """Is 0 outside of transactions, and grows with each `atomic` block. Those of a TestCase count."""
+    """Returns 0 outside transactions, and a higher number for each nested `atomic` block, including a TestCase's."""
     manual = not all(each["AUTOCOMMIT"] for each in connections.settings.values())
     used = connections.all(initialized_only=True)
     return manual + sum(len(each.atomic_blocks) + borrowed.in_transaction(each) for each in used)
@@ -118,7 +121,7 @@ def task_options(
     order_key: str | None = None,
     release_on_dead: bool | None = None,
 ) -> Iterator[None]:
-    """Gives the tasks of `django.tasks` that the block enqueues these options of `submit`, for which `enqueue` has no place.
+    """Applies options of `submit` to the `django.tasks` tasks that the block enqueues. `enqueue` cannot take them.
 
     with task_options(tenant="acme"):
         count_orders.enqueue()
@@ -148,11 +151,12 @@ def read(request: Callable[[Store], Transaction[T]]) -> T:
     if alias is None:
         return client.run(request(client.store))
     database = connections[alias]
-    # Django refuses its connections in an event loop. In SQLite, a transaction of Django may wait for the lock of the writers.
+    # Use a connection of Rota's in two cases. Django refuses to use its connections in an event loop. And in SQLite, a
+    # new Django transaction may wait for the write lock.
     if borrowed.in_event_loop() or (
         database.vendor == "sqlite" and not database.in_atomic_block and not borrowed.in_transaction(database)
     ):
-        with closing(client.store.link("client")) as link:  # an open one would block the drop of a test database
+        with closing(client.store.link("client")) as link:  # an open connection would block dropping a test database
             return link.run(request(client.store))
     with borrowed.driver(alias, writes=False) as connection:
         return client.store.run_on(connection, request(client.store))

@@ -1,6 +1,7 @@
 """Lets `manage.py migrate` create and upgrade Rota's tables.
 
-Rota has migrations of its own, which run on a signal. Django would run a migration of this app only once, and so miss later releases.
+Rota's own migrations run on Django's `pre_migrate` signal. A Django migration would run only once, and so would miss
+the changes of later Rota releases.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _NO_PRIVILEGE = "42501"
 
 
 def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> None:
-    """Runs before Django's own migrations, so that those can submit jobs."""
+    """Migrates Rota's tables. This runs before Django's own migrations, so that those can submit jobs."""
     if not _has_tables(using):
         return
     try:
@@ -46,7 +47,10 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
 
 
 def extend_check() -> None:
-    """Makes `migrate --check` fail while Rota's tables need a migration. It sends no signal, and other apps replace the command."""
+    """Makes `migrate --check` fail while Rota's tables need a migration.
+
+    This patches Django's command, because `--check` sends no signal, and other apps may override the command.
+    """
     handle = Command.handle
 
     @wraps(handle)
@@ -73,7 +77,7 @@ def _outdated(using: str) -> str | None:
         try:
             with engine.connect() as connection:
                 version = connection.exec_driver_sql(f"select max(version_num) from {table}").scalar() or ""  # noqa: S608
-        except DBAPIError as error:  # as `migrate` leaves them to their owner, so does this
+        except DBAPIError as error:  # like `migrate`, ignore tables that this role may not access
             return None if _is_forbidden(error) else str(error.orig).partition("\n")[0]
     return f"they are at version {version}, and not at {latest}" if version < latest else None
 
@@ -83,7 +87,10 @@ def _is_forbidden(error: BaseException) -> bool:
 
 
 def extend_flush(*, connection: Any, **_: Any) -> None:
-    """Makes the end of a TransactionTestCase empty Rota's tables, too. Its signal is missing with `available_apps`."""
+    """Makes the flush after a TransactionTestCase empty Rota's tables, too.
+
+    This wraps the flush, because Django sends no signal for it if the test sets `available_apps`.
+    """
     alias, operations = connection.alias, connection.ops
     if "execute_sql_flush" in vars(operations) or alias not in connections or not config.is_for_tests(alias):
         return

@@ -1,4 +1,4 @@
-"""Runs the tasks of `django.tasks` in a worker. Each task has a handler, and runs in a thread, also an async one."""
+"""Runs the tasks of `django.tasks` in a worker. Each task has a handler, and runs in a thread even if it is async."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 def register(app: App, modules: Iterable[ModuleType]) -> None:
     """Gives an app a handler for each task that is imported, and makes its workers serve the QUEUES of the backends."""
-    for module in modules:  # `using(backend=...)` can bring the task of another backend here
+    for module in modules:  # `using(backend=...)` can send another backend's task to Rota
         for value in list(vars(module).values()):
             if issubclass(type(value), TASK_CLASSES):  # `isinstance` would evaluate Django's lazy objects
                 task_results.remember(value)
@@ -38,7 +38,8 @@ def register(app: App, modules: Iterable[ModuleType]) -> None:
             queue = task.queue_name if task.backend in own else None
             app.handler(name=name, queue=queue, **backend.handler_options)(_handler(name, backend.alias))
     served = {app.name, *(handler.queue for handler in app.handlers.values())}
-    of_tasks = {task.queue_name for task in task_results.KNOWN.values()}  # empty QUEUES allow all
+    # With empty QUEUES, serve the queue of every task.
+    of_tasks = {task.queue_name for task in task_results.KNOWN.values()}
     for queue in sorted({queue for backend in own.values() for queue in backend.queues or of_tasks} - served):
         app.handler(name=f"queue-{queue}"[:100], queue=queue, retry=Retry(attempts=1))(_declare_queue)
 
@@ -52,7 +53,10 @@ def _own_backends() -> dict[str, RotaBackend]:
 
 
 def _declare_queue() -> None:
-    """A worker serves the queues of its handlers, and `using(queue_name=...)` can choose one that no task declares."""
+    """A placeholder handler that makes workers serve a queue.
+
+    They serve only the queues of their handlers, but `using(queue_name=...)` can choose a queue that no task declares.
+    """
 
 
 def _handler(name: str, alias: str) -> Callable[..., Any]:
@@ -89,7 +93,10 @@ def _run(ctx: RunContext, task: Any, alias: str) -> Any:
 
 
 class _UnstorableError(NoRetry):
-    """Another attempt would repeat the work of the task, and return the same kind of value."""
+    """The task's return value cannot be stored.
+
+    A retry would only repeat the work and return the same kind of value.
+    """
 
 
 def _storable(ctx: RunContext, value: Any) -> Any:
@@ -103,6 +110,9 @@ def _storable(ctx: RunContext, value: Any) -> Any:
 
 
 def _finish(sender: type, result: Any, status: Any) -> None:
-    """A receiver that raises cannot change the outcome. Django logs its error."""
+    """Sets the task's final status, and sends `task_finished`.
+
+    Django logs a receiver's error, which cannot change the outcome.
+    """
     task_results.change(result, status=status, finished_at=timezone.now())
     send("task_finished", sender, result, robust=True)

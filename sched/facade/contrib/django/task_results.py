@@ -1,7 +1,8 @@
 """Converts between the tasks of `django.tasks` and Rota's jobs.
 
-A job has the arguments `args` and `kwargs` of its task, and `task` with the facts that history does not keep. Its handler is named
-after the task's path. Only tasks that this process has imported are known, so the store cannot make it import or call anything else.
+A job has three arguments: the task's `args`, its `kwargs`, and `task`, with details that Rota's history does not keep.
+The handler is named after the task's import path. Only tasks that this process has imported are known, so data in the
+store cannot make the process import or call anything else.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def remember(task: Any) -> str:
 
 
 def call_of(result: Any, queue: str) -> Call:
-    """The call of a task that is being enqueued to a queue of Rota."""
+    """Returns the Rota call for a task that is being enqueued."""
     task = result.task
     facts = {"enqueued_at": aware(result.enqueued_at).isoformat(), "backend": result.backend}
     if task.run_after is not None:
@@ -52,7 +53,7 @@ def call_of(result: Any, queue: str) -> Call:
 
 
 def aware(time: datetime) -> datetime:
-    """Without USE_TZ, Django's times are in its default zone."""
+    """Makes a time aware. Without USE_TZ, Django's times are naive and in its default zone."""
     return time if timezone.is_aware(time) else timezone.make_aware(time, timezone.get_default_timezone())
 
 
@@ -62,13 +63,21 @@ def local(time: datetime) -> datetime:
 
 
 def _time(text: str | None, earliest: str | None = None) -> datetime | None:
-    """The clock of the host that has enqueued a task can be ahead of the store's, but no task starts before it exists."""
+    """Parses a time from the store, and raises it to `earliest` if it is earlier.
+
+    The clock of the enqueuing host can be ahead of the store's, and a task must not appear to start before it was
+    enqueued.
+    """
     return None if text is None else local(max(map(datetime.fromisoformat, (text, earliest or text))))
 
 
 @transaction(reads=True)
 def find(store: Store, job_id: str, kinds: tuple[RowKind, ...] = _KINDS, tick: str | None = None) -> Steps[Row | None]:
-    """The row of a job. It looks in the order in which jobs move, and twice, because a retry or redrive can move one back."""
+    """Returns a job's row from the first table that has it.
+
+    Searches the tables in the order in which jobs move through them, and twice, because a retry or a redrive can move
+    the job back meanwhile.
+    """
     for kind in kinds * 2:
         for row in (yield from store.find(kind, Filter(jobs=[job_id], tick=tick, limit=1)).steps()).rows:
             return _decoded(row)
@@ -76,14 +85,14 @@ def find(store: Store, job_id: str, kinds: tuple[RowKind, ...] = _KINDS, tick: s
 
 
 def _decoded(row: Row) -> Row:
-    """Django's connections to Postgres return JSON as text."""
+    """Parses the JSON columns of a row, which Django's Postgres connections return as text."""
     if not isinstance(row["args"], str):
         return row
     return row | {name: json.loads(row[name]) for name in ("args", "errors", "result") if row.get(name) is not None}
 
 
 def result_of(task: Any, row: Row, backend: str) -> Any:
-    """The TaskResult for the row of a job or run. `task` has the function."""
+    """Builds the TaskResult for the row of a job or run. `task` is the declared task, which supplies the function."""
     facts, status = row["args"].get("task") or {}, _status(row)
     backend, queue = facts.get("backend", backend), facts.get("queue_name", row["queue"])
     failed = {each.get("attempt"): each for each in row.get("errors") or () if not each.get("interruption")}
@@ -123,7 +132,10 @@ def _status(row: Row) -> Any:
 
 
 def _errors(row: Row, status: Any) -> list[Any]:
-    """The errors of the attempts. A task that has failed without raising one gets Rota's reason."""
+    """Returns the errors of the attempts.
+
+    If the task failed without raising an exception, Rota's reason is added as an error.
+    """
     raised = [each for each in row.get("errors") or () if not each.get("interruption")]
     errors = [
         base.TaskError(exception_class_path=each.get("class", "rota.RunFailed"), traceback=_traceback(each))

@@ -1,6 +1,7 @@
 """The modules of `django.tasks`, from Django 6 or from the backport `django-tasks`.
 
-A project on Django 6 can have both, and its code may import either. So signals go to both, and errors belong to both.
+A project on Django 6 can have both packages, and its code may import either. So Rota sends the signals of both, and
+raises errors that inherit from the classes of both.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ def _modules(name: str) -> list[Any]:
 
 
 def _error(name: str) -> Any:
-    """An error that is caught as that of each package. The backport adds `Error` to some names."""
+    """Returns an exception class that inherits from each package's class of this name.
+
+    The backport adds `Error` to some names.
+    """
     kinds = tuple(getattr(each, name, None) or getattr(each, f"{name}Error") for each in _modules("exceptions"))
     return type(name, kinds, {"__module__": __name__}) if len(kinds) > 1 else kinds[0]
 

@@ -48,7 +48,8 @@ class Sandbox(testing.Sandbox):
         app: the app whose jobs to run. Default: that of ROTA["APP"], with the handlers and tasks of all installed apps.
         start: the time at the beginning. Default: now.
         limits: False switches off the limits of the handlers.
-        eager: True runs each job as soon as its submit has committed. In a TestCase, the end of the outermost `atomic` counts as that.
+        eager: True runs each job as soon as its submit has committed. In a TestCase, the end of the outermost `atomic`
+            block counts as the commit.
     """
 
     def __init__(
@@ -60,9 +61,12 @@ class Sandbox(testing.Sandbox):
             project.add_tasks(app)
         self._database = connections[config.store_alias() or DEFAULT_DB_ALIAS]
         self._uncommitted: list[list[str]] = []
-        """For each request in Django's open transaction, the statements that undo it."""
+        """For each store request made during Django's open transaction, the statements that undo the request."""
         self._savepoints: dict[str, int] = {}
-        """The number of requests before each savepoint. One from before the sandbox has none."""
+        """The length of `_uncommitted` at each savepoint.
+
+        A savepoint from before the sandbox was opened has no entry.
+        """
         self._patches = ExitStack()
         self._due = False
         """Whether an eager sandbox has jobs that wait for the end of Django's transaction."""
@@ -83,12 +87,12 @@ class Sandbox(testing.Sandbox):
             self._patches.enter_context(mock.patch.object(owner, name, partial(wrapper, getattr(owner, name))))
 
     def close(self) -> None:
-        """Leaves the hooks of the worker, and removes the store."""
+        """Exits the app's `around_worker` hooks, and deletes the store."""
         self._patches.close()
         super().close()
 
     def run_due(self) -> list[Ran]:
-        """Runs everything that is due now, and what it submits. Returns the attempts."""
+        """Runs all jobs that are due now, including the due jobs that those submit. Returns the attempts."""
         if borrowed.in_event_loop():
             raise UsageError(
                 "handlers cannot use Django's database in the event loop of an async test: await sync_to_async(sandbox.run_due)()"
@@ -120,7 +124,10 @@ class Sandbox(testing.Sandbox):
         return undo_log.recorded(txn, log)
 
     def _change(self, request: Callable[..., Transaction[Any]], target: str, change: object) -> Transaction[Any]:
-        """As in production, other changes do not join Django's transaction."""
+        """Records an update or a cancel, so that a rollback undoes it.
+
+        As in production, other changes do not join Django's transaction.
+        """
         return self._record(request, target, change) if isinstance(change, Update | Cancel) else request(target, change)
 
     def _save(self, save: Callable[[], str]) -> str:
@@ -152,7 +159,10 @@ class Sandbox(testing.Sandbox):
             raise WriteFailed(None) from error
 
     def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:
-        """Lets the test's thread serve the ORM's async methods, because only its connection sees the data of a TestCase."""
+        """Runs a coroutine so that the ORM's async methods execute in the test's thread.
+
+        Only that thread's connection sees the data of a TestCase.
+        """
         run = super()._await
         if borrowed.in_event_loop():
             return run(coroutine, variables)
@@ -180,7 +190,10 @@ class Sandbox(testing.Sandbox):
 
 
 def _outcome(function: Callable[..., Any], *args: Any) -> tuple[Any, BaseException | None]:
-    """SystemExit and CancelledError of a handler must not reach the event loop of `async_to_sync`."""
+    """Returns a function's value or its error.
+
+    A handler's SystemExit or CancelledError must not reach the event loop of `async_to_sync`.
+    """
     try:
         return function(*args), None
     except BaseException as error:  # noqa: BLE001 - the caller raises it

@@ -1,8 +1,9 @@
-"""Loads apps in the processes of a worker: `rota.contrib.django.worker:shop.jobs:app` is the app `shop.jobs:app` with Django set up.
+"""Loads apps in a worker's processes, with Django set up.
 
-`rota.contrib.django.worker:app` is the app of the project, as the setting `ROTA` names it, together with those of its installed apps.
+`rota.contrib.django.worker:shop.jobs:app` is the app `shop.jobs:app`. `rota.contrib.django.worker:app` is the app that
+the setting `ROTA` names, combined with the Rota apps of the installed Django apps.
 
-`manage.py rota worker` uses this module. Each process of a worker imports it, also those of isolated handlers.
+`manage.py rota worker` uses this module. Each process of a worker imports it, including those of isolated handlers.
 """
 
 from __future__ import annotations
@@ -36,19 +37,20 @@ if not apps.ready:  # a second setup would undo what the project has added to it
 
 @cache
 def __getattr__(reference: str) -> App:
-    """Loads an app, and gives its runs what Django gives a request."""
+    """Loads an app, and adds hooks that set up and clean up around each run, as Django does around a request."""
     if ":" not in reference and reference != "app":
         raise AttributeError(reference)
     app = project.load(None if reference == "app" else reference)
     for each in app.apps:
         each.run_hooks.insert(0, Hook(as_request, "around_run", "ctx"))  # outermost, as other hooks may use caches
         for handler in each.handlers.values():
-            handler.thread_hook = handler.thread_hook if handler.hosted else own_connections  # a host closes its own
+            # Celery closes the connections of its tasks itself.
+            handler.thread_hook = handler.thread_hook if handler.hosted else own_connections
     prepare_connections()
     return app
 
 
-# Each run gets what Django gives a request. Each run has a thread, in which the ORM works, also for an async handler.
+# The setup and cleanup around a run. Each run has a thread in which the ORM works, even if the handler is async.
 # Languages, time zones and URL configurations need no reset, because they are context variables, and each run has its own.
 
 _RESET = """reset session authorization; reset role; reset all; close all; unlisten *; discard temp;
@@ -56,7 +58,7 @@ select pg_advisory_unlock_all()"""
 
 
 def prepare_connections() -> None:
-    """Closes the connections that the project has opened while it was imported, and lets Django's pools reset theirs."""
+    """Closes the connections opened during the project's import, and makes Django's pools reset returned sessions."""
     for connection in connections.all(initialized_only=True):
         if not connection.in_atomic_block:
             connection.close()
@@ -70,7 +72,10 @@ def prepare_connections() -> None:
 
 
 def _reset_pooled(wrapper: Any, users: Callable[[Any], None] | None, connection: Any) -> None:
-    """A pool calls this for each connection that any thread returns."""
+    """Resets the session of a connection that returns to the pool.
+
+    Then calls the project's own reset function, `users`.
+    """
     connection.autocommit = True
     connection.execute(_RESET)
     wrapper._configure_connection(connection)  # noqa: SLF001 - the pool calls it only for a new connection
@@ -79,7 +84,7 @@ def _reset_pooled(wrapper: Any, users: Callable[[Any], None] | None, connection:
 
 
 def as_request(_: Context) -> Iterator[None]:
-    """Sets and closes what lives in context variables."""
+    """Sets the script prefix before a run and closes the caches after it, as Django does for a request."""
     set_script_prefix(settings.FORCE_SCRIPT_NAME or "/")
     try:
         yield
@@ -89,7 +94,10 @@ def as_request(_: Context) -> Iterator[None]:
 
 @contextmanager
 def own_connections() -> Iterator[None]:
-    """Closes this thread's broken and old connections before and after a run. Those that stay open begin anew."""
+    """Closes this thread's broken and expired connections before and after a run.
+
+    Resets the connections that stay open.
+    """
     Atomic.in_worker = True
     db.close_old_connections()
     try:
@@ -100,14 +108,17 @@ def own_connections() -> Iterator[None]:
 
 
 def close_in_helper() -> None:
-    """Closes the connections of a thread that a run has only borrowed."""
+    """Closes the connections of a helper thread that a run has used only temporarily."""
     for used in connections.all(initialized_only=True):
         used.close_at = -math.inf
         _replace(used)
 
 
 def _replace(used: Any) -> None:
-    """Django's object for a connection has state, too: its log of queries, and the schema of django-tenants."""
+    """Replaces Django's wrapper of a connection, and keeps the underlying connection if possible.
+
+    The wrapper has state, too, such as its query log and the schema of django-tenants.
+    """
     del connections[used.alias]
     try:
         with used.wrap_database_errors:
@@ -120,7 +131,10 @@ def _replace(used: Any) -> None:
 
 
 def _keep(used: Any) -> bool:
-    """Resets the session of a connection that this thread keeps for a later run. Returns False if it does not keep it."""
+    """Resets a connection's session, and moves the connection to a new wrapper for this thread's next run.
+
+    Returns False if the connection should be closed instead.
+    """
     used.close_if_unusable_or_obsolete()
     if used.connection is None or used.settings_dict["OPTIONS"].get("pool"):
         return False

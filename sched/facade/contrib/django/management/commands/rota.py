@@ -23,7 +23,7 @@ LOADING = ("worker", "dev", "apply")
 """The commands that load an app."""
 APP = re.compile(r"[A-Za-z_][\w.]*:[A-Za-z_]\w*")
 _VARIABLES = {"traceback": "ROTA_DEBUG", "no_color": "NO_COLOR", "force_color": "FORCE_COLOR"}
-"""The environment variable that does what each of Django's options says."""
+"""The environment variable that corresponds to each of Django's common options."""
 
 
 class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
@@ -31,7 +31,7 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
     requires_system_checks = ()
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
-        """Takes everything as it is."""
+        """Collects all arguments unparsed, because Rota's own command line parses them."""
         parser.add_argument("words", nargs=argparse.REMAINDER, metavar="...", help="the command and its options")
         parser.add_argument("--skip-checks", action="store_true", help=argparse.SUPPRESS)
 
@@ -62,7 +62,10 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
 
 
 def _without_common_options(words: list[str]) -> tuple[argparse.Namespace, list[str]]:
-    """Takes out the options of all Django's commands. Django itself has already applied `--settings` and `--pythonpath`."""
+    """Separates the options that all Django commands share from Rota's arguments.
+
+    Django has already applied `--settings` and `--pythonpath`.
+    """
     parser = argparse.ArgumentParser("manage.py rota", add_help=False, allow_abbrev=False)
     parser.add_argument("-v", "--verbosity", choices="0123")
     for name in ("--settings", "--pythonpath"):
