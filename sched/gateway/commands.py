@@ -1,4 +1,4 @@
-"""Parses the commands that services publish to `rota.submit`, and builds the answers. Pure."""
+"""Parses the commands that services publish to the exchange `rota.submit`, and builds the answers. It does no I/O."""
 
 from __future__ import annotations
 
@@ -69,9 +69,12 @@ SERVER_NAMED = "amq.gen-"
 
 
 class SubmitCommand(NamedTuple):
-    """A `job.submit` command. `scope` separates the keys of different senders. `user` is "" if the message does not name one.
+    """A parsed `job.submit` command.
 
-    job_id: the id of the job, if its key does not tell a copy of the message from a new submit.
+    scope: separates the idempotency keys of different senders.
+    user: the sender's RabbitMQ user, or "" if the message names none.
+    job_id: an id derived from the message, for on_conflict=keep or replace. In those modes, the key alone cannot
+        distinguish a redelivery from a new submit.
     """
 
     submission: Submission
@@ -82,7 +85,7 @@ class SubmitCommand(NamedTuple):
 
     @property
     def handlers(self) -> set[str]:
-        """The handlers of the job and of its new members."""
+        """The handlers of the job and of the new jobs in its `needs`, recursively."""
         found = [self.submission]
         for each in found:
             found.extend(member for member in each.needs or () if isinstance(member, Submission))
@@ -90,9 +93,10 @@ class SubmitCommand(NamedTuple):
 
 
 Command = SubmitCommand | Callable[["Store"], "Plan[dict[str, Any]]"]
-"""A submit, or a function that returns the plan of any other command.
+"""A parsed command: a submit, or else a function that returns the command's plan.
 
-Submits are stored in batches. The plan returns the answer.
+Submits are data, so that they can be stored in batches. A plan is a generator that yields store transactions, and
+returns the answer.
 """
 
 
@@ -127,7 +131,8 @@ def read(delivery: Delivery, login: str = "") -> Command:
 def answerable(reply_to: object, user: str) -> bool:
     """Whether Rota may send an answer to this queue.
 
-    It has to belong to the sender, because schedulers can write to every queue.
+    The queue has to belong to the sender. Otherwise a sender could write to any queue through the schedulers, which
+    have that permission.
     """
     if not isinstance(reply_to, str) or reply_to.startswith(OWN):
         return False
@@ -163,7 +168,10 @@ def _read_submit(body: dict[str, Any], delivery: Delivery, user: str) -> SubmitC
 
 
 def _submission(body: dict[str, Any], user: str, depth: int = 0) -> Submission:
-    """Reads a job with its members. They need no keys, because a copy of the message stops at the key of the job."""
+    """Parses a job and the jobs in its `needs`.
+
+    Those need no keys, because the outer job's key already detects a duplicate message.
+    """
     options: Any = {name: body[name] for name in Options.__optional_keys__ if name in body}
     if body.get("on_conflict") == "replace" and not user:
         raise Refused(
@@ -192,7 +200,10 @@ def _at_member(n: int) -> Iterator[None]:
 
 
 def _job_id(body: dict[str, Any], delivery: Delivery, user: str) -> str:
-    """The id of a job that keeps or replaces others. It is the same for each copy of the message, and no sender can choose it."""
+    """Derives the job id for on_conflict=keep or replace.
+
+    Each copy of the message gives the same id, and no sender can choose it.
+    """
     mode, message_id = body["on_conflict"], delivery.properties.message_id
     if not (message_id and body.get("key")):
         raise UsageError(
@@ -308,7 +319,10 @@ _READERS: dict[str, Callable[[dict[str, Any], Delivery, str], Command]] = {
 
 
 def job_of(command: SubmitCommand, known: Mapping[str, HandlerRow]) -> NewJob:
-    """Returns the job to store. Raises as `unambiguous` for the handler's name, and UsageError for invalid arguments."""
+    """Returns the job to store.
+
+    Raises the errors of `unambiguous` for the handler's name, and UsageError for invalid arguments.
+    """
     call, options = _resolved(command.submission, known)
     with following(command.trace):
         job = new_job(call, command.submission.when, scope=command.scope, submitter=command.user, **options)
@@ -316,7 +330,11 @@ def job_of(command: SubmitCommand, known: Mapping[str, HandlerRow]) -> NewJob:
 
 
 def _resolved(submission: Submission, known: Mapping[str, HandlerRow]) -> tuple[Call, Options]:
-    """The call with the name and queue of its announced handler, and the options with such calls for the members."""
+    """Resolves a submission against the handlers that workers have announced.
+
+    Returns the call with its handler's name and queue, and the options with the jobs in `needs` resolved in the same
+    way.
+    """
     call = submission.call
     if CHECKSUM in (submission.options.get("meta") or {}):
         raise UsageError(f"meta has the key {CHECKSUM}, which only Rota sets: use another one")
@@ -378,8 +396,8 @@ def refused(error: RotaError) -> dict[str, Any]:
 def reply(delivery: Delivery, answer: Mapping[str, Any], login: str = "") -> Outgoing | None:
     """Returns the message that answers a delivery. None if the sender wants no answer, or named a queue that it does not own.
 
-    The message is mandatory, so that a missing reply queue is noticed. The exception is a direct reply-to: RabbitMQ 3.10 returns
-    such a message even if it was delivered.
+    The message is mandatory, so that a missing reply queue is noticed. A direct reply-to is not mandatory, because
+    RabbitMQ 3.10 returns such a message even if it was delivered.
     """
     request = delivery.properties
     if not request.reply_to or not answerable(request.reply_to, sender(request, login) or ""):

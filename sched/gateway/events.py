@@ -27,12 +27,15 @@ log = logging.getLogger(__name__)
 
 
 async def publish_events(store: Store, link: AsyncLink, publisher: Publisher, member: int) -> None:
-    """Publishes the events that wait in the store, in order, unless another scheduler has to do it."""
+    """Publishes the events that wait in the store, in order.
+
+    Does nothing if another scheduler is responsible for them.
+    """
     published: list[int] = []
     while publisher.up and (events := await link.run(store.next_events(member, published))):
         outcomes = await asyncio.gather(*(_publish(publisher, event) for event in events))
         published = [event.number for event, sent in zip(events, outcomes, strict=True) if sent is not Publish.UNKNOWN]
-        if refused := outcomes.count(Publish.NACKED):  # another try would only repeat them for the other queues
+        if refused := outcomes.count(Publish.NACKED):  # no retry, which would duplicate them in the other queues
             log.warning("%s events: a queue that is bound to %s is full and has refused them", refused, EVENTS)
 
 

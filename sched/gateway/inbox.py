@@ -2,8 +2,8 @@
 
 While an inbox works on a batch, new messages collect for the next one. It acknowledges each message after the store's commit.
 
-- If the store is away, the inbox keeps the batch and retries. It returns the batch to the queue before the broker's ack timeout
-  expires.
+- If the store is unreachable, the inbox keeps the batch and retries. It returns the batch to the queue before the
+  broker's ack timeout expires.
 - If the broker's channel closes, the inbox drops the batch, because the broker delivers the messages again.
 """
 
@@ -51,7 +51,7 @@ class Locked(RotaError):  # noqa: N818 - not an error
 class Inbox(ABC):
     """Consumes `queue` and passes one batch at a time to `flush`. Use it only in the event loop.
 
-    longest_hold: the longest time that a delivery is held while the store is away, in seconds.
+    longest_hold: the longest time that a delivery stays unacknowledged while the store is unreachable, in seconds.
     """
 
     queue: ClassVar[str]
@@ -111,11 +111,11 @@ class Inbox(ABC):
     ) -> T:
         """Runs a transaction, and retries it until the store answers.
 
-        again: the transaction to use after an attempt with an unknown outcome.
+        again: the transaction to use after a try with an unknown outcome.
         lock_waits: if false, raise Locked instead of waiting for a lock, unless an earlier try has an unknown outcome.
 
-        Raises Void if the epoch of `delivery` has ended meanwhile, or if its batch has been held for too long. Raises all errors
-        of the store except Unreachable.
+        Raises Void if the channel of `delivery` has closed meanwhile, or if its batch has been unacknowledged for too
+        long. Raises all errors of the store except Unreachable.
         """
         backoff, repeated = Backoff(), False
         while True:
@@ -129,7 +129,7 @@ class Inbox(ABC):
                     log.warning("%s: keeping the batch until the store is back; %s", self.queue, error)
                 repeated = True
             await self._pause(backoff, delivery)
-            # The batch has already waited for the previous one, which can take just as long. So each gets half of the time.
+            # This batch may already have waited just as long for the previous batch. So each gets half of the time.
             if time.monotonic() - self._began > self._longest_hold / 2:
                 raise Void("the store has been away for too long")
 

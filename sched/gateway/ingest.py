@@ -1,10 +1,11 @@
 """Receives the commands that services publish to `rota.submit`, and carries them out.
 
-All submits of a batch are stored with one statement, except that a job with members has a transaction of its own. A message is
-acknowledged only after the store's commit. If it is delivered again, its key prevents a second effect.
+All submits of a batch are stored with one statement, except that a job with `needs` has a transaction of its own. A
+message is acknowledged only after the store's commit. If it is delivered again, its idempotency key prevents a second
+effect.
 
-A failed command does not affect the others. Its sender gets the reason as the answer. Without a usable `reply_to`, the command is
-parked.
+A failed command does not affect the others. Its sender gets the reason as the answer. Without a usable `reply_to`, the
+command is *parked*: it moves to a queue in which an operator can inspect and replay it (`rota parked`).
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ class Ingest(Inbox):
 
     queue = COMMAND_QUEUE
     after: asyncio.Event | None = None
-    """An event for which the first batch waits."""
+    """If this is given, no batch is processed until the event is set."""
 
     async def flush(self, batch: list[Delivery]) -> None:
         """Carries out a batch in its order: successive submits in one statement, up to 16 MiB, and the other commands one by one."""
@@ -56,7 +57,8 @@ class Ingest(Inbox):
         for delivery in batch:
             await asyncio.sleep(0)  # lets the event loop dispatch runs in between
             size += len(delivery.body)
-            if size > HIGHEST_LIMIT or delivery.properties.type != "job.submit":  # it may be about one of these jobs
+            # Store the earlier submits first, because another command may refer to their jobs.
+            if size > HIGHEST_LIMIT or delivery.properties.type != "job.submit":
                 await self._submit(submits)
                 size = len(delivery.body)
             command = None
@@ -74,7 +76,10 @@ class Ingest(Inbox):
 
     @contextmanager
     def _alone(self, delivery: Delivery) -> Iterator[None]:
-        """Rejects a message if anything goes wrong with it, so that the other messages continue."""
+        """Rejects the message if the block fails, so that the rest of the batch continues.
+
+        Void and Unreachable pass through.
+        """
         try:
             yield
         except (Void, Unreachable):
@@ -102,7 +107,10 @@ class Ingest(Inbox):
         await self._keep_each(jobs)
 
     async def _keep_each(self, jobs: Sequence[tuple[Delivery, NewJob]]) -> None:
-        """Stores jobs together, or else one by one. A job whose order key is locked waits without holding up other keys."""
+        """Stores jobs in one transaction, or one by one if that fails.
+
+        A job whose order key is locked waits in the background, so that it does not delay jobs with other keys.
+        """
         jobs = [each for each in jobs if not self._joins_waiting(*each)]
         try:
             await self._keep(jobs)
@@ -124,13 +132,13 @@ class Ingest(Inbox):
         return True
 
     def _joins_waiting(self, delivery: Delivery, job: NewJob) -> bool:
-        """Puts a job behind the submits that wait for the lock of its order key, if there are any."""
+        """Queues a job behind the submits that wait for the lock of its order key. Returns False if there are none."""
         if (waiting := self._locked_out.get(job.order_key or job.id)) is not None:
             waiting.append((delivery, job))
         return waiting is not None
 
     async def _keep_later(self, order_key: str) -> None:
-        """Stores the waiting submits of an order key once it is free. Meanwhile, the other commands go on."""
+        """Stores the waiting submits of an order key once its lock is free. The other commands continue meanwhile."""
         waiting = self._locked_out[order_key]
         try:
             while waiting:
@@ -144,7 +152,10 @@ class Ingest(Inbox):
 
     @cached_property
     def _locked_out(self) -> dict[str, deque[tuple[Delivery, NewJob]]]:
-        """The submits that wait for the lock of each order key. A job of which only members have one waits under its id."""
+        """The submits that wait for a lock, by order key.
+
+        If only the jobs in its `needs` have order keys, a job is listed by its id.
+        """
         return {}
 
     async def _submit_with_members(self, delivery: Delivery, command: SubmitCommand) -> None:
@@ -157,7 +168,7 @@ class Ingest(Inbox):
         if not jobs:
             return
         new, submit = [job for _, job in jobs], partial(submit_jobs, self._store)
-        # With keep and replace, only the job's id shows that a copy of the message came before.
+        # With keep and replace, only the job's id reveals that a copy of the message was stored before.
         first = submit(new, repeated=any(job.on_conflict != "refuse" for job in new))
         again = submit(new, repeated=True)
         ordered = any(each.order_key for job in new for each in job.family)
@@ -169,13 +180,16 @@ class Ingest(Inbox):
                 self._settle(delivery, commands.stored(answer))
 
     async def _follow(self, plan: Plan[Any], delivery: Delivery) -> Any:
-        """Runs a plan, with the same retries as for a batch. Skips the pauses of the plan, because other commands are waiting."""
+        """Runs a command's plan: a generator that yields transactions and pauses.
+
+        Retries each transaction as for a batch, and skips the pauses, because other commands are waiting.
+        """
         order: Any = next(plan)
         try:
             while True:
                 try:
                     answer = None if isinstance(order, float) else await self.patiently(order, delivery)
-                except Refused as error:  # for example, of one run among several
+                except Refused as error:  # for example, the refusal of one run among several
                     order = plan.throw(error)
                 else:
                     order = plan.send(answer)

@@ -1,7 +1,8 @@
 """Empties the queue `rota.submit`, in which commands waited before version 0.1.0, and then deletes it.
 
-Every member moves the bindings of that queue to `rota.commands` when it connects (`topology.entrance`), so no new command arrives
-there. A scheduler consumes the rest like any other commands: it acknowledges each one after the store's commit.
+Every scheduler and worker moves the old queue's bindings to `rota.commands` when it connects (`topology.entrance`), so
+no new command arrives there. A scheduler consumes the remaining commands like any others: it acknowledges each one
+after the store's commit.
 
 - The scheduler uses a connection of its own for this. If another scheduler deletes the queue meanwhile, only that connection ends.
 - Quorum queues have no `if-empty`. So the scheduler deletes the queue only after it has seen neither a message nor a consumer.
@@ -32,13 +33,13 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 POLL_SECONDS = 0.1
-"""The pause between two looks at the queue while the scheduler consumes it."""
+"""The pause between two checks of the queue's length while the scheduler consumes it."""
 RETRY_SECONDS = 60.0
-"""The longest pause between two tries to retire the queue."""
+"""The longest pause between two tries to empty and delete the queue."""
 HEAD_START = 30.0
 """The longest time that new commands wait for the old ones, in seconds."""
 JOINING = timedelta(minutes=1)
-"""A scheduler may store the jobs of old commands up to this long before it has joined."""
+"""A scheduler may store jobs from old commands up to this long before its start is recorded in the store."""
 MAYBE_DONE = (
     f"it waited in the old queue {OLD_COMMAND_QUEUE}, and may be a copy of a command that was carried out earlier: "
     "replay it only if it has never taken effect"
@@ -79,7 +80,10 @@ class OldIngest(Ingest):
 
 
 class OldQueue:
-    """Looks for the old queue whenever `connected` is set, and retires it. Use it only in the event loop."""
+    """Checks for the old queue whenever `connected` is set, and then empties and deletes it.
+
+    Use it only in the event loop.
+    """
 
     def __init__(
         self, store: Store, link: AsyncLink, broker: Broker, publisher: Publisher, *, longest_hold: float
@@ -90,7 +94,10 @@ class OldQueue:
         self.connected = asyncio.Event()
         """Set this when the publisher has connected and declared the topology."""
         self.emptied = asyncio.Event()
-        """Set when the commands from before the start are done, so that a new resume does not overtake an old pause."""
+        """Set once the old commands are done.
+
+        New commands wait for this, so that a new resume does not overtake an old pause.
+        """
 
     async def run(self) -> None:
         """Watches the queue until this is cancelled."""
@@ -115,7 +122,7 @@ class OldQueue:
             await self.connected.wait()
 
     async def _retire(self) -> None:
-        """Empties the queue until it can be deleted, which other consumers prevent."""
+        """Empties the queue and deletes it. Keeps trying while other consumers prevent the deletion."""
         backoff = Backoff(1.0, RETRY_SECONDS)
         while (depth := await self._publisher.passive(OLD_COMMAND_QUEUE)) is not None:
             if depth.messages:

@@ -39,7 +39,10 @@ if TYPE_CHECKING:
 
 TIMEOUT = 30.0
 _GRACE = 2.0
-"""The wait for a copy of a command whose exchange was missing, in seconds. It can exceed the timeout, so that its fate is known."""
+"""The seconds to wait for a command that is resent after its exchange was missing.
+
+This wait may overrun the timeout, so that the client learns whether RabbitMQ took the command.
+"""
 _VARIABLES = ("ROTA_BROKER", "ROTA_BROKER_PASSWORD", "ROTA_NAMESPACE")
 
 
@@ -76,7 +79,8 @@ class BrokerClient:
         Args:
             broker_url: the URL of RabbitMQ. Default: ROTA_BROKER. A URL that names only a user gets ROTA_BROKER_PASSWORD.
             namespace: the namespace of the store. Default: ROTA_NAMESPACE.
-            app_id: the name of your application. Each RabbitMQ user has its own keys, and so has each application of a user.
+            app_id: the name of your application. Idempotency keys are separate for each RabbitMQ user, and for each
+                application of a user.
             timeout: the time after which a request without an answer raises Unreachable. Until then, the client tries to connect, and
                 waits for a missing exchange.
 
@@ -138,13 +142,13 @@ class BrokerClient:
     ) -> Cancelled:
         """Cancels a job and its runs that have not started, or a single run.
 
-        If the job has already ended, `nothing` is true in the result. It can also be true after a reconnect, if the first copy of the
-        request has done the work.
+        If the job has already ended, `nothing` is true in the result. `nothing` can also be true after a reconnect, if
+        the first copy of the request has already cancelled the job.
 
         Args:
             target: the result of `submit`, the job's full id or its name. `JOB@TIME` cancels a single run.
             running: also stop runs that are running.
-            members: also cancel the jobs that it needs, and theirs, if the user may change them.
+            members: also cancel the jobs in its `needs`, recursively, if the user may change them.
             reason: a text for the history of the job.
 
         Raises:
@@ -181,16 +185,18 @@ class BrokerClient:
     ) -> Events:
         """Follows events. Read them with `async for`. With `async with`, the subscription begins before the first read.
 
-        An event is done when the loop asks for the next one, or when `async with` ends without an exception. Under a name, any other
-        event arrives again. If the connection breaks, the loop waits until RabbitMQ is back.
+        An event is acknowledged when the loop asks for the next one, or when `async with` ends without an exception.
+        With `name`, an unacknowledged event is delivered again. If the connection breaks, the loop waits until RabbitMQ
+        is back.
 
         Args:
             types: only events of these types. Default: all that are switched on.
             queue: only events of this queue.
             handler: only events of this handler.
-            name: keeps the events in RabbitMQ while nobody reads them, in the queue `rota.events.reader.NAME`. A name with a dot, such as
-                `shop.events`, is a queue that an operator has created and bound. Readers of one name share its events, so they need
-                the same filters. Without a name, you get only the events that happen while you are connected.
+            name: keeps the events in RabbitMQ while no reader is connected, in the queue `rota.events.reader.NAME`. A
+                name with a dot, such as `shop.events`, is a queue that an operator has created and bound. Readers of
+                one name share its events, so they need the same filters. Without a name, you get only the events that
+                happen while you are connected.
 
         Raises:
             UsageError: a type, a filter or the name is invalid.
@@ -232,7 +238,7 @@ class BrokerClient:
 
 
 class _Errand:
-    """Sends one command until it has an answer, and remembers how far its copies have come."""
+    """Sends one command until it is answered, and tracks whether RabbitMQ has received or confirmed any copy."""
 
     def __init__(self, address: BrokerAddress, request: Request) -> None:
         self._address = address
@@ -243,7 +249,7 @@ class _Errand:
         self._timer = asyncio.timeout(None)
         self._deadline = self._grace = 0.0
         self._obstacle = ""
-        """The reason for a timeout at this moment."""
+        """The explanation that the error gives if the request times out now."""
 
     async def run(self, dialer: Dialer, command: Outgoing, seconds: float) -> bytes:
         self._unreachable("it does not answer")
@@ -265,7 +271,11 @@ class _Errand:
         raise self._failed(Unreachable("the client was closed before the answer came"))
 
     async def _try(self, session: Session, command: Outgoing) -> bytes | None:
-        """Returns None if another try may succeed, because a scheduler that is just starting declares the exchange."""
+        """Sends the command once, and returns the answer.
+
+        Returns None if the exchange is missing or not bound yet. Another try may then succeed, because a starting
+        scheduler declares the exchange.
+        """
         address, exchange = self._address, self._names.outward(SUBMIT)
         before, self._sent = self._sent, True
         self._obstacle = f"the broker {address.masked} does not confirm the command. It may be short of memory or disk"
@@ -316,7 +326,7 @@ class _Errand:
         self._obstacle = f"the broker {self._address.masked} cannot be reached: {reason}"
 
     def _failed(self, error: RotaError, *, late: bool = False) -> RotaError:
-        """Adds what is known about the job to an error."""
+        """Extends an error to say whether the command may have taken effect, and how to repeat it safely."""
         effect, remedy = self._request.effect, self._request.remedy
         if self._confirmed:
             error = Unreachable(

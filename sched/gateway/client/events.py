@@ -1,4 +1,4 @@
-"""The events that `BrokerClient` follows: the other side of `gateway/events.py`."""
+"""Receives events for `BrokerClient`. `gateway/events.py` publishes them."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 class Event:
     """An event from `BrokerClient.events`.
 
-    id: identifies the event. One that arrives twice has the same id.
+    id: identifies the event. An event that arrives twice has the same id both times.
     type: what has happened, such as `run.dead`.
     subject: the run as JOB@TIME, the id of the job, or the name of the queue.
     time: when it has happened.
@@ -61,7 +61,10 @@ class EventFilter:
                 raise UsageError(f"event {quoted(each)}: use one of {', '.join(known)}")
 
     def has(self, event: Event) -> bool:
-        """A durable queue can have other bindings too, from an operator or from earlier filters."""
+        """Whether an event passes the filter.
+
+        The bindings are not enough, because a durable queue can have others, from an operator or from earlier filters.
+        """
         return (
             (not self.types or event.type in self.types)
             and self.queue in {None, event.data.get("queue")}
@@ -70,7 +73,10 @@ class EventFilter:
 
 
 class Events:
-    """A subscription to events, for one task. It has a connection of its own, so a slow reader delays no answer."""
+    """A subscription to events, for one asyncio task.
+
+    It has its own connection, so a slow reader does not delay the answers to commands.
+    """
 
     def __init__(self, address: BrokerAddress, selection: EventFilter, name: str | None, timeout: float) -> None:
         self._address = address
@@ -81,9 +87,9 @@ class Events:
         self._backoff = Backoff(0.05, 5.0)
         self._dialer: Dialer | None = None
         self._unsettled: Session | None = None
-        """The session of the event that the reader has."""
+        """The session that delivered the reader's current event, until that event is acknowledged."""
         self._owner: object = None
-        """The one who closes the subscription: `self` within `async with`, and otherwise the latest loop."""
+        """The owner, which closes the subscription: `self` in `async with`, or else the latest `async for` loop."""
 
     async def __aenter__(self) -> Self:
         await self._begin()
@@ -134,7 +140,7 @@ class Events:
         raise StopAsyncIteration
 
     async def close(self) -> None:
-        """Ends the subscription. Under a name, the event that the reader has arrives again."""
+        """Ends the subscription. If it has a name, RabbitMQ will deliver the unacknowledged event again."""
         self._unsettled = None
         if self._dialer is not None:
             await self._dialer.close()
@@ -194,7 +200,7 @@ class Events:
 
 
 def _queue(name: str | None) -> Queue | str | None:
-    """The queue of a name, as `Session.subscribe` takes it."""
+    """Returns the queue for a subscription's name: a `Queue` to declare, the name of an operator's queue, or None."""
     if name is None:
         return None
     check_text(name, "name", 200)

@@ -1,4 +1,7 @@
-"""Writes the commands of `BrokerClient` and reads their answers: the other side of `gateway/commands.py`. Pure."""
+"""Encodes the commands of `BrokerClient`, and decodes their answers, without I/O.
+
+`gateway/commands.py` is the server side.
+"""
 
 from __future__ import annotations
 
@@ -31,10 +34,10 @@ _ERRORS = {each.code: each for each in (UsageError, Refused, NotFound, Conflict,
 
 
 class Request(NamedTuple):
-    """A command. Each copy of it has the same `id`, by which a scheduler recognizes it.
+    """A command to send. Each copy of it has the same `id`, by which a scheduler recognizes a duplicate.
 
-    effect: completes "the job is ...".
-    remedy: the advice if the outcome stays unknown.
+    effect: the word for the command's effect in error messages, such as "stored" or "cancelled".
+    remedy: the advice in the error message if the outcome stays unknown.
     calls: the parts of the body that name a handler, each with its call.
     """
 
@@ -52,7 +55,10 @@ class Request(NamedTuple):
 
 
 def submit(call: Call, when: When, options: Options) -> Request:
-    """Returns a `job.submit`. Raises UsageError for everything that `Client.submit` rejects, and for what no command can hold."""
+    """Returns a `job.submit` command.
+
+    Raises UsageError for everything that `Client.submit` rejects, and for a job that a command cannot express.
+    """
     writer = _Writer()
     job, body = writer.job(call, when, options)
     if job.on_conflict != "refuse":
@@ -71,7 +77,7 @@ def submit(call: Call, when: When, options: Options) -> Request:
 
 @dataclass
 class _Writer:
-    """Writes the body for a job and its members."""
+    """Builds the body of a submit for a job and its members, the jobs in its `needs`."""
 
     calls: list[tuple[dict[str, Any], Call]] = field(default_factory=list)
     seen: set[Submission] = field(default_factory=set)
@@ -79,7 +85,8 @@ class _Writer:
     def job(self, call: Call, when: When, options: Options, depth: int = 0) -> tuple[NewJob, dict[str, Any]]:
         """Returns the job without its members, and the whole body."""
         local, own = call, options.copy()
-        if isinstance(call, Call):  # the scheduler looks up an app in the name, and the handler's own queue
+        # Only the scheduler can resolve `app.handler` and the default queue, so validate with stand-ins.
+        if isinstance(call, Call):
             if isinstance(call.handler, str) and "." in call.handler:
                 local = replace(call, handler=split_handler(call.handler)[1])
             if call.queue is None and own.get("queue") is None:
@@ -132,9 +139,10 @@ class _Writer:
 
 
 def use_full_names(request: Request, refusal: Refused) -> None:
-    """Adds the app of the call wherever a submit names a handler that several apps have. Raises any other refusal.
+    """Changes the handler names in a request to `app.handler` where the scheduler has refused them as ambiguous.
 
-    The short name comes first, because a service may declare the handler on an app of its own.
+    Raises `refusal` if it has another reason. The client tries the short name first, because a service may declare the
+    handler on an app whose name differs from that of the worker's app.
     """
     unclear = [
         (body, f"{call.app.name}.{call.handler}")

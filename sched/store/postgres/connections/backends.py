@@ -1,7 +1,10 @@
-"""Asks a Postgres server what its backends do, for the watchdog (`rota.sched.watchdog`).
+"""Queries the state of a Postgres server's backends for the watchdog (`rota.sched.watchdog`).
 
-A backend is the server's process for a session. It works for its client unless it waits for that client. A role may see and end its
-own backends, so this needs no right. Behind a pooler in transaction mode, a backend belongs to a client only for one transaction.
+The watchdog needs that state to distinguish a slow statement from a dead connection.
+
+A backend is the server's process for a session. It counts as working unless it is waiting for its client. A role may
+see and terminate its own backends, so this needs no privilege. Behind a pooler in transaction mode, a backend belongs
+to a client only for one transaction.
 """
 
 from __future__ import annotations
@@ -22,14 +25,15 @@ if TYPE_CHECKING:
 
 IDENTIFY = "select pg_backend_pid(), extract(epoch from clock_timestamp())"
 _OWN_ROLE = "set local role none"
-"""Under another role, Postgres would hide the sessions of the role that has logged in."""
+"""Switches to the login role. Under another role, Postgres would hide the login role's sessions."""
 
 
 class Backend(NamedTuple):
     """The backend of a connection.
 
-    known_at: a time of the server at which the connection had it, in seconds since 1970. Others may have the same id later.
-    lent: a pooler has lent it for one transaction.
+    known_at: a server time at which the connection had this backend, in seconds since 1970. A later backend may reuse
+        the process id.
+    lent: a pooler has lent the backend for one transaction.
     """
 
     process: int
@@ -44,7 +48,10 @@ class Backend(NamedTuple):
 
     @property
     def is_same(self) -> str:
-        """A condition for its row in pg_stat_activity. It is null if the server does not tell."""
+        """A SQL condition on pg_stat_activity that excludes a later user of the same process id.
+
+        It is null if the server hides the start time.
+        """
         return f"extract(epoch from {'xact_start' if self.lent else 'backend_start'}) <= {self.known_at + 0.001:f}"
 
 
@@ -59,7 +66,11 @@ class Backends:
         self._dial, self._borrow = dial, borrow
 
     def working(self, sessions: Sequence[Backend | None]) -> list[bool]:
-        """A connection without a backend is not waiting for a pooler's turn: this question came later, and has had its turn."""
+        """Returns for each backend whether it is working.
+
+        None stands for a connection without a backend, and counts as not working. Such a connection cannot still be
+        queued in a pooler, because this query came later and has been served.
+        """
         tests = [
             f"""exists (select from pg_stat_activity where pid = {each.process:d} and ({each.is_same}) is not false
               and coalesce(wait_event, '') not in ('ClientRead', 'ClientWrite'))"""

@@ -72,7 +72,11 @@ async def run_on_async(connection: object, txn: Transaction[T], url: str) -> T:
 
 
 def _step(connection: Borrowed, txn: Transaction[T], url: str) -> Work[T]:
-    """Errors that belong to the caller's transaction stay as they are: a conflict with another one, its time limits, its connection."""
+    """Runs `txn` inside the caller's transaction, under a savepoint unless it is that transaction's last step.
+
+    Errors that concern the caller's transaction are not converted to Rota's: a conflict with another transaction, a
+    timeout, or a lost connection.
+    """
     if connection.autocommits:
         raise UsageError(
             "connection is in autocommit mode and outside a transaction, so the job could not be part of one: "
@@ -113,7 +117,7 @@ _HOW_TO_BEGIN = {
 
 
 def _with_iso_dates(connection: Borrowed, txn: Transaction[T]) -> Work[T]:
-    """Runs the steps. The converters read times only in the style ISO, so another style of the session pauses meanwhile."""
+    """Runs the steps with DateStyle ISO, which Rota's converters require, and then restores the session's style."""
     style = connection.date_style or "ISO"
     if style.startswith("ISO"):
         return (yield from driving(connection, txn.steps()))

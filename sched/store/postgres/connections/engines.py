@@ -29,7 +29,10 @@ def async_engine(hosts: Hosts, purpose: str, size: int) -> AsyncEngine:
 
 
 def _url(hosts: Hosts) -> sa.URL:
-    """What `engine.url` shows to a handler. SQLAlchemy reads several hosts only from the query."""
+    """Returns the URL that a handler sees as `engine.url`.
+
+    Several hosts go into the query, the only place where SQLAlchemy reads them.
+    """
     query = {name: str(value) for name, value in hosts.given.items()}
     user, password, database = (query.pop(name, None) for name in ("user", "password", "dbname"))
     host = port = None
@@ -41,7 +44,7 @@ def _url(hosts: Hosts) -> sa.URL:
 
 
 def _pool(size: int) -> dict[str, Any]:
-    # With LIFO, few busy server processes do the work. That is faster than many that take turns.
+    # With LIFO, a few busy server processes do the work. That is faster than many that take turns.
     return {"pool_size": size, "max_overflow": 0, "pool_timeout": 30, "pool_use_lifo": True}
 
 

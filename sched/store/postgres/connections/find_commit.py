@@ -1,4 +1,4 @@
-"""Finds the commands in SQL text that end a transaction. Pure.
+"""Finds the commands in SQL text that end a transaction. It does no I/O.
 
 Inside a transaction block, Postgres lets no function or procedure commit. So only a statement's first words matter.
 """
@@ -26,7 +26,7 @@ def ending(text: str) -> str | None:
     """
     several, in_body = ";" in text, False
     for words in _statements(text, whole=several):
-        if in_body:  # of a function, where END does not commit
+        if in_body:  # inside a function's BEGIN ATOMIC body, where END does not commit
             in_body = words[:1] != ["end"]
         elif found := _ENDING.match(" ".join(words[:3])):
             return found[1].upper()
@@ -38,7 +38,10 @@ def ending(text: str) -> str | None:
 
 @cache
 def _token() -> re.Pattern[str]:
-    """Compiled on first use: its wide ranges of characters take 15 ms, and a sender never needs it."""
+    """Compiles the tokenizer on first use.
+
+    Its wide character ranges take 15 ms, and a process that only submits never needs it.
+    """
     return re.compile(
         rf"""(?P<comment>--[^\n\r]*) | (?P<block>/\*)
         | [eE]'(?:[^'\\]|\\.|'')*+' | '[^']*' | "[^"]*" | (?P<tag>\$(?:{_NAME})?\$).*?(?P=tag)

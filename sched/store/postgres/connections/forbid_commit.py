@@ -1,7 +1,7 @@
 """Seals the transaction of a handler, so that only Rota can end it.
 
-A sealed connection refuses `commit()` and `rollback()`, and the cursors of this module refuse SQL text that does the same. The end
-of the transaction resets the session, whatever has run in it.
+A sealed connection refuses `commit()` and `rollback()`, and the cursors of this module refuse SQL text that does the
+same. When the transaction ends, Rota always resets the session, so that no setting or lock reaches the next handler.
 """
 
 from __future__ import annotations
@@ -32,9 +32,10 @@ _HOLDERS: WeakKeyDictionary[psycopg.BaseConnection[Any], Context | None] = WeakK
 """The connections that are sealed, each with the attempt that uses it."""
 _RESET = b"""reset session authorization; reset role; reset all; close all; unlisten *; discard temp;
 select from pg_advisory_unlock_all(), pg_prepared_statement() where from_sql"""
-"""DISCARD ALL without its plans, the cached numbers of sequences and the driver's statements. Returns a row if the handler has prepared one.
+"""Resets a session like DISCARD ALL, but keeps plans, cached sequence values and the driver's prepared statements.
 
-It shares a message with the end of the transaction, so it costs no round trip, and a pooler cannot lend the session in between.
+It returns a row if the handler has prepared a statement in SQL. It is sent in one message with the commit or rollback,
+so it costs no round trip, and a pooler cannot lend the session to another client in between.
 """
 RESTORED = (
     "application_name",
@@ -44,9 +45,12 @@ RESTORED = (
     "TimeZone",
     "standard_conforming_strings",
 )
-"""A pooler sets these for each client, so a reset takes them away."""
+"""The settings that a pooler sets for each client. A reset clears them, so Rota sets them again."""
 _LONG = 4000
-"""Longer statements usually contain their data, so a cache would only keep their memory."""
+"""The length from which the check of a statement is not cached.
+
+Such statements usually contain their data, so caching would only waste memory.
+"""
 
 
 @contextmanager
@@ -76,7 +80,10 @@ def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
 
 
 def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
-    """Begins the transaction, and returns the driver's connection. BEGIN also finds connections that were closed in the pool."""
+    """Begins the transaction, and returns the driver's connection.
+
+    If BEGIN fails on a reused connection, the connection was closed while it was in the pool, and this replaces it.
+    """
     while True:
         driver: Any = connection.connection.driver_connection
         used = issubclass(driver.cursor_factory, _Checking)
@@ -85,7 +92,7 @@ def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
         try:
             if driver.proxied and _RESET not in connection.info:
                 connection.info[_RESET] = _restoring(driver)
-            if driver.prepare_threshold is None:  # see `Hosts.examine`
+            if driver.prepare_threshold is None:  # behind a pooler: see `Hosts.examine`
                 begin = partial(begin_lent, connection, driver)
                 headroom.enter(connection, begin, partial(_send, connection, driver, b"rollback"))
             else:
@@ -111,7 +118,10 @@ def _restoring(driver: Any) -> bytes:
 
 
 def _end(connection: sa.Connection, driver: Any, how: bytes) -> None:
-    """Commits or rolls back, and leaves nothing in the session. If it cannot be sure of that, it closes the connection."""
+    """Commits or rolls back, and resets the session.
+
+    If the session may not be clean, this marks the connection to be closed.
+    """
     driver.sealed, driver.committing, clean = False, how == b"commit", False
     info = {} if connection.closed or connection.invalidated else connection.info
     try:
@@ -121,7 +131,7 @@ def _end(connection: sa.Connection, driver: Any, how: bytes) -> None:
         results = _send(connection, driver, how + b"; " + _RESET + again)
         left = any(result.status == ExecStatus.FATAL_ERROR or result.ntuples for result in results)
         clean = not (left or driver._num_transactions)  # noqa: SLF001 - as above
-        if how == b"rollback":  # the driver's statements may be about tables that are gone now
+        if how == b"rollback":  # the driver's prepared statements may refer to tables that the rollback has removed
             driver._prepared.clear()  # noqa: SLF001 - as `rollback()` does
     finally:
         driver.committing = False
@@ -138,13 +148,14 @@ def _send(connection: sa.Connection, driver: Any, statements: bytes) -> list[PGr
 
 
 class _Checking:
-    """A cursor that looks at each statement before it sends it."""
+    """A cursor mixin that refuses statements which would end the transaction, or which come from another run."""
 
     connection: Any
 
     def _check(self, query: Any) -> Any:
         connection, run = self.connection, CURRENT.get()
-        if run is not None and _HOLDERS.get(connection, False) not in (run, None):  # a group belongs to all its runs
+        # A holder of None means that the connection serves a group of runs, which may all use it.
+        if run is not None and _HOLDERS.get(connection, False) not in (run, None):
             raise Refused(
                 f"run {run.idempotency_key} uses the connection of a ctx.transaction() that is not open for it, and that other runs "
                 "share: move the statement into the block, or open a connection of your own"

@@ -1,10 +1,13 @@
-"""The hosts of a store's URL. Every connection that Rota opens starts here.
+"""Chooses among the hosts in a store's URL, and follows a failover. Rota opens all its connections here.
 
-With several hosts, a new connection goes to the first one that accepts writes, and the host that did so last is tried first.
+With several hosts, a new connection goes to the first host that accepts writes. The host that last did so is tried
+first.
 
-Silence alone does not show that a server is gone: a statement may be slow. So a connection that waits asks for a *survey*, in which
-a thread tries all hosts. If another host accepts writes and this one does not, the process leaves this one. If both do, it leaves the
-one with the older timeline. That is a former primary which has not heard of the promotion, and whose commits wait for a standby.
+Silence alone does not show that a server is gone, because a statement may be slow. So a connection that has waited for
+a while requests a *survey*, in which a thread tries all hosts. If another host accepts writes and the connection's host
+does not, the process *leaves* the connection's host: it drops its connections there. If both accept writes, the process
+leaves the host with the older timeline. That host is a former primary which does not know of the promotion, and whose
+commits wait for a standby.
 """
 
 from __future__ import annotations
@@ -43,7 +46,7 @@ NEXT_HOST_SECONDS = 3
 SURVEY_SECONDS = 0.5
 """The shortest pause between two surveys."""
 TRIAL_SECONDS = 3.0
-"""The time in which a connection through a proxy has to prove that its session is its own."""
+"""The time limit for testing whether a connection through a proxy has a session of its own (`own_session.py`)."""
 POOLED_SECONDS = 60.0
 """After a failed trial, further connections to the host count as pooled for this long."""
 _DEAD_PEERS = {"keepalives_idle": 10, "keepalives_interval": 5, "keepalives_count": 3, "tcp_user_timeout": 30_000}
@@ -54,7 +57,10 @@ _ROLE = re.compile(r"(?:^|\s)-c\s*role=((?:\\.|\S)+)")
 
 
 class Hosts:
-    """The servers that a URL names. Threads can share it. Raises ValueError if hosts and ports or the timeout make no sense."""
+    """The servers that a URL names.
+
+    Threads can share it. Raises ValueError if the hosts, ports or timeout are invalid.
+    """
 
     def __init__(self, url: str) -> None:
         self.given = given = dict[str, Any](conninfo_to_dict(url))
@@ -70,7 +76,10 @@ class Hosts:
         self._seconds = _timeout(given, NEXT_HOST_SECONDS if self.several else CONNECT_SECONDS)
         self._first = 0
         self._left = [-math.inf] * len(self.places)
-        """For each host, the start of the last survey that has found a better one."""
+        """For each host, when the last survey began that found a better host.
+
+        Connections opened before then are dropped.
+        """
         self._surveyor: threading.Thread | None = None
         self._surveyed = -math.inf
         self._pooled_until = [-math.inf] * len(self.places)
@@ -113,9 +122,10 @@ class Hosts:
         raise (errors.ConnectionTimeout if late else psycopg.OperationalError)(f"no host can be used: {reasons}")
 
     def examine(self, connection: Any) -> Work[None]:
-        """Turns prepared statements off if a new connection may share its session. That marks it as pooled.
+        """Tests whether a new connection may share its session, and if so turns prepared statements off.
 
-        Each connection through a proxy has to prove that it does not, because a pooler may take the proxy's place at any time.
+        Other code recognizes a pooled connection by `prepare_threshold is None`. Each connection through a proxy is
+        tested again, because a pooler may replace the proxy at any time.
         """
         backend = Backend.of((yield from result_of(connection, IDENTIFY)))
         connection.proxied = backend.process != connection.info.backend_pid
@@ -189,7 +199,10 @@ class Hosts:
         return connection
 
     def _dial_for_check(self, host: int, deadline: float) -> Any:
-        """A former primary still knows its sessions, so the connection need not accept writes."""
+        """Opens a connection for the watchdog.
+
+        It need not accept writes, because a former primary still knows its sessions.
+        """
         return run_now(self._dial(Connection, host, "check", deadline, role=False, target_session_attrs="any"))
 
     def _borrow(self, host: int, statements: bytes) -> list[PGresult] | None:
@@ -214,7 +227,10 @@ class Hosts:
         self._surveyed = time.monotonic()
 
     def _timeline(self, host: int) -> int | None:
-        """The number of a primary's timeline, which each promotion raises. None for a primary that does not tell it."""
+        """Returns the number of a host's timeline, which each promotion raises.
+
+        Returns _NO_PRIMARY if the host is unreachable or not a primary, and None if the query for the timeline fails.
+        """
         try:
             connection = run_now(self._dial(Connection, host, "survey", math.inf, autocommit=True))
         except psycopg.Error:
@@ -232,7 +248,10 @@ class Hosts:
 
 
 def _take_role(options: dict[str, Any]) -> str | None:
-    """Takes out `-c role=NAME`, because PgBouncer refuses it at the start of a connection. Django's `assume_role` uses it."""
+    """Removes `-c role=NAME` from the options, and returns the role.
+
+    PgBouncer refuses that option at the start of a connection, but Django's `assume_role` needs it.
+    """
     if not (found := _ROLE.search(given := options.get("options", ""))):
         return None
     if rest := _ROLE.sub("", given).strip():
@@ -258,7 +277,11 @@ def _places(given: dict[str, Any]) -> list[dict[str, str]]:
 
 
 def _timeout(given: dict[str, Any], default: int) -> float:
-    """The seconds for each host. libpq reads 0 as no limit, but then a silent host would hide the others for ever."""
+    """Returns the connect timeout for each host, in seconds.
+
+    A value of 0 gives the default. libpq reads 0 as no limit, but a silent host would then keep Rota from ever trying
+    the others.
+    """
     try:
         seconds = int(float(given.get("connect_timeout") or os.environ.get("PGCONNECT_TIMEOUT") or 0))
     except (ValueError, OverflowError):
@@ -292,7 +315,10 @@ _OF_OTHER_POOLS = {
     "preparedstatementcachesize",
     "supa",
 }
-"""Options for the connection pools of other clients. Rota sizes its own pools, and notices a pooler."""
+"""Options for the connection pools of other clients, which Rota ignores.
+
+It sizes its own pools, and detects a pooler.
+"""
 
 
 def for_libpq(url: str) -> str:

@@ -5,11 +5,12 @@ asyncio connection that result is a coroutine, which the link awaits first.
 
 A link begins a transaction as session.py describes, runs its steps and commits. Some transactions run without a transaction
 block, which saves two round trips. After a deadlock or a serialization failure the link tries again, a limited number of times.
-It also creates a missing day of history. After a lost connection or a timeout the outcome is unknown. The link then raises
-Unreachable, and the caller decides whether to repeat the transaction.
+It also creates the history table for a day if that is missing. After a lost connection or a timeout the outcome is
+unknown. The link then raises Unreachable, and the caller decides whether to repeat the transaction.
 
-A proxy or a restart may close a connection between two transactions. The link then connects again. The first statement shows
-this, unless it commits on its own and must not run twice. In that case the link tests the connection before it sends the statement.
+A proxy or a restart may close a connection between two transactions. The link normally finds that out when its first
+statement fails, and then reconnects and repeats the statement. That is unsafe for a statement that commits on its own
+and must not run twice. Before such a statement, the link tests the connection if it may have been closed.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 IDLE_SECONDS = 1.0
-"""A connection that was idle for longer is tested with a round trip, because some proxies drop connections without a word."""
+"""A connection that was idle for longer is tested with a round trip, because some proxies drop connections silently."""
 _TRIES = 6
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
@@ -173,7 +174,10 @@ class _Link:
         raise AssertionError("unreachable")
 
     def _was_deposed(self) -> Work[bool]:
-        """Whether the answer came from a former primary. It answers reads at once, but lacks everything since the promotion."""
+        """Whether the last answer came from a former primary.
+
+        Such a server still answers reads, but lacks everything written since the promotion.
+        """
         if not self._hosts.several or not self._kept:
             return False
         if self._kind is AsyncConnection:
@@ -209,7 +213,10 @@ class _Link:
         return value
 
     def _in_doubt(self) -> bool:
-        """Whether the connection may be closed. A server sends nothing between two requests, except its farewell."""
+        """Whether the connection may have been closed: it has been idle for long, or has data to read.
+
+        Between two requests, a server sends data only when it closes the connection.
+        """
         if time.monotonic() - self._used_at > IDLE_SECONDS:
             return True
         return bool(self._incoming.select(0))
@@ -237,7 +244,7 @@ class _Link:
             except (psycopg.Error, OSError) as error:
                 yield from self._drop()
                 raise translate(error) from error
-            except BaseException:  # cancelled or interrupted: nobody knows yet whether its session is shared
+            except BaseException:  # cancelled or interrupted before the connection was examined and set up
                 yield from self._drop()
                 raise
         self._connection.deadline, self._connection.committing = deadline, False
@@ -290,7 +297,7 @@ class Link(_Link):
     def __init__(self, hosts: Hosts, purpose: str, seconds: float = PATIENCE) -> None:
         super().__init__(hosts, purpose, seconds, Connection)
         self._lock = threading.RLock()
-        """Only the watchdog competes for it."""
+        """Guards the connection against `lend`, which the watchdog's thread calls."""
         self._process = os.getpid()
         hosts.lenders.add(self)
 
@@ -341,7 +348,7 @@ def driving(connection: Any, steps: Steps[T]) -> Work[T]:
 
 
 class PlainRows:
-    """A connection that a user's code has set up, but with rows as tuples, psycopg's own placeholders and Rota's converters."""
+    """Wraps a user's psycopg connection, to use rows as tuples, `%s` placeholders and Rota's converters."""
 
     def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any]) -> None:
         if connection.pgconn.pipeline_status:
@@ -375,7 +382,10 @@ class PlainRows:
         return self._cursor.execute(sql, params)
 
     def command(self, sql: str) -> Any:
-        """Runs a statement that has no parameters and no rows. Inside a transaction it saves the work of psycopg's own cursor."""
+        """Runs a statement that has no parameters and no rows.
+
+        Inside a transaction, it bypasses psycopg's cursor for speed.
+        """
         connection = self._cursor.connection
         if (
             type(self._cursor) is not psycopg.Cursor

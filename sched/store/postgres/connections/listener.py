@@ -1,6 +1,7 @@
 """The one connection on which a process receives its notifications.
 
-It pings the server, because a connection that only listens would never find out that it is silent (`rota.sched.watchdog`).
+The listener pings the server, because a connection that only listens would never notice that it is dead
+(`rota.sched.watchdog`).
 """
 
 from __future__ import annotations
@@ -30,11 +31,12 @@ _FORGET = "unlisten *; select pg_advisory_unlock_all()"
 
 @dataclass(frozen=True, eq=False)
 class Subscription:
-    """What a part of the process listens to.
+    """The channels that one component of the process listens to, with its callbacks.
 
-    hear: gets the payload of each notification.
-    hearing: gets True when notifications begin to arrive, and False when they stop. Some may have been missed in between.
-    then: a statement to run after LISTEN, which may take an advisory lock of the session.
+    hear: called with the payload of each notification.
+    hearing: called with True when listening starts, and with False when it stops. Notifications are missed while it is
+        stopped.
+    then: a statement to run after LISTEN, which may take a session-level advisory lock.
     """
 
     channels: Sequence[str]
@@ -48,7 +50,7 @@ class Subscription:
 
 
 class Listener:
-    """Serves the subscriptions of one event loop. It has a connection only while there is one."""
+    """Serves the subscriptions of one event loop. It keeps a connection only while there is a subscription."""
 
     def __init__(self, link: Callable[[], AsyncLink]) -> None:
         self._link = link
@@ -95,7 +97,7 @@ class Listener:
             await asyncio.sleep(AGAIN_SECONDS)
 
     async def _serve(self, connection: AsyncConnection) -> None:
-        """Returns when the process leaves the server for another host."""
+        """Listens for the current subscriptions. Returns when another host has become the primary."""
         served, alarm = list[Subscription](), asyncio.Event()
         with watchdog.on_silence(alarm), watchdog.on_silence(self._wake):
             while not connection.left:

@@ -1,7 +1,7 @@
 """Loaders for values that Python cannot represent. Only SQL from outside Rota writes such values.
 
-Without these loaders, a single such value would make the whole query fail. `own_adapters` has all converters of Rota's statements
-on a user's connection.
+Without these loaders, a single such value would make the whole query fail. `own_adapters` returns the converters that
+Rota uses for its statements on a user's connection.
 """
 
 from __future__ import annotations
@@ -57,7 +57,10 @@ def tolerate(connection: AdaptContext) -> None:
 
 
 class _UtcLoader(_TimeLoader):
-    """Loads times in UTC, whatever the session's zone. In a zone with clock changes, Python adds durations by the wall clock."""
+    """Loads times in UTC, ignoring the session's zone.
+
+    In a zone with clock changes, Python adds durations by the wall clock.
+    """
 
     def __init__(self, oid: int, context: AdaptContext | None = None) -> None:
         del context
@@ -66,7 +69,10 @@ class _UtcLoader(_TimeLoader):
 
 @cache
 def own_adapters() -> AdaptersMap:
-    """The converters of psycopg, without those that a program has registered for a connection or for all of them."""
+    """Returns psycopg's default converters with Rota's loaders.
+
+    Converters that the application has registered are excluded.
+    """
     adapters = AdaptersMap(types=psycopg.postgres.types)
     psycopg.postgres.register_default_adapters(adapters)
     adapters.register_loader(_OID, _UtcLoader)

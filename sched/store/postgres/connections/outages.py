@@ -56,7 +56,10 @@ def _raise_outage(error: BaseException | None) -> None:
 
 
 def _is_outage(error: psycopg.Error) -> bool:
-    """A function or a foreign table can raise any SQLSTATE, so the class of an error does not decide."""
+    """Whether an error is an outage.
+
+    The error's class is not enough, because a function or a foreign table can raise any SQLSTATE.
+    """
     if not error.sqlstate:
         return str(error) != _CLOSED
     return error.sqlstate in _OF_THE_SERVER or (error.diag.severity_nonlocalized or error.diag.severity) in {

@@ -1,13 +1,15 @@
 """Finds out whether a connection through a proxy has a session of its own.
 
-A connection is direct if the server's process has the id that the driver saw at the start. A pooler in transaction mode invents
-that id, but so do a pooler in session mode and proxies such as Neon's. A second connection helps to tell them apart:
+A connection is direct if its backend has the process id that the driver received when it connected. A pooler in
+transaction mode invents that id, but so do a pooler in session mode and proxies such as Neon's. A trial with a second
+connection distinguishes the first case from the others:
 
-1. The two take turns to ask for their process. A pooler in transaction mode nearly always shows here, and nothing stays in its sessions.
-2. The first one listens, and the second one notifies. A notification reaches an idle client only if the session is still its own.
-   Some poolers pass on notifications themselves, so the session must also know of the LISTEN.
+1. The two connections take turns to query their process ids. This nearly always exposes a pooler in transaction mode,
+   and leaves no state in its sessions.
+2. The first connection listens, and the second notifies. A notification reaches an idle client only if the client still
+   has its session. Some poolers forward notifications themselves, so the session must also report the LISTEN.
 
-Any doubt counts as a pooler, which only costs speed.
+In doubt, the connection counts as pooled, which only costs speed.
 """
 
 from __future__ import annotations
@@ -27,7 +29,10 @@ _UNLISTEN_TRIES = 20
 
 
 def process_of(connection: Any, before: str = "") -> Work[int]:
-    """The id of the server's process that answers. `before` are statements that share its message, and so its session."""
+    """Returns the process id of the backend that answers.
+
+    `before` has statements to run in the same message, and so in the same session.
+    """
     return int((yield from value_of(connection, f"{before}; {_PROCESS}")))
 
 
@@ -45,7 +50,10 @@ def result_of(connection: Any, statements: str) -> Work[Any]:
 
 
 def keeps_its_session(connection: Any, process: int, other: Any) -> Work[bool]:
-    """Whether `process` serves only `connection`. The deadline of `other` ends the trial, and the caller closes that connection."""
+    """Whether the backend `process` serves only `connection`.
+
+    The trial ends at the deadline of `other`, a second connection, which the caller closes.
+    """
     if (yield from process_of(connection)) != process:
         return False
     others = set[int | None]()

@@ -1,8 +1,11 @@
 """Keeps the transactions of handlers from taking the last server connection of a pooler.
 
-Heartbeats, begins and ends need a server connection for a millisecond each, so one is enough for all members. Rota does not know the
-size of the pool. So a handler's transaction begins, which takes a server connection, and then another client connection tries to get
-one, too. If it cannot, the transaction gives its own back and waits. The rule needs no agreement between processes.
+Schedulers and workers need a server connection for their heartbeats, and to begin and end runs. Each use takes about a
+millisecond, so one spare connection is enough for all of them.
+
+Rota does not know the size of the pool. So a handler's transaction first begins, which takes a server connection. Then
+a *probe* pings the server on another client connection. If the probe gets no server connection, the transaction rolls
+back to free its own, and waits. This needs no coordination between processes.
 """
 
 from __future__ import annotations
@@ -29,13 +32,13 @@ if TYPE_CHECKING:
 WAIT_SECONDS = 30.0
 """The longest time that a transaction waits for its turn."""
 PROBE_SECONDS = 0.1
-"""A probe that takes this much longer than twice the fastest one has found no server connection."""
+"""A probe has failed if it takes longer than this plus twice the time of the fastest probe."""
 PAUSES = 0.05, 1.0
-"""The shortest and the longest pause after such a probe."""
+"""The shortest and the longest pause after a failed probe."""
 FUTILE = 6
 """After this many rollbacks without a successful probe, Rota assumes a pooler in session mode, where a rollback frees no connection."""
 CROWDED_SECONDS = 10.0
-"""For this long after such a probe, the transactions of a process try one at a time."""
+"""For this long after a failed probe, the transactions of a process try to begin one at a time."""
 
 
 class Headroom:
@@ -46,7 +49,7 @@ class Headroom:
         self._thread = concurrent.futures.ThreadPoolExecutor(1, "headroom")
         self._lock = threading.Lock()
         self._probe: concurrent.futures.Future[None] | None = None
-        """The probe that has not started. It counts for all transactions that have begun before it starts."""
+        """The next probe, which has not started yet. All transactions that begin before it starts share its result."""
         self._fastest = math.inf
         self._pause = PAUSES[0]
         self._closed_until = self._crowded_until = 0.0
@@ -54,7 +57,10 @@ class Headroom:
         self._given_way = 0
 
     def enter(self, connection: sa.Connection, begin: Callable[[], object], give_back: Callable[[], object]) -> None:
-        """Begins a transaction once another server connection is left. Raises Unreachable after WAIT_SECONDS."""
+        """Begins a transaction as soon as the pooler has a second connection to spare.
+
+        Raises Unreachable after WAIT_SECONDS.
+        """
         end = time.monotonic() + WAIT_SECONDS
         while time.monotonic() < end:
             if not self._take_turn():
@@ -73,7 +79,7 @@ class Headroom:
         )
 
     def close(self) -> None:
-        """Closes the connection of the probes. The next one opens it again."""
+        """Closes the connection that the probes use. The next probe opens it again."""
         if self._fastest < math.inf:
             self._thread.submit(self._link.close).result()
 

@@ -4,9 +4,9 @@ A role or database can have its own settings (`alter role ... set`), and Rota's 
 therefore sets everything it needs once per connection. Behind a pooler in transaction mode, each transaction may run in another
 session, so each transaction sets everything again.
 
-Rota respects two settings of the role or database. Administrators use `default_transaction_read_only` to stop all writes, and
-Rota waits until it is off. `synchronous_commit` may have any value but `off`, because a crash of Postgres would then lose
-acknowledged jobs.
+Rota respects two settings of the role or database. Administrators use `default_transaction_read_only` to stop all
+writes, and Rota waits until it is off. `synchronous_commit` keeps its value unless that is `off`. Rota then turns it
+on, because a crash of Postgres would lose acknowledged jobs.
 """
 
 from __future__ import annotations
@@ -28,8 +28,11 @@ IDLE_SECONDS = 10
 """The server ends a transaction that has been idle for this long, and releases its locks. This happens to frozen processes."""
 
 FORGOTTEN_SECONDS = 30
-"""The server ends an idle session of a member after this time. A member pings or closes its idle connections long before, so a proxy has
-lost this one. At a limit of connections, only the server can make room for its replacement."""
+"""The server ends an idle session of a scheduler or worker after this time.
+
+Those processes ping or close their idle connections much sooner, so a session that is idle for this long has lost its
+client behind a proxy. If Postgres is at its connection limit, only the server can make room for a replacement.
+"""
 
 _SETTINGS = {
     "statement_timeout": f"{STATEMENT_SECONDS}s",
@@ -48,12 +51,13 @@ _SETTINGS = {
 }
 _SINCE_17 = {"transaction_timeout": "0"}
 _ISOLATION = "read committed"
-# With fresh statistics of a nearly empty table, the planner has chosen to scan the whole table.
+# The planner options that are off for a `pinned` transaction, so that it uses indexes. With fresh statistics of a
+# nearly empty table, the planner would otherwise scan the whole table.
 _CHOICES = ("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bitmapscan")
 
 
 class Session:
-    """The settings of one connection. `Hosts.examine` has seen it."""
+    """The settings of one connection, which `Hosts.examine` must already have examined."""
 
     def __init__(
         self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], purpose: str = "client"

@@ -1,7 +1,10 @@
-"""Completes a group of runs, and executes their writes, on a connection that has the user's settings.
+"""Executes the writes that handlers have recorded with `ctx.write`, on a connection that has the user's settings.
 
-Statements in SQL text go to libpq's pipeline directly. psycopg's own pipeline makes a system call for each statement, and does not say
-which one has failed. They are unnamed prepared statements, so a pooler needs to know nothing about them.
+A worker completes a *group* of runs and executes their writes in one transaction.
+
+Statements in SQL text go to libpq's pipeline directly. psycopg's own pipeline makes a system call for each statement,
+and does not report which statement has failed. The statements are prepared without a name, so they work through any
+pooler.
 """
 
 from __future__ import annotations
@@ -30,27 +33,33 @@ if TYPE_CHECKING:
     from rota.sched.store.user_writes import Patience
 
 TURN = 0x726F_7461_7772_6974
-"""The advisory lock of groups that take turns: `rotawrit` in ASCII."""
+"""The advisory lock that a group takes if groups have to commit one at a time: `rotawrit` in ASCII."""
 _OWN = {
     **dict.fromkeys(("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bitmapscan", "jit"), "off"),
     "plan_cache_mode": "force_generic_plan",
 }
-"""The settings for the completion, as on Rota's own connections."""
+"""The planner settings for the statement that completes the runs, as on Rota's own connections."""
 _TO_USERS = "; ".join(f"set local {name} to default" for name in _OWN)
 _KEPT = (
     *("role", "lock_timeout", "statement_timeout", "idle_in_transaction_session_timeout", "synchronous_commit"),
     *RESTORED,
 )
-"""The settings that RESET ALL leaves alone, or takes away from a group."""
+"""The settings to restore between two runs, because RESET ALL skips them or clears values that the group needs."""
 _ROTAS = (
     "add_(job|run|history|queue)_event|react_to_death|keep_(waiting|runner)|check_redrive|move_ties|tell_end|canonical_json|submit"
     "|send_notice|notify_at_commit|with_few_logs|wake_for_signal|add_signal|signal|leave_line|end_in_line|check_order"
 )
-"""Rota's functions. A role named `rota` creates its own in the same schema."""
+"""A pattern for the names of Rota's functions.
+
+The schema alone does not identify them, because a role named `rota` creates its own functions there, too.
+"""
 _SESSION = f"""select {", ".join(f"current_setting('{name}')" for name in _KEPT)} where exists (
     select from pg_proc where oid >= 16384 and prolang not in (12, 13)
       and not (pronamespace = 'rota'::regnamespace and proname ~ '^({_ROTAS})$'))"""
-"""Postgres's own objects have lower numbers. The languages 12 and 13 are `internal` and `c`."""
+"""Returns the values of _KEPT, but only if the database has user-defined functions, which could change the session.
+
+Postgres's own objects have OIDs below 16384. The languages 12 and 13 are `internal` and `c`.
+"""
 _RESET, _DISCARD = (SqlText(text, (text,), ()) for text in ("reset all", "discard temp"))
 _PIECES = tuple(f"""select {", ".join(f"set_config('{name}', ?, true)" for name in _KEPT)}""".split("?"))
 _RESTORE = SqlText("select set_config(...)", _PIECES, _KEPT)
@@ -58,7 +67,11 @@ _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
 def before_completion(patience: Patience) -> str:
-    """The statements that begin a group. Postgres ends the transaction of a frozen worker, whose runs no sweep could lock."""
+    """Returns the statements that begin a group's transaction.
+
+    Their idle timeout lets Postgres end the transaction of a frozen worker. Otherwise its runs would stay locked, and
+    no scheduler could recover them.
+    """
     settings = [f"set local {name} = {value}" for name, value in _OWN.items()]
     settings.append(f"set local idle_in_transaction_session_timeout = {IDLE_SECONDS * 1000}")
     if patience.turn is not None:
@@ -75,7 +88,10 @@ def before_writes(patience: Patience) -> str:
 
 
 def between_runs(connection: sa.Connection) -> list[Write]:
-    """The statements that give the next run the session as it is now. None are needed in a database without functions of the user."""
+    """Returns the statements that restore the current session state between the writes of two runs.
+
+    None are needed if the database has no user-defined functions.
+    """
     driver: Any = connection.connection.driver_connection
     values = driver.execute(_SESSION).fetchone()
     return [Write(_RESET, ()), Write(_RESTORE, values), Write(_DISCARD, ())] if values else []
@@ -99,7 +115,10 @@ def execute_all(connection: sa.Connection, writes: Sequence[Write]) -> None:
 
 
 def _kind(write: Write) -> object:
-    """Neighbours of the same kind are sent together."""
+    """Returns the key by which writes are batched.
+
+    Consecutive writes with the same key are sent together, unless it is None.
+    """
     if isinstance(write.statement, SqlText):
         return SqlText
     return (id(write.statement), *write.values) if write.repeatable and write.values else None
@@ -156,7 +175,7 @@ def _results(driver: Connection) -> Iterator[PGresult]:
         while True:
             selector.modify(server.socket, selectors.EVENT_READ | (selectors.EVENT_WRITE if server.flush() else 0))
             while not server.is_busy():
-                if (result := server.get_result()) is None:  # it ends the results of one statement
+                if (result := server.get_result()) is None:  # None ends the results of one statement
                     if server.status == psycopg.pq.ConnStatus.BAD:
                         raise psycopg.OperationalError("the server has closed the connection")
                 elif result.status == ExecStatus.PIPELINE_SYNC:

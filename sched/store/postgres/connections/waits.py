@@ -1,11 +1,12 @@
 """The connections that Rota opens, and how they wait for their server.
 
-A wait ends at a deadline, when the watchdog finds the connection silent (`rota.sched.watchdog`), or when the process leaves the server
-for another host (`hosts.py`). It does not cancel the statement. A frozen server would not respond to that, and a commit that waits for
-a standby would then succeed without the standby.
+A wait ends at a deadline, when the watchdog declares the connection dead (`rota.sched.watchdog`), or when another host
+has become the primary (`hosts.py`). Ending a wait does not cancel the statement. A frozen server would not respond to a
+cancel, and a commit that waits for a standby would succeed without the standby.
 
-If someone else cancels such a commit, Postgres reports success with a warning, although a failover could still undo it. The connection
-then commits an empty record and waits for that, because a standby receives all records in order.
+If someone else cancels such a commit, Postgres reports success with a warning, although a failover could still undo the
+commit. The connection then commits an empty WAL record and waits for that. A standby receives all records in order, so
+this also confirms the earlier commit.
 """
 
 from __future__ import annotations
@@ -29,38 +30,50 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SUSPECT_SECONDS = 1.0, 10.0
-"""The shortest and the longest time between two surveys that one wait asks for. The time grows with the wait."""
+"""The shortest and the longest interval at which a waiting connection requests a survey of the hosts (`hosts.py`).
+
+The interval grows with the wait.
+"""
 POLL_SECONDS = 0.1
 _WATCH_SECONDS = 0.25
-"""Only a wait that takes longer goes to the watchdog, so most processes never start its thread."""
+"""Only a longer wait is reported to the watchdog, so most processes never start the watchdog's thread."""
 _EMPTY_RECORD = b"select pg_logical_emit_message(true, 'rota', '')"
 
 
 class DeadlineError(psycopg.InterfaceError):
-    """The server has not answered in time. The asyncio driver would report a TimeoutError as a closed connection."""
+    """The server has not answered in time.
+
+    This is not a TimeoutError, which the asyncio driver would report as a closed connection.
+    """
 
 
 class _LostError(psycopg.OperationalError):
-    """The connection is silent, or the process has left its server. A new connection may work."""
+    """The connection is dead, or its server is no longer the primary. A new connection may work."""
 
 
 class _Waiting(psycopg.BaseConnection[Any]):
     deadline = math.inf
     """The end of all waits, in monotonic time."""
     committing = False
-    """Whether the statement under way may commit. An interrupt then closes the connection, where the driver would cancel."""
+    """Whether the current statement may commit.
+
+    If so, an interrupt closes the connection instead of cancelling the statement.
+    """
     role = ""
     """The role that the URL's options name, as a literal of SQL."""
     host = 0
-    """The number of its host in the URL."""
+    """The index of the connection's host in the URL."""
     proxied = False
-    """Whether the id of the server's process is not the one that the driver saw (`own_session.py`)."""
+    """Whether the backend's process id differs from the id that the driver got on connecting (`own_session.py`)."""
     sealed = False
     """Whether only Rota may end the open transaction (`forbid_commit.py`)."""
     is_left: Callable[[psycopg.BaseConnection[Any]], bool] | None = None
     suspect: Callable[[], None] | None = None
     watch: Watch | None = None
-    """None only for the short connections that examine a server, which have a deadline."""
+    """The watchdog's record of this connection.
+
+    None only for the short connections that examine a server, which have a deadline.
+    """
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -68,7 +81,7 @@ class _Waiting(psycopg.BaseConnection[Any]):
 
         def notice(
             said: psycopg.errors.Diagnostic,
-        ) -> None:  # it has no reference to the connection, which would be a cycle
+        ) -> None:  # it must not refer to the connection, which would create a cycle
             if said.source_function == "SyncRepWaitForLSN":
                 cancelled.append(True)
 
@@ -80,7 +93,10 @@ class _Waiting(psycopg.BaseConnection[Any]):
         return self.is_left is not None and not self.closed and self.is_left(self)
 
     def session_role(self) -> str:
-        """The statement that gives the session its role if the connection is direct. Others may share their session."""
+        """Returns the statement that sets the session's role, but only on a direct connection.
+
+        Other connections may share their session with other clients.
+        """
         direct = f"pg_backend_pid() = {self.info.backend_pid}"
         return self.role and f"select set_config('role', {self.role}, false) where {direct}"
 
@@ -89,7 +105,13 @@ class _Waiting(psycopg.BaseConnection[Any]):
         return self.role and f"set local role {self.role}"
 
     def still_waiting(self, since: float, asked: float) -> float:
-        """Raises if a wait has to end. `asked` is its start, or the result of the last call."""
+        """Checks a wait that began at `since`, and raises if it has to end.
+
+        Requests a survey of the hosts when one is due.
+
+        Returns the time of the wait's last such request. Pass that as `asked` in the next call, and `since` in the
+        first.
+        """
         now = time.monotonic()
         if now > self.deadline:
             raise DeadlineError
@@ -109,12 +131,15 @@ class _Waiting(psycopg.BaseConnection[Any]):
         return now
 
     def heard(self) -> None:
-        """Ends the wait that `still_waiting` has noted."""
+        """Reports to the watchdog that the wait has ended."""
         if self.watch is not None:
             self.watch.heard()
 
     def _bounded(self, gen: Generator[Any, Any, T]) -> Generator[Any, Any, T]:
-        """Wraps the driver's generator, which receives a false value several times a second while no data arrives."""
+        """Wraps a generator of the driver, to call `still_waiting` while no data arrives.
+
+        During that time, the generator receives a false value several times a second.
+        """
         ready, since, asked = None, 0.0, 0.0
         try:
             while True:
@@ -137,9 +162,10 @@ class _Waiting(psycopg.BaseConnection[Any]):
         return value
 
     def ask(self, statements: bytes) -> Generator[Any, Any, list[PGresult]]:
-        """Sends statements in one message, for `wait`. Unlike `execute`, this also returns the results before an error.
+        """Sends statements in one message. Pass the generator to `wait`.
 
-        The driver's own loop releases the GIL twice as often. Each time, a busy worker switches to another thread.
+        Unlike `execute`, this also returns the results before an error. It has its own loop, because the driver's loop
+        releases the GIL twice as often, and each release makes a busy worker switch threads.
         """
         server, results = self.pgconn, list["PGresult"]()
         server.send_query(statements)
@@ -160,9 +186,12 @@ class _Waiting(psycopg.BaseConnection[Any]):
             raise
 
     def begin_lent(self, begin: str, *, queries: bool = True) -> Generator[Any, Any, None]:
-        """Begins a transaction behind a pooler, and notes the backend that the pooler has lent. For `wait`.
+        """Begins a transaction behind a pooler, and records which backend the pooler has lent.
 
-        queries: False if the transaction must not have had a query yet. Only then can a handler choose its isolation level.
+        Pass the generator to `wait`.
+
+        queries: if false, identify the backend in a separate transaction first. A handler can choose its isolation
+            level only before the first query of its transaction.
         """
         assert self.watch is not None
         self.watch.session = None
@@ -174,7 +203,7 @@ class _Waiting(psycopg.BaseConnection[Any]):
         self.watch.session = Backend.of(results[-1 if queries else 1], lent=True)
 
     def notified(self, channel: str) -> Generator[Any, Any, None]:
-        """Sends nothing, and ends when a channel has a notification. For `wait`."""
+        """Waits for a notification on a channel, without sending anything. Pass the generator to `wait`."""
         while True:
             while note := self.pgconn.notifies():
                 if note.relname == channel.encode():
@@ -183,7 +212,11 @@ class _Waiting(psycopg.BaseConnection[Any]):
                 self.pgconn.consume_input()
 
     def _has_to(self, method: str) -> bool:
-        """Whether there is a transaction to end. SQLAlchemy ends each one again after its seal has."""
+        """Whether there is a transaction to end.
+
+        Raises if it is sealed. SQLAlchemy also ends each transaction that `seal` has already ended, and that second
+        call can be skipped.
+        """
         if self.sealed:
             raise forbidden(f"the driver's {method}()")
         return self.pgconn.transaction_status != TransactionStatus.IDLE

@@ -1,8 +1,11 @@
-"""Tells the callers of `wait` when their runs end. It only saves them time: they also read their runs again after growing pauses.
+"""Wakes the callers of `Client.wait` when their runs end.
 
-One thread and one connection serve all callers of a client. For each job, the connection listens on a channel, and holds a shared
-advisory lock. The trigger `awaited` notifies that channel only if it finds the lock taken, because a NOTIFY locks the whole database at
-commit. A mark in the run's row would make the handler's REPEATABLE READ transaction fail, and a client needs no right for a lock.
+This only reduces latency, because the callers also poll their runs at growing intervals.
+
+One thread and one connection serve all callers of a client. For each job, the connection listens on a channel, and
+holds a shared advisory lock. The trigger `awaited` notifies that channel only if it finds the lock taken, because a
+NOTIFY takes a database-wide lock at commit. A flag in the run's row cannot replace the advisory lock: setting it would
+make a handler's REPEATABLE READ transaction fail. Besides, a client needs no privilege to take the lock.
 """
 
 from __future__ import annotations
@@ -30,7 +33,10 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 MOST_JOBS = 64
-"""The most jobs that a client watches at a time: its share of the server's table of locks. Further jobs move up."""
+"""The most jobs that a client watches at a time, because each uses an entry in the server's lock table.
+
+Further jobs are watched as earlier ones end.
+"""
 IDLE_SECONDS = 10.0
 """The thread and its connection end after this time without a caller."""
 _WATCH = sql.SQL("listen {}; select pg_try_advisory_lock_shared(1919906913, uuid_hash({}))")
@@ -49,11 +55,14 @@ class EndWatcher:
         """The thread, and a socket that wakes it."""
         self._linger = IDLE_SECONDS
         self._again_at = 0.0
-        """No thread starts before this time, because the last one has failed, or found a pooler."""
+        """No new thread starts before this time, because the last thread found a pooler, where LISTEN is useless."""
 
     @contextmanager
     def watching(self, job_id: str, hear: Callable[[], None]) -> Iterator[None]:
-        """Calls `hear` in another thread when a run of the job ends, and when it may have ended unheard."""
+        """Calls `hear` in another thread when a run of the job ends.
+
+        Also calls it when listening starts or restarts, because the run may have ended before then.
+        """
         with self._lock:
             self._callers.setdefault(job_id, []).append(hear)
             self._linger = IDLE_SECONDS
@@ -82,7 +91,7 @@ class EndWatcher:
 
     def _poke(self) -> None:
         if self._thread:
-            with suppress(OSError):  # its buffer is full of earlier ones
+            with suppress(OSError):  # the buffer is full, so the thread will wake anyway
                 self._thread[1].send(b".")
 
     def _run(self, pokes: socket.socket) -> None:
@@ -107,7 +116,7 @@ class EndWatcher:
                         return
 
     def _serve(self, connection: psycopg.Connection[object], pokes: socket.socket) -> None:
-        """Returns when no caller has come for a while. Nothing is watched then."""
+        """Listens for the jobs that callers wait for. Returns after a while without callers, when it watches no job."""
         watched, heard = set[str](), list[str]()
         busy_at = sent_at = time.monotonic()
         connection.add_notify_handler(lambda note: heard.append(note.channel))
