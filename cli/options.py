@@ -141,7 +141,7 @@ def option(name: str, value: str) -> str:
     """A field of the console as the option of a command."""
     if name in RUN_FILTERS and RUN_FILTERS[name].form == "flag" and value.lower() in ANSWERS:
         return f"--{name}" if ANSWERS[value.lower()] else f"--no-{name}"
-    return f"--{name}={value}"
+    return f"--{name.replace('_', '-')}={value}"
 
 
 def options_for(filters: Mapping[str, Any]) -> list[str]:

@@ -122,7 +122,9 @@ def _troubles(view: StatusView, width: int) -> Iterable[Text]:
         text = f": {behind_text(each['behind'])} behind dead job {short(each['job_id'])}"
         yield Text(f"blocked {cut(each['order_key'], width - 8 - len(text))}{text}", "red")
     if (more := view.blocked_keys["count"] - SHOWN) > 0:
-        yield Text(f"        and {more}{'+' * (more + SHOWN > COUNTED)} more order keys: see `rota dead`", "red")
+        yield Text(
+            f"        and {more}{'+' * (more + SHOWN > COUNTED)} more order keys: see `rota status --json`", "red"
+        )
     if death := view.last_death:
         reason = " ".join(death["reason"].split())
         text = f"{duration(death['age_s'])} ago   {short(death['job_id'])}   {death['handler']} on {death['queue']}: {reason}"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from rich.text import Text
 from rota.cli.actions import ACTIONS, command, invocation, runs_of
-from rota.cli.options import options_for
+from rota.cli.options import option, options_for
 from rota.cli.render import output, rows
 from rota.cli.render.status import Rates, picture
 from rota.cli.render.trends import changes_text, failed_text, of_handler, rate_text
@@ -244,7 +244,7 @@ class Top:
         narrow = {name: value for name, value in self._filters.items() if name in pane.filters and name not in target}
         more = [] if "id" in target else options_for(narrow)
         if key in {"enter", "right"}:
-            selection = [f"--{name}={value}" for name, value in target.items() if name != "limit"]
+            selection = [option(name, value) for name, value in target.items() if name != "limit"]
             words = ["show", target["id"]] if "id" in target else ["dead", *selection]
             self._page, self._cursor = self._output(words + more).splitlines(), 0
         elif choose := pane.keys.get(key):

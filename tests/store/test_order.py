@@ -7,7 +7,20 @@ from contextlib import closing
 import psycopg
 import pytest
 import sqlalchemy as sa
-from rota import App, Client, Conflict, Context, Limit, Refused, Retry, Submission, UsageError, after, every
+from rota import (
+    App,
+    Client,
+    Conflict,
+    Context,
+    Limit,
+    Refused,
+    Retry,
+    Submission,
+    Unreachable,
+    UsageError,
+    after,
+    every,
+)
 from rota.sched.base.errors import StoreFault
 from rota.sched.model import order
 from rota.sched.model.attempts import End
@@ -152,6 +165,47 @@ def test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_
     line.house.bed.pass_time(7200)
     line.house.recover(line.scheduler)
     assert (line.begin(), line.after(2), line.after(3), line.after(1, "dead")) == ([], [3], [1], [4])
+
+
+@on_every_store
+def test_a_redriven_job_never_waits_behind_a_job_that_needs_it(line):
+    line.submit(1, 2, release_on_dead=True)
+    line.submit(3)
+    line.submit(4, needs=[line.jobs[1], line.jobs[2]])
+    line.submit(5)
+    assert (line.begin(), line.after(1, "dead"), line.after(2, "dead")) == ([1], [2], [3])
+    line.client.redrive(line.jobs[1], line.jobs[2])
+    assert (line.begin(), line.after(3), line.after(1), line.after(2)) == ([], [1], [2], [])
+    settle_waiters(line.house)
+    assert line.drain() == [[4], [5]]
+
+
+@on_every_store
+def test_a_dead_job_can_be_redriven_although_the_job_behind_it_has_taken_its_idempotency_key(line):
+    line.submit(1, key="k", on_conflict="keep")
+    assert (line.begin(), line.after(1, "dead")) == ([1], [])
+    line.submit(2, key="k", on_conflict="keep")
+    assert line.client.explain(line.jobs[2])[0].remedy.startswith("rota redrive")
+    line.client.redrive(line.jobs[1])
+    assert line.client.submit(event.call(3), key="k", on_conflict="keep", order_key="a").id == line.jobs[2]
+    assert line.drain() == [[1], [2]]
+
+
+@on_every_store
+def test_the_explanation_of_a_batch_names_the_dead_job_in_front_of_its_member(line):
+    line.submit(3, order_key=None, regardless=True, needs=[Submission(event.call(n), order_key="a") for n in (1, 2)])
+    assert (line.begin(), line.after(1, "dead")) == ([1], [])
+    assert "order_blocked" in [reason.code for reason in line.client.explain(line.jobs[3])]
+
+
+@on(POSTGRES)
+def test_a_submit_that_has_waited_too_long_for_its_key_says_so(line):
+    with psycopg.connect(line.place.url) as first, psycopg.connect(line.place.url) as second:
+        line.submit(1, connection=first)
+        second.execute("set statement_timeout = 500")
+        with pytest.raises(Unreachable, match="another open transaction has submitted a job with an order key"):
+            line.submit(2, connection=second)
+        second.rollback()
 
 
 @on_every_store

@@ -431,14 +431,14 @@ def test_tasks_with_an_order_key_keep_their_place_through_each_kind_of_retry(cel
         if name == "retries":
             raise self.retry(countdown=60, args=["with other arguments"])
         if name == "with other arguments":
-            return self.replace(step.s("fails"))
-        return {"last": None}[name]
+            return self.replace(step.si("first link") | step.si("second link") | step.si("fails"))
+        return {"last": None, "first link": None, "second link": None}[name]
 
     box = start()
     step.apply_async(["retries"], order_key="a", release_on_dead=True)
     step.apply_async(["last"], order_key="a")
     box.advance("10m")
-    assert celery.calls == ["retries", "retries", "with other arguments", "fails", "last"]
+    assert celery.calls == ["retries", "retries", "with other arguments", "first link", "second link", "fails", "last"]
     with pytest.raises(UsageError, match="order_key"):
         step.apply_async(["last"], order_key=7)
 

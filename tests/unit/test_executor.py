@@ -6,9 +6,11 @@ import traceback
 from types import SimpleNamespace
 
 import pytest
+from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts import attempt as attempts_module
 from rota.workers.running import executor as module
 from rota.workers.running.executor import Executor
+from rota.workers.runtime.run_threads import Threads
 from rota.workers.service import Worker
 
 from tests.conftest import BOUND
@@ -61,6 +63,31 @@ async def test_all_threads_run_handlers_at_the_same_time():
         bench.executor.submit([Attempt(together.wait) for _ in range(THREADS)])
         await bench.ended(THREADS)
         assert [error for _, _, error in bench.ends] == [None] * THREADS
+
+
+@pytest.mark.parametrize("ordered", [False, True])
+@pytest.mark.parametrize("end", ["timeout", "cancel"])
+async def test_a_run_that_keeps_others_out_outlasts_the_thread_of_its_cancelled_coroutine(end, ordered):
+    asyncio.get_running_loop().set_default_executor(Threads())
+    working, gate = threading.Event(), threading.Event()
+
+    async def handler():
+        CURRENT.set(SimpleNamespace(_attempt=attempt))
+        await asyncio.to_thread(lambda: (working.set(), gate.wait(BOUND)))
+
+    attempt = Attempt(handler, is_async=True, timeout=0.2 if end == "timeout" else None)
+    attempt.run = SimpleNamespace(**vars(attempt.run), limited=False, order_key="a" if ordered else None)
+    attempt.dropped = attempt.released = False
+    async with Bench() as bench:
+        bench.executor.submit([attempt])
+        await until_async(working.is_set)
+        if end == "cancel":
+            bench.executor.abandon(attempt)
+        bench.executor.submit([Attempt(lambda: asyncio.sleep(0.4), is_async=True)])
+        await bench.ended(1 if ordered else 2)
+        assert (attempt in [each[0] for each in bench.ends]) is not ordered
+        gate.set()
+        await bench.ended(2)
 
 
 async def test_a_short_handler_does_not_wait_for_long_ones():

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.workers.running.call_handler import WAITING, StartVariables
 from rota.workers.running.failure_log import in_run, release, where_task, where_thread
-from rota.workers.runtime.run_threads import RunThread
+from rota.workers.runtime.run_threads import RunThread, works_for
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable
@@ -253,7 +253,20 @@ class Executor:
             late.__cause__ = None if isinstance(raised, asyncio.CancelledError) else raised
             return attempt, None, late.with_traceback(raised.__traceback__)  # it shows where the handler was waiting
         finally:
+            if (limit and limit.expired()) or attempt.stopped is not None:
+                await _outlast_threads(attempt)
             self._tasks.pop(attempt, None)
+
+
+async def _outlast_threads(attempt: Attempt) -> None:
+    """Waits for the threads of a cancelled coroutine, if its run keeps other runs out. `give_up_overdue` limits this wait."""
+    while (
+        works_for(attempt)
+        and (attempt.run.limited or attempt.run.order_key)
+        and not (attempt.dropped or attempt.released)
+    ):
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(0.05)
 
 
 def _overdue(attempt: Attempt, now: float) -> BaseException | None:

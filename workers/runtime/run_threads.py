@@ -37,6 +37,7 @@ class _Call(Future[Any]):
     def __init__(self, function: Callable[[], Any]) -> None:
         super().__init__()
         self._function = function
+        self.attempt = id(getattr(CURRENT.get(), "_attempt", None))
 
     def cancel(self) -> bool:
         self.left = min(self.left, time.monotonic())
@@ -58,6 +59,11 @@ def stuck(seconds: float) -> int:
     """The number of calls that are still running this long after their callers were cancelled."""
     before = time.monotonic() - seconds
     return sum(call.left < before for call in _RUNNING.copy())
+
+
+def works_for(attempt: object) -> bool:
+    """Whether a call that this attempt has made is still running."""
+    return any(call.attempt == id(attempt) for call in _RUNNING.copy())
 
 
 def _start(serve: Callable[[], None]) -> None:

@@ -142,15 +142,21 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         running = yield store.find("run", Filter(state="running", limit=SEARCHED))
         reasons += islice(stuck_before(gates, running.rows), MOST)
     reasons += yield from _of_members(store, view, status)
-    if view.order and view.order["ahead"]:
-        with suppress(NotFound):
-            first = yield from _judged(store, (yield from showing(store, view.order["first"], None, 1)))
-            its = explain(first, status, first.id)[0]
-            reasons = [with_first(each, first, its) if each.code == "order" else each for each in reasons]
+    reasons = yield from _with_first_job(store, view, status, reasons)
     for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
         member = yield from _judged(store, (yield store.show(job_id, None, 1)))
         reasons = [with_dead_member(each, member) for each in reasons]
     return view, reasons
+
+
+def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: list[Reason]) -> Plan[list[Reason]]:
+    """If a job waits for its turn, its reason also explains the first job of its line."""
+    if view.order and view.order["ahead"]:
+        with suppress(NotFound):
+            first = yield from _judged(store, (yield from showing(store, view.order["first"], None, 1)))
+            its = explain(first, status, first.id)[0]
+            return [with_first(each, first, its) if each.code == "order" else each for each in reasons]
+    return reasons
 
 
 def _judged(store: Any, view: JobView) -> Plan[JobView]:
@@ -168,7 +174,8 @@ def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Re
     for first in view.needs["open"] if view.needs else ():
         with suppress(NotFound):
             member = yield from _judged(store, (yield from showing(store, (yield _follow(store, first)), None, 1)))
-            found.append(of_member(view, member.id, explain(member, status, member.id)[0]))
+            reasons = yield from _with_first_job(store, member, status, explain(member, status, member.id))
+            found.append(of_member(view, member.id, reasons[0]))
     return found
 
 

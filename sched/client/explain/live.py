@@ -191,7 +191,8 @@ def _running(run: Row, status: StatusView) -> Reason:
         return Reason("worker_gone", text, "rota status")
     where = f"worker {member['id']} on {member['host']} (pid {member['pid']})"
     if _works_on(run):
-        text = f"{run_text(run)} has failed, but {WORKS_ON}. It counts for overlap and limits until that ends, or {where} is restarted."
+        holds = "It keeps its order key" if run.get("order_key") else "It counts for overlap and limits"
+        text = f"{run_text(run)} has failed, but {WORKS_ON}. {holds} until that ends, or {where} is restarted."
         return Reason("running", text, "rota status")
     if cause := status.causes.get(CONNECTION_LIMIT):
         text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some ({cause})."

@@ -51,6 +51,9 @@ class Lines(Protocol):
     def revive_places(self, ids: Sequence[str]) -> Steps[set[str]]:
         """Stores that these jobs are dead no more. Returns those that have a place."""
 
+    def lock_first_waiter(self, key: str) -> Steps[int | None]:
+        """Locks the first job of a line that waits for its members, and returns its position. None if there is none."""
+
     def leave_lines(self, ids: Sequence[str], *, dead: bool) -> Steps[None]:
         """Deletes the places of ended jobs. With `dead`, it only marks the places that do not have `release_on_dead`."""
 
@@ -151,12 +154,28 @@ def refuse_later_members(
 # Dead jobs.
 
 
+def is_ahead(store: Any, job_id: str, other: str) -> Steps[bool]:
+    """Whether two jobs are in the same line, and the first of them comes earlier."""
+    places = {place.job_id: place for place in (yield from store.places_of([job_id, other]))}
+    mine, its = places.get(job_id), places.get(other)
+    return bool(mine and its and mine.order_key == its.order_key and mine.position < its.position)
+
+
 def after_redrive(store: Any, runs: Sequence[DeadRow]) -> Steps[None]:
-    """A redriven job keeps its place. One that has left its line at its death goes to the end."""
+    """A redriven job keeps its place. One that has left its line at its death goes to the end.
+
+    If other jobs need it, it goes only as far as the first job of the line that has `needs`. That job might be waiting for it.
+    """
     keys = {run.job_id: run.order_key for run in runs if run.order_key is not None}
     kept = (yield from keeping_order(store).revive_places(list(keys))) if keys else set()
-    if left := [Place(job_id, key, 0, release_on_dead=True) for job_id, key in keys.items() if job_id not in kept]:
-        yield from store.add_places((yield from _at_the_end(store, left)), redriven=True)
+    left = [Place(job_id, key, 0, release_on_dead=True) for job_id, key in keys.items() if job_id not in kept]
+    needed = {edge.member for edge in (yield from store.edges_to([place.job_id for place in left]))} if left else ()
+    for place in (yield from _at_the_end(store, left)) if left else ():
+        position = place.position
+        if place.job_id in needed and (waiter := (yield from store.lock_first_waiter(place.order_key))):
+            *_, before = yield from store.count_places(place.order_key, 0, waiter)
+            position = max(before + 1, waiter - GAP // 2)
+        yield from store.add_places([place._replace(position=position)], redriven=True)
 
 
 # Sweeps.

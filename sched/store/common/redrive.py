@@ -26,7 +26,7 @@ from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
-from rota.sched.store.common.order import after_redrive
+from rota.sched.store.common.order import after_redrive, is_ahead
 from rota.sched.store.common.steps import keeping_steps
 from rota.sched.store.views import Filter
 
@@ -197,6 +197,9 @@ def _with_all_args(store: Burying, rows: Sequence[DeadRow]) -> Steps[list[DeadRo
 def _one_of_each_key(store: Keys, batch: DeadResult, lost: dict[str, tuple[object, str | None]]) -> Steps[set[RunKey]]:
     """Leaves the runs dead whose key belongs to another job that is alive, or is about to be. Returns those that get their key back."""
     ids = {key.job_id for key in batch.runs}
+    for job_id, (_, holder) in list(lost.items()):
+        if job_id in ids and holder and (yield from is_ahead(store, job_id, holder)):
+            lost = {other: its for other, its in lost.items() if other != job_id}  # their order key keeps the two apart
     going: dict[object, str | None] = {}
     for key in [key for key in batch.runs if key.job_id in lost]:
         its_key, holder = lost[key.job_id]

@@ -267,6 +267,7 @@ class PostgresStore(Base):
     add_places = staticmethod(order.add_places)
     places_of = staticmethod(order.places_of)
     revive_places = staticmethod(order.revive_places)
+    lock_first_waiter = staticmethod(order.lock_first_waiter)
     leave_lines = staticmethod(order.leave_lines)
     note_lines = staticmethod(order.note_lines)
     lines_after = staticmethod(order.lines_after)

@@ -97,6 +97,14 @@ def revive_places(ids: Sequence[str]) -> Steps[set[str]]:
     return kept
 
 
+def lock_first_waiter(key: str) -> Steps[int | None]:
+    waiters = sa.select(_p.job_id, _p.position).join(t.job, _j.id == _p.job_id).where(_j.needs.is_not(None))
+    for job_id, position in (yield Query(waiters.where(_p.order_key == key).order_by(_p.position))):
+        if (yield Query(locking(sa.select(_j.id).where(_j.id == job_id, _j.needs.is_not(None)), t.job))):
+            return int(position)
+    return None
+
+
 def after_ends(runs: Sequence[Run]) -> Steps[None]:
     """Takes the runs out of their lines that have ended, together with their handlers. The trigger `leave_line` does this in Postgres."""
     for dead in (False, True):

@@ -125,7 +125,9 @@ class Sender:
         Such a job is a retry with other arguments, or a replacement.
         """
         run = self.attempt.run
-        if run.order_key is None or sent.order_key not in {None, run.order_key}:
+        if run.order_key is None or sent.order_key not in (None, run.order_key):
+            return sent
+        if sent.task_id != self.task_id and not messages.headers_of(sent.call.args).get("replaced_task_nesting"):
             return sent
         return replace(sent, order_key=Continuing.of(run.order_key, run.key.job_id))
 
@@ -205,12 +207,13 @@ def send(*batch: Sent) -> None:
     if (sender := SENDER.get()) is None:
         submit(batch)
         return
+    batch = tuple(map(sender.in_its_place, batch))
     others = [sent for sent in batch if sent.task_id != sender.task_id]
     if sender.pending:
         sender.later += others
     else:
         submit(others, repeated=sender.repeats)
-    sender.own += [sender.in_its_place(sent) for sent in batch if sent.task_id == sender.task_id]
+    sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
 
 
 def transaction() -> tuple[object, ...]:

@@ -56,6 +56,8 @@ _NOT_WRITTEN = (errors.ReadOnlySqlTransaction, errors.DiskFull)
 _LATE = (TimeoutError, DeadlineError, errors.ConnectionTimeout, errors.QueryCanceled)
 _TEMPORARY = {"08", "25", "40", "53", "55", "57", "58"}
 """Classes of temporary SQLSTATEs: lost connections, standbys, lack of resources, shutdowns and timeouts."""
+_KEY_TABLE = re.compile(r'"(order_line|key)"')
+"""Finds the table in the context of a statement that was cancelled while it waited for a row."""
 _NO_PRIMARY = re.compile(r"session is read-only|server is in hot standby mode|Hot standby mode is disabled")
 
 
@@ -85,13 +87,16 @@ def is_temporary(error: Exception) -> bool:
     return not isinstance(error, psycopg.DataError) and (state is None or state[:2] in _TEMPORARY)
 
 
-def _outage(error: Exception) -> str:
+def _outage(error: Exception) -> str:  # noqa: PLR0911 - one for each cause
     line = _first_line(error)
     if isinstance(error, errors.ReadOnlySqlTransaction):
         hint = "does ROTA_STORE point to a standby, or is default_transaction_read_only set for its user or database?"
         return f"the store is read-only: {line}; {hint}"
     if _NO_PRIMARY.search(str(error)):
         return f"the store is a standby or read-only: {line}; wait for the failover to end, or add the primary to ROTA_STORE"
+    if isinstance(error, errors.QueryCanceled) and (table := _KEY_TABLE.search(error.diag.context or "")):
+        key = "an order key" if table[1] == "order_line" else "an idempotency key"
+        return f"another open transaction has submitted a job with {key} of this request: end that transaction, and try again"
     if isinstance(error, errors.DiskFull):
         return f"the store cannot write: {line}; free some disk space"
     if isinstance(error, (TimeoutError, DeadlineError)):

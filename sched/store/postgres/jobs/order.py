@@ -143,6 +143,15 @@ def revive_places(ids: Sequence[str]) -> Steps[set[str]]:
     return {job_id for (job_id,) in (yield Query(revive, [text_array(ids)]))}
 
 
+def lock_first_waiter(key: str) -> Steps[int | None]:
+    rows = yield Query(
+        """select p.position from rota.order_place p join rota.job j on j.id = p.job_id
+        where p.order_key = %s and j.needs is not null order by p.position limit 1 for no key update of j""",
+        [key],
+    )
+    return rows[0][0] if rows else None
+
+
 def leave_lines(ids: Sequence[str], *, dead: bool) -> Steps[None]:
     yield Query(LEAVE_LINES, {"ids": text_array(ids), "dead": dead})
 
