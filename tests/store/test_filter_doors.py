@@ -31,6 +31,7 @@ from rota.sched.model.access import Right
 from rota.sched.model.attempts import End
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.names import HandlerRow
+from rota.sched.model.order import Place
 from rota.sched.model.steps import Wait
 from rota.sched.store.common.steps import decide
 from rota.sched.store.sql import tables
@@ -71,6 +72,16 @@ def as_backfilled(store, job, why):
         yield Query(tables.run.update().where(tables.run.c.job_id == job).values(backfill=why))
 
 
+@transaction()
+def with_order_key(store, queue, key, job):
+    """Gives a key to all rows of a queue, although a submit would not let them run side by side."""
+    for table in ("job", "run", "dead", "history") if store.dialect == "postgresql" else ():
+        yield Query(f"update rota.{table} set order_key = %s where queue = %s", [key, queue])
+    for table in () if store.dialect == "postgresql" else (tables.job, tables.run):
+        yield Query(table.update().where(table.c.queue == queue).values(order_key=key))
+    yield from store.add_places([Place(job, key, 1)])
+
+
 def end(house, kind, text, reason=None, backfill=None, awaits=None, **fields):
     """Submits a job, and ends its first attempt with an error. Returns its id."""
     job = house.job(**fields)
@@ -106,7 +117,9 @@ class Sides:
         fields["backfill"] = "backfilled by ann" if side == "left" else None
         fields["awaits"] = f"{side} signal"
         ends = {"live": "retry", "ended": "cancelled", "dead": "dead"}
-        return {"job": schedule.id} | {kind: end(house, how, f"{side} 7", **fields) for kind, how in ends.items()}
+        ids = {"job": schedule.id} | {kind: end(house, how, f"{side} 7", **fields) for kind, how in ends.items()}
+        house.run(with_order_key(house.store, fields["queue"], f"{side} key", schedule.id))
+        return ids
 
     def example(self, name, kind):
         """A value for a filter, and the side that it selects."""
@@ -118,6 +131,7 @@ class Sides:
             "until": self.between,
             "backfilled": True,
             "awaits": "left signal",
+            "order_key": "left key",
         }
         assert name in values, f"let the sides differ in {name}"
         return {name: values[name]}, "right" if name == "since" else "left"

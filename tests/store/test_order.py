@@ -16,7 +16,6 @@ from rota import (
     Refused,
     Retry,
     Submission,
-    Unreachable,
     UsageError,
     after,
     every,
@@ -29,6 +28,7 @@ from rota.sched.model.request import new_job
 from rota.sched.store.common import order as lines
 from rota.sched.store.common.needs import waiters
 from rota.sched.store.common.submit import submit_jobs
+from rota.sched.store.postgres.connections.link import translate
 from rota.sched.store.values import NewMember
 from rota.testing import Sandbox
 
@@ -203,9 +203,10 @@ def test_a_submit_that_has_waited_too_long_for_its_key_says_so(line):
     with psycopg.connect(line.place.url) as first, psycopg.connect(line.place.url) as second:
         line.submit(1, connection=first)
         second.execute("set statement_timeout = 500")
-        with pytest.raises(Unreachable, match="another open transaction has submitted a job with an order key"):
+        with pytest.raises(psycopg.errors.QueryCanceled) as raised:
             line.submit(2, connection=second)
         second.rollback()
+    assert "another open transaction has submitted a job with an order key" in str(translate(raised.value))
 
 
 @on_every_store

@@ -62,31 +62,34 @@ class LogBuffer:
             self._unpacked.append((at, level, logger, message))
         elif self._depth == forks.depth:
             with self._lock:
-                while self._unpacked:
-                    self._pack(*self._unpacked.popleft())
+                self._pack_waiting()
                 self._pack(at, level, logger, message, open_end)
+
+    def _pack_waiting(self) -> None:
+        while self._unpacked:
+            with suppress(Exception):  # a record can contain anything, and its line then counts as left out
+                self._pack(*self._unpacked.popleft())
 
     def _pack(self, at: float, level: str, logger: str, message: str, open_end: bool = False) -> None:  # noqa: FBT001, FBT002 - as above
         size, data, end = self.size, self.data, self._end
+        self._count += 1
         if len(message) > size >> 3:
             message = masked(message, size >> 3)
-        line = _LINE % (self._count + 1, int(at * 1e6), _names(level, logger), message.encode("utf-8", "replace"))
+        line = _LINE % (self._count, int(at * 1e6), _names(level, logger), message.encode("utf-8", "replace"))
         if end + len(line) > ROOM * size:
             last = bytes(data[end - size : end]).partition(b"\xff")[2]
             data[self._head : (end := self._head + len(last))] = last
         data[end : end + len(line)] = line
         if open_end:
-            self._end = end
+            self._end, self._count = end, self._count - 1
             return
-        self._count += 1
         self._end = end = end + len(line) - 1
         if not self._head or end < size // 3:
             self._head = end
 
     def lines(self) -> list[Line]:
         with self._lock:
-            while self._unpacked:
-                self._pack(*self._unpacked.popleft())
+            self._pack_waiting()
             return parse(bytes(self.data))
 
 

@@ -74,6 +74,8 @@ def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | New
         yield from store.note_replaced(former, job.id)
         if (yield from store.has_future(former)):
             yield from store.note_runner(job, former)
+        else:
+            yield from discard_if_blocking(store, former, None, Cancel(*replacing(job.id)).why)
     before = yield from store.runner(job)
     if before is None or not (yield from store.has_future(before)):
         return job
@@ -89,8 +91,7 @@ def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None
 def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
     """Cancels a job and the members that exist only for it. Neither a retry nor a redrive brings one of these back."""
     parts, change = (yield from parts_of(store, known)) if store.keeps_needs else [], Cancel(*replacing(replacement))
-    if (yield from store.cancel(known, None, change)).nothing:
-        yield from discard_if_blocking(store, known, None, change.why)
+    yield from store.cancel(known, None, change)
     for part in parts:
         done = yield from store.cancel(part, None, change)
         if not (done.job or done.runs) and (yield from store.is_there(part)):
