@@ -2,13 +2,16 @@
 
 import asyncio
 import inspect
+import shlex
+import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from contextvars import copy_context
 
 import pytest
 import sqlalchemy as sa
-from rota import App, Client, Conflict, Context, Limit, NotFound, Refused, Retry, after, every
+from rota import App, Client, Conflict, Context, Limit, NoRetry, NotFound, Refused, Retry, after, every
 from rota.sched.base.errors import Superseded, Unreachable
 from rota.sched.model import steps as rules
 from rota.sched.model.attempts import Standing
@@ -16,6 +19,7 @@ from rota.workers.commits import step_commits
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.group_commit import Failure
 from rota.workers.running.context import RunContext
+from rota.workers.running.failure_log import log_attempt
 from rota.workers.simulated import SimulatedWorker, Trusted
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
@@ -369,3 +373,148 @@ def test_the_limits_in_sql_are_those_in_python(shop):
     (source,) = shop.place.sql("select string_agg(prosrc, ' ') from pg_proc where proname in ('signal', 'add_signal')")
     assert f">= {rules.MOST_SIGNALS} then" in source
     assert f"> {rules.VALUE_LIMIT} then" in source
+
+
+@on_every_store
+@pytest.mark.parametrize("first", ["step", "wait"])
+def test_steps_side_by_side_return_in_the_order_of_a_resume_although_an_answer_is_late(shop, monkeypatch, first):
+    orders, stored, overtaken = [], threading.Event(), threading.Event()
+    store, request = step_commits.StepCommits.store, Pools.request
+
+    def delay():
+        stored.set()
+        assert overtaken.wait(BOUND)
+        time.sleep(0.2)
+
+    def late_store(self, attempt, end):
+        new = store(self, attempt, end)
+        delay() if end.reason == "early" else overtaken.set()
+        return new
+
+    def late_request(self, attempt, txn, *, awaited):
+        answer = yield from request(self, attempt, txn, awaited=awaited)
+        if getattr(answer, "step_name", None) == "early":
+            yield asyncio.to_thread(delay)
+        return answer
+
+    async def races(ctx: Context):
+        async def note(name, step):
+            await step
+            order.append(name)
+
+        orders.append(order := [])
+        early = ctx.astep("early", int) if first == "step" else ctx.asleep("early", 0)
+        await asyncio.gather(note("late", ctx.astep("late", lambda: stored.wait(BOUND))), note("early", early))
+        await ctx.asleep("rest", 60)
+
+    monkeypatch.setattr(step_commits.StepCommits, "store", late_store)
+    monkeypatch.setattr(Pools, "request", late_request)
+    shop.submit(races)
+    assert (shop.run(), shop.run(61), orders) == (["sleep"], ["succeeded"], [["early", "late"]] * 2)
+
+
+@on_every_store
+def test_a_redrive_from_a_step_forgets_the_signals_that_the_repeated_waits_have_taken(shop):
+    def approves(ctx: Context):
+        answers = [ctx.wait_for("go", name=name) for name in ("first", "second")]
+        if answers[1] == "no":
+            raise NoRetry
+        return answers
+
+    job, signal = shop.submit(approves), shop.client.signal
+    signal(job, "go", 1, key="a")
+    signal(job, "go", "no", key="b")
+    signal(job, "other", key="c")
+    assert shop.run() == ["dead"]
+    shop.client.redrive(job, from_step="second")
+    assert (shop.run(), signal(job, "go", "no", key="b").duplicate, shop.run()) == (["sleep"], False, ["dead"])
+    assert signal(job, "go", 1, key="a").duplicate
+    assert signal(job, "other", key="c").duplicate
+
+
+@on_every_store
+def test_after_a_timeout_explain_offers_the_redrive_that_waits_again(shop):
+    job = shop.submit(lambda ctx: ctx.wait_for("go", timeout=60, name="the answer"), handler={"name": "asks"})
+    waiter = shop.submit(waits, needs=[job])
+    assert (shop.run(), shop.run(61)) == (["sleep"], ["dead"])
+    for target in (job, waiter):
+        (remedy,) = (each.remedy for each in shop.client.explain(target) if each.code.startswith("dead"))
+        assert shlex.split(remedy)[3:] == ["--from-step=the answer"]
+
+
+@on_every_store
+def test_a_backfill_of_a_cancelled_tick_waits_anew_and_repeats_no_write(shop):
+    def pays(ctx: Context):
+        return [ctx.step("pay", shop.charge, ctx, 1), waits(ctx)]
+
+    job = shop.submit(pays, every("30d"))
+    assert shop.run(30 * DAY + 1) == ["sleep"]
+    tick = shop.client.get(job).runs[0]["scheduled_for"]
+    shop.client.cancel(f"{job.id}@{tick}")
+    shop.house.bed.pass_time(4 * DAY)
+    assert len(shop.client.backfill(job, tick, tick).runs) == 1
+    assert [*shop.run(2), *shop.run(2)] == ["sleep"]
+    assert (shop.run(2 * DAY), shop.run(DAY + 1), shop.calls) == ([], ["succeeded"], [1])
+
+
+@on_every_store
+def test_a_sleeping_run_makes_its_schedule_skip_ticks_also_during_a_backfill(shop):
+    job = shop.submit(waits, every("1h", overlap="skip"))
+    assert shop.run(3601) == ["sleep"]
+    tick = shop.client.get(job).runs[0]["scheduled_for"]
+    shop.client.cancel(f"{job.id}@{tick}")
+    assert shop.run(3600) == ["sleep"]
+    shop.client.backfill(job, tick, tick)
+    assert shop.run(3600) == []
+    assert len(shop.client.get(job).runs) == 2
+
+
+@on_every_store
+def test_retry_for_counts_from_the_attempt_that_ends_a_wait(shop):
+    def fails(ctx: Context):
+        waits(ctx)
+        raise KeyError
+
+    job = shop.submit(fails, handler={"retry": Retry(attempts=9, base=1, cap=1, retry_for="1h")})
+    assert shop.run() == ["sleep"]
+    shop.client.pause(job)
+    shop.client.signal(job, "go")
+    assert shop.run(DAY) == []
+    shop.client.resume(job)
+    assert [*shop.run(), *shop.run(5), *shop.run(5)][:2] == ["retry", "retry"]
+    assert shop.run(3600) == ["dead"]
+
+
+@on_every_store
+def test_a_wait_that_ends_without_a_sleep_renews_the_attempts_and_ends_expires(shop):
+    def fails(ctx: Context):
+        if shop.calls:
+            waits(ctx)
+        shop.calls.append(ctx.attempt)
+        raise KeyError
+
+    job = shop.submit(fails, handler={"retry": Retry(attempts=2, base=1, cap=1)}, expires="1h")
+    shop.client.signal(job, "go")
+    assert (shop.run(), shop.run(5), shop.run(DAY), shop.calls) == (["retry"], ["retry"], ["dead"], [1, 1, 2])
+
+
+@on_every_store
+@pytest.mark.parametrize("size", [1, 40])
+def test_a_batch_shows_its_sleeping_members_and_cancels_them(shop, size):
+    member = shop.app.handler(waits).call()
+    job = shop.submit(lambda: None, handler={"name": "sums"}, needs=[member] * size)
+    assert shop.run() == ["sleep"] * size
+    needs = shop.client.get(job).needs
+    assert (needs["states"], needs["left"]) == ({"sleeping": size}, size)
+    assert [len(list(shop.client.members(job, state=state))) for state in ("sleeping", "retrying")] == [size, 0]
+    shop.client.cancel(job, members=True)
+    assert {each.state for each in shop.client.members(job)} == {"cancelled"}
+
+
+@on(POSTGRES)
+def test_the_worker_logs_a_sleep_as_a_sleep(shop, caplog):
+    shop.submit(waits)
+    (attempt,) = shop.begin()
+    with caplog.at_level("INFO"):
+        log_attempt(attempt, shop.worker.end(attempt, *shop.call(attempt)))
+    assert caplog.messages[-1].endswith("attempt 1: sleep: its handler waits for signal 'go'")
