@@ -1,7 +1,7 @@
 """Coordinates the tasks of an async handler, in which steps and waits can run side by side.
 
 - The run sleeps only when each task is in a wait, or awaits other tasks. Otherwise the sleep would cut off work, or hide an error.
-- Stored steps return in the order in which they have ended, so that a race has the same winner at each resume.
+- Steps return in the order in which the store has ended them, so that a race has the same winner the first time and at each resume.
 - A step that is running when the handler ends is still stored.
 """
 
@@ -20,7 +20,7 @@ from rota.sched.base.errors import Refused
 from rota.sched.handlers.exceptions import NoRetry
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Awaitable, Callable, Iterator
 
     from rota.sched.model.steps import Step
 
@@ -46,6 +46,43 @@ class _Noting:
         if (branches := BRANCHES.get()) is not None and not _module(coroutine).startswith("rota.sched."):
             branches.note(task)
         return task
+
+
+class Ending:
+    """A step or a wait on its way from the store back to the handler.
+
+    begun: the store may have ended it.
+    place: its place at a resume. None if it has not read that, or will not return.
+    placed: it has its `place`, or is `gone`.
+    gone: it has returned, or will not.
+    """
+
+    def __init__(self, others: set[Ending]) -> None:
+        self.others, self.begun = others, False
+        self.place: tuple[bool, str, int] | None = None
+        self.placed, self.gone = asyncio.Event(), asyncio.Event()
+
+    def begin(self) -> None:
+        """Comes before the request to the store. Any thread may call it."""
+        self.begun = True
+        self.others.add(self)
+
+    async def take_turn(self, read: Callable[[], Awaitable[list[Step]]]) -> None:
+        """Returns when the steps that the store has ended earlier have returned. Those that begin their commit from now on end later."""
+        if others := self.others - {self}:
+            self.place = mine = _place(next(iter(await read()), None))
+            self.placed.set()
+            for other in others:
+                await other.placed.wait()
+                if other.place is not None and other.place < mine:
+                    await other.gone.wait()
+        for _ in range(HOPS):
+            await asyncio.sleep(0)
+
+    def leave(self) -> None:
+        self.others.discard(self)
+        self.placed.set()
+        self.gone.set()
 
 
 class Branches:
@@ -86,9 +123,8 @@ class Branches:
     async def take_turn(self, name: str, stored: Step | None) -> None:
         """Returns when the steps that have ended earlier have returned. One that has not ended comes after all that have."""
         if self._tasks:
-            place = (False, stored.ended_at, stored.number) if stored and stored.ended_at else (True, "", 0)
             turn = asyncio.get_running_loop().create_future()
-            heapq.heappush(self._line, (place, next(self._arrivals), turn))
+            heapq.heappush(self._line, (_place(stored), next(self._arrivals), turn))
             if self._turns is None or self._turns.done():
                 self._turns = asyncio.create_task(self._give_turns())
             await turn
@@ -147,6 +183,10 @@ class Branches:
         self.close()
         while self.running:  # noqa: ASYNC110 - rare, and an event would cost each run
             await asyncio.sleep(LOOK_SECONDS)
+
+
+def _place(stored: Step | None) -> tuple[bool, str, int]:
+    return (False, stored.ended_at, stored.number) if stored and stored.ended_at else (True, "", 0)
 
 
 def _module(coroutine: Any) -> str:

@@ -28,7 +28,7 @@ from rota.sched.store.transaction import run_awaited, run_now
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
-from rota.workers.running.branches import BRANCHES, LOOK_SECONDS
+from rota.workers.running.branches import BRANCHES, LOOK_SECONDS, Ending
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -83,13 +83,14 @@ class Steps:
         """The attempt's timeout, on the monotonic clock."""
         self._branches: Branches | None = None
         self._reading = asyncio.Lock()
+        self._endings: set[Ending] = set()
         self._used: set[str] = set()
         self._open: list[Step] = []
         """The waits that have not ended."""
         self._busy = self._count = self._last = self._bytes = 0
         """The number of steps that are running, and of all that the run has, with the highest number and the size of their results."""
 
-    def step(self, name: str, function: Callable[..., Any], call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
+    def step(self, name: str, function: Callable[..., Any], call: Callable[[], Any], ending: Ending | None = None, *, awaited: bool) -> Work[Any]:
         """`call` calls the function with its arguments."""
         if not callable(function):
             raise UsageError(f"step {name!r} got {quoted(function)}: give the function, and its arguments after it")
@@ -115,6 +116,8 @@ class Steps:
                     if own.close_block is not None and not isinstance(error, GeneratorExit):
                         yield own.close_block(error)
                     raise
+                if ending:
+                    ending.begin()
                 new = yield from self._commit(own, awaited=awaited)
             finally:
                 own.completed = True  # for the threads and tasks that the function has left behind
@@ -128,27 +131,34 @@ class Steps:
     async def astep(self, name: str, function: Callable[..., Any], call: Callable[[], Any]) -> Any:
         """A function that is not async runs in a thread together with its commit, because its transaction belongs to that thread."""
 
-        async def run() -> Any:
+        async def run(ending: Ending | None) -> Any:
             is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
             if is_async or name in (self._stored or ()):
-                return await run_awaited(self.step(name, function, call, awaited=True))
+                return await run_awaited(self.step(name, function, call, ending, awaited=True))
             with self._counted():
-                return await asyncio.to_thread(run_now, self.step(name, function, call, awaited=False))
+                return await asyncio.to_thread(run_now, self.step(name, function, call, ending, awaited=False))
 
         return await self._among_branches(name, run)
 
-    async def _among_branches(self, name: str, run: Callable[[], Awaitable[Any]]) -> Any:
+    async def _among_branches(self, name: str, run: Callable[[Ending | None], Awaitable[Any]]) -> Any:
         """Runs a step or a wait of an async handler when it is its turn."""
         check_name(name, "the name of a step")
         if (branches := BRANCHES.get()) is None:
-            return await run()
+            return await run(None)
         self._branches = branches
         with branches.inside():
             refuse_if_over(self._attempt, self._pools)
             async with self._reading:
                 stored = await run_awaited(self._read(awaited=True))
             await branches.take_turn(name, stored.get(name))
-            return await run()
+            ending = Ending(self._endings)
+            try:
+                value = await run(ending)
+                if ending.begun:
+                    await ending.take_turn(lambda: run_awaited(self._request_steps(name, awaited=True)))
+                return value
+            finally:
+                ending.leave()
 
     @contextmanager
     def _without_strays(self, name: str) -> Iterator[None]:
@@ -203,22 +213,26 @@ class Steps:
     def wait(self, name: str, signals: Sequence[str], duration: float | None, *, awaited: bool) -> Work[Step]:
         """Returns the wait once it has ended. Until then, it raises Suspend."""
         work = partial(self._wait, name, signals, duration, awaited=awaited)
-        step: Step = (yield self._among_branches(name, lambda: run_awaited(work()))) if awaited else (yield from work())
+        step: Step = (yield self._among_branches(name, lambda ending: run_awaited(work(ending)))) if awaited else (yield from work(None))
         return step
 
-    def _wait(self, name: str, signals: Sequence[str], duration: float | None, *, awaited: bool) -> Work[Step]:
+    def _wait(self, name: str, signals: Sequence[str], duration: float | None, ending: Ending | None, *, awaited: bool) -> Work[Step]:
         attempt = self._attempt
         with self._claim(name):
             step = yield from self._find(name, waits=True, awaited=awaited)
             if step is None or step.ended_at is None:
                 wait = Wait(name, step.number if step else self._number(), list(signals), duration)
                 request = decide(self._store, attempt.run.key, attempt.run.fence, wait)
+                if ending:
+                    ending.begin()
                 if (step := (yield from self._pools.request(attempt, request, awaited=awaited))) is None:
                     raise superseded(attempt)
                 self._bytes += len(step.result or "")
         if step.ended_at is not None:
             return step
         self._open.append(step)
+        if ending:
+            ending.leave()
         if awaited and self._branches:
             try:
                 yield self._branches.until_idle(name, lambda: attempt.asleep)
@@ -269,14 +283,16 @@ class Steps:
     def _read(self, *, awaited: bool) -> Work[dict[str, Step]]:
         """The stored steps by name. Only the first call asks the store."""
         if (stored := self._stored) is None:
-            rows = yield from self._pools.request(
-                self._attempt, stored_steps(self._store, self._attempt.run.key), awaited=awaited
-            )
+            rows = yield from self._request_steps(None, awaited=awaited)
             self._stored = stored = {step.step_name: step for step in rows}
             self._count = max(self._count, len(rows))
             self._last = max([self._last, *(step.number for step in rows)])
             self._bytes = max(self._bytes, sum(len(step.result or "") for step in rows))
         return stored
+
+    def _request_steps(self, name: str | None, *, awaited: bool) -> Work[list[Step]]:
+        request = stored_steps(self._store, self._attempt.run.key, name)
+        return self._pools.request(self._attempt, request, awaited=awaited)
 
     def _find(self, name: str, *, waits: bool, awaited: bool) -> Work[Step | None]:
         """The stored step with this name."""

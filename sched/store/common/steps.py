@@ -59,8 +59,8 @@ def keeping_steps(store: Any) -> Stepping:
 
 
 @transaction(reads=True, pinned=True, single=True, again=True)
-def stored_steps(store: Stepping, key: RunKey) -> Steps[list[Step]]:
-    return (yield from store.steps_of(key))
+def stored_steps(store: Stepping, key: RunKey, name: str | None = None) -> Steps[list[Step]]:
+    return (yield from store.steps_of(key, name))
 
 
 @transaction(pinned=True)
