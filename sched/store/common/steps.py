@@ -48,7 +48,7 @@ class Stepping(Finding, KeptSteps, Protocol):
         """The latest SHOWN steps of these runs and signals of their job, the oldest first. Large JSON is None, and `bytes` has its size."""
 
     def forget_steps_from(self, key: RunKey, number: int) -> Steps[None]:
-        """Deletes the step with this number, and the later ones."""
+        """Deletes the step with this number, and the later ones, with the signals that they have taken."""
 
 
 def keeping_steps(store: Any) -> Stepping:

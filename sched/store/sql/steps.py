@@ -31,9 +31,12 @@ def _of(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
     return _s.job_id == key.job_id, _s.scheduled_for == key.scheduled_for
 
 
+def _sent_to(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
+    return _g.job_id == key.job_id, sa.func.coalesce(_g.scheduled_for, key.scheduled_for) == key.scheduled_for
+
+
 def _open_signals(key: RunKey, names: Sequence[str]) -> sa.Select[Any]:
-    mine = sa.func.coalesce(_g.scheduled_for, key.scheduled_for) == key.scheduled_for
-    waiting = sa.select(t.signal).where(_g.job_id == key.job_id, mine, _g.taken_by.is_(None), _g.signal_name.in_(names))
+    waiting = sa.select(t.signal).where(*_sent_to(key), _g.taken_by.is_(None), _g.signal_name.in_(names))
     return waiting.order_by(_g.sent_at, _g.signal_key).limit(1)
 
 
@@ -134,7 +137,9 @@ def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], li
 
 
 def forget_steps_from(key: RunKey, number: int) -> Steps[None]:
-    yield Query(sa.delete(t.step).where(*_of(key), _s.number >= number))
+    later = (*_of(key), _s.number >= number)
+    yield Query(sa.delete(t.signal).where(*_sent_to(key), _g.taken_by.in_(sa.select(_s.step_name).where(*later))))
+    yield Query(sa.delete(t.step).where(*later))
 
 
 def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:

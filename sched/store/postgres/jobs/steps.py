@@ -84,6 +84,10 @@ update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = 
   order by sent_at, key limit 1)
 returning signal_name, value::text
 """
+FORGET_FROM = f"""
+with gone as (delete from rota.step where {_OF_RUN} and number >= %(number)s returning step_name)
+delete from rota.signal where job_id = %(id)s and coalesce(scheduled_for = %(tick)s, true) and taken_by in (select step_name from gone)
+"""
 
 
 def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
@@ -165,7 +169,7 @@ def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], li
 
 
 def forget_steps_from(key: RunKey, number: int) -> Steps[None]:
-    yield Query(f"delete from rota.step where {_OF_RUN} and number >= %(number)s", {**_run(key), "number": number})
+    yield Query(FORGET_FROM, {**_run(key), "number": number})
 
 
 @transaction(pinned=True)
