@@ -26,6 +26,7 @@ from rota.sched.model.steps import MOST_AWAITED, MOST_STEPS, RUN_LIMIT, VALUE_LI
 from rota.sched.store.common.steps import decide, keeping_steps, stored_steps
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.workers.attempts.handover import NOTHING
+from rota.workers.attempts.judge_attempt import DETAILS
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
 from rota.workers.running.branches import BRANCHES, LOOK_SECONDS, Ending
@@ -349,7 +350,9 @@ class Steps:
             return (step.signal_name, value) if several else value
         if default is ...:
             remedy = f"to wait again, redrive the run with --from-step {step.step_name!r}"
-            raise NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}: {remedy}")
+            error = NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}: {remedy}")
+            vars(error)[DETAILS] = {"step": step.step_name}
+            raise error
         return default
 
 

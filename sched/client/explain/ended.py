@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.durations import duration_text, seconds_between, shifted
 from rota.sched.base.ids import short
+from rota.sched.base.shell import word
 from rota.sched.client.explain.reasons import Reason, job_name, run_id, run_text, span_text, time_text
 from rota.sched.client.show import is_tick_of
 from rota.sched.model.backfill import pause_at, times_since
@@ -27,10 +28,18 @@ _CATCHING_UP = 60.0
 """A scheduler claims the jobs that have waited for it within this many seconds of its start."""
 
 
+def timed_out_wait(run: Row) -> str | None:
+    """The wait whose timeout has killed a run. A plain redrive would find the stored timeout, and die again."""
+    last = (run.get("errors") or [None])[-1]
+    step = last.get("step") if isinstance(last, dict) and last.get("type") == "NoSignal" else None
+    return step if isinstance(step, str) else None
+
+
 def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
     if not run.get("refusal"):
-        return Reason("dead", text, f"rota redrive {run_id(run)}")
+        option = f" --from-step={word(step)}" if (step := timed_out_wait(run)) else ""
+        return Reason("dead", text, f"rota redrive {run_id(run)}{option}")
     if run.get("replaced_by"):
         text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."
     elif run["refusal"] == TOOK_EFFECT:
