@@ -91,6 +91,7 @@ class Beside(NamedTuple):
     """Says that a schedule has backfilled runs that are alive. They do not count as its live runs, but no run overlaps them.
 
     since: when the oldest of its other runs was claimed or admitted. None if all of these are held, or there are none.
+        A sleeping run counts from its tick, because the time of its claim is that of its wake.
     """
 
     since: datetime | None

@@ -31,7 +31,8 @@ _DUE_SCHEDULES = DUE.where(_j.recurring, _j.queue.in_(sa.bindparam("queues", exp
     skip_locked=True
 )
 _LIVE = (_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
-_OWN = sa.select(_r.scheduled_for, _r.state, _r.claimed_at).where(*_LIVE, ~t.BACKFILLED).order_by(_r.scheduled_for)
+_SINCE = sa.case((t.asleep(_r), _r.scheduled_for), else_=_r.claimed_at).label("since")
+_OWN = sa.select(_r.scheduled_for, _r.state, _SINCE).where(*_LIVE, ~t.BACKFILLED).order_by(_r.scheduled_for)
 _ANY_BACKFILLED = sa.select(_r.job_id).where(*_LIVE, t.BACKFILLED).limit(1)
 
 
@@ -40,7 +41,7 @@ def _alive(job_id: str) -> Steps[tuple[int, Beside | None]]:
     own = yield Query(_OWN, {"job": job_id})
     if not (yield Query(_ANY_BACKFILLED, {"job": job_id})):
         return len(own), None
-    admitted = [datetime.fromisoformat(run.claimed_at) for run in own if run.state != "held"]
+    admitted = [datetime.fromisoformat(run.since) for run in own if run.state != "held"]
     return len(own), Beside(min(admitted, default=None))
 
 

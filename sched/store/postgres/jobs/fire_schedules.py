@@ -78,7 +78,7 @@ limit %(limit)s for update skip locked
 
 ALIVE_JOBS = f"""
 select job_id::text, count(*) filter (where backfill is null)::int, bool_or(backfill is not null),
-  min(claimed_at) filter (where backfill is null and {state_that(is_admitted)})
+  min(case when claimed_at = retry_at then scheduled_for else claimed_at end) filter (where backfill is null and {state_that(is_admitted)})
 from rota.run where job_id = any(%(ids)s::uuid[]) group by 1
 """
 OWN_RUNS = (
