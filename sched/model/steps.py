@@ -50,12 +50,13 @@ class Step(NamedTuple):
 
 
 class Wait(NamedTuple):
-    """A wait as a handler asks for it. `seconds` is None without a timeout."""
+    """A wait as a handler asks for it. `seconds` is None without a timeout. With `renews`, its end restarts `retry_for`."""
 
     name: str
     number: int
     signals: list[str]
     seconds: float | None
+    renews: bool = False
 
 
 class NewSignal(NamedTuple):

@@ -188,11 +188,14 @@ class Steps:
             with TURN:
                 self._busy -= 1
 
+    @property
+    def _renews(self) -> bool:
+        """Whether the run has a `retry_for`, which each step and wait restarts."""
+        return self._attempt.policy.retrying(self._attempt.handler.retry).retry_for is not None
+
     def _end(self, name: str, number: int, text: str, began: float) -> End:
-        attempt = self._attempt
-        renews = attempt.policy.retrying(attempt.handler.retry).retry_for is not None
         took = time.monotonic() - began
-        return attempt.end("step", name, text, seconds=took, redispatch=renews, waits=True, number=number)
+        return self._attempt.end("step", name, text, seconds=took, redispatch=self._renews, waits=True, number=number)
 
     def _commit(self, own: Any, *, awaited: bool) -> Work[bool]:
         """After a commit without an answer, only the next attempt can know whether the step is stored."""
@@ -222,13 +225,15 @@ class Steps:
         with self._claim(name):
             step = yield from self._find(name, waits=True, awaited=awaited)
             if step is None or step.ended_at is None:
-                wait = Wait(name, step.number if step else self._number(), list(signals), duration)
+                wait = Wait(name, step.number if step else self._number(), list(signals), duration, self._renews)
                 request = decide(self._store, attempt.run.key, attempt.run.fence, wait)
                 if ending:
                     ending.begin()
                 if (step := (yield from self._pools.request(attempt, request, awaited=awaited))) is None:
                     raise superseded(attempt)
                 self._bytes += len(step.result or "")
+                if step.ended_at is not None:
+                    attempt.renewed = time.monotonic()
         if step.ended_at is not None:
             return step
         self._open.append(step)

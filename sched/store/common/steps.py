@@ -35,8 +35,8 @@ class Stepping(Finding, KeptSteps, Protocol):
     def lock_attempt(self, key: RunKey, fence: int) -> Steps[str | None]:
         """Locks a run, and returns the store's time. None if the run is not running under this fence."""
 
-    def write_wait(self, key: RunKey, step: Step) -> Steps[None]:
-        """Stores a wait, in place of the one with its name."""
+    def write_wait(self, key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
+        """Stores a wait, in place of the one with its name. One that has ended renews its run, as the step of a function does."""
 
     def take_signal(self, key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
         """Marks the oldest signal for a wait as taken, of those sent before its end. Returns its name and its value."""
@@ -81,7 +81,7 @@ def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step |
     elif str(step.until) <= now:
         step = step._replace(ended_at=now)
     if step != stored:
-        yield from store.write_wait(key, step)
+        yield from store.write_wait(key, step, renews=wait.renews)
     return step
 
 

@@ -73,6 +73,10 @@ select {tick("clock_timestamp()")} from (
   select from rota.run where {_OF_RUN} and fence = %(fence)s and state = 'running' for no key update offset 0) r
 """
 WRITE_WAIT = f"""
+with renewed as (
+  update rota.run set attempt = 1, losses = 0, expires_at = null, due_at = case when %(renews)s then clock_timestamp() else due_at end
+  where {_OF_RUN} and %(ended)s and (attempt <> 1 or losses > 0 or expires_at is not null or %(renews)s)
+)
 insert into rota.step (job_id, scheduled_for, {", ".join(Step._fields)})
 values (%(id)s, %(tick)s, {", ".join(f"%({name})s" for name in Step._fields)})
 on conflict (job_id, scheduled_for, step_name) do update
@@ -148,8 +152,8 @@ def lock_attempt(key: RunKey, fence: int) -> Steps[str | None]:
     return rows[0][0] if rows else None
 
 
-def write_wait(key: RunKey, step: Step) -> Steps[None]:
-    yield Query(WRITE_WAIT, {**_run(key), **step._asdict()})
+def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
+    yield Query(WRITE_WAIT, {**_run(key), **step._asdict(), "ended": step.ended_at is not None, "renews": renews})
 
 
 def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
