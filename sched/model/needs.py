@@ -18,6 +18,7 @@ from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import loads
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT, result_of
 from rota.sched.model.states import STATES
+from rota.sched.model.steps import SLEEPING
 
 NEVER = datetime(9999, 12, 30, tzinfo=UTC)
 """The due time of a waiter."""
@@ -29,7 +30,7 @@ ADDED = 2**31 - 1
 """The place of every member that another member has added. It needs no lock to find."""
 UNKNOWN = "unknown"
 """The outcome of a member of which the store has no trace."""
-OPEN = ("scheduled", "paused", *STATES)
+OPEN = ("scheduled", "paused", SLEEPING, *STATES)
 """The states of a member that has neither ended nor died."""
 MEMBER_STATES = (*OPEN, "succeeded", "dead", "cancelled", "expired", "discarded", UNKNOWN)
 _NEEDS, _THROUGH = "it needs job ", ", which cannot run, because "
@@ -68,7 +69,7 @@ class Branch(NamedTuple):
 class OpenEdge(NamedTuple):
     """An open edge, and where its member is.
 
-    state: one of OPEN, or `dead`. None if the member has ended.
+    state: one of OPEN, or `dead`. None if the member has ended. A member that is asleep is `retrying` here.
     seconds: the time after which the member can end without another dispatch. None if it cannot.
     """
 
@@ -110,7 +111,7 @@ class BatchMember:
 
     job_id: the member's id.
     state: `succeeded`, `dead`, `cancelled`, `expired` or `discarded`. `unknown` if its history was deleted before a scheduler had read
-        it. Until it ends: `scheduled`, `paused`, `held`, `waiting`, `running` or `retrying`, which includes a sleep.
+        it. Until it ends: `scheduled`, `paused`, `held`, `waiting`, `running`, `retrying` or `sleeping`.
     reason: why it has not succeeded, or why its result is missing.
     """
 

@@ -43,7 +43,8 @@ def log_attempt(attempt: Attempt, end: End) -> None:
     if (end.error or end.reason) and not end.dies:
         error = json.loads(end.error) if end.error else None
         why = f"{error['type']}: {error['message']}" if error else end.reason
-        in_run(attempt, log.info, "run %s attempt %s: %s: %s", end.key, attempt.run.attempt, end.kind, why)
+        kind, why = ("sleep", error["message"]) if end.sleeps and error else (end.kind, why)
+        in_run(attempt, log.info, "run %s attempt %s: %s: %s", end.key, attempt.run.attempt, kind, why)
     elif attempt.superseded:
         log.info("run %s was taken from attempt %s (fence %s)", end.key, attempt.run.attempt, end.fence)
 

@@ -41,7 +41,7 @@ _WAITS = sa.exists().where(_j.id == _e.member, _j.needs.is_not(None))
 """Such a member was noted as dead because of a death below it."""
 _UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~_BOTH_RUN, ~_WAITS))
 """A redrive outdates the note of a death, but a waiter that runs reads it until the member ends again."""
-_SHOWN = sa.case((_UNDECIDED, _STATE), else_=_e.outcome)
+_SHOWN = sa.case((_UNDECIDED, sa.func.coalesce(_SCHEDULED, _of_run(t.shown_state(_r)), UNKNOWN)), else_=_e.outcome)
 _OPEN = sa.select(*_KEY, _e.regardless, _STATE, _of_run(_r.retry_at)).where(_IS_OPEN).limit(sa.bindparam("most"))
 _FIRST_OPEN = _OPEN.where(_e.waiter == sa.bindparam("waiter")).order_by(*_KEY)
 _HAS_OPEN = sa.select(_e.waiter).where(_IS_OPEN, _e.waiter == sa.bindparam("waiter")).limit(1)

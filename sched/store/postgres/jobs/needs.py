@@ -12,6 +12,7 @@ from rota.sched.store.postgres.fragments import (
     NEEDS_NOTE,
     RESULT_MAY_COME,
     SAME_JOB,
+    SHOWN_STATE,
     UNFINISHED,
     array,
     late,
@@ -37,7 +38,7 @@ _AFTER = f"({_KEY}) > (%(waiter)s::uuid, %(place)s::int, %(member)s::uuid)"
 _RUN = "left join lateral (select state, retry_at from rota.run r where r.job_id = e.member limit 1) r on true"
 _NO_RUN = """(select case when j.paused then 'paused' else 'scheduled' end from rota.job j where j.id = e.member),
     (select 'dead' from rota.dead d where d.job_id = e.member limit 1)"""
-_STATE = f"coalesce((select r.state from rota.run r where r.job_id = e.member limit 1), {_NO_RUN})"
+_STATE = f"coalesce((select {SHOWN_STATE} from rota.run r where r.job_id = e.member limit 1), {_NO_RUN})"
 """The state of the member of edge `e`. Null if it has ended. It is one statement, because a job moves between the tables."""
 _PAST = "from rota.history h where h.job_id = e.member order by h.ended_at desc limit 1"
 _DEATH = "(select d.reason from rota.dead d where d.job_id = e.member limit 1)"
@@ -190,10 +191,10 @@ order by e.place, e.member
 _SCAN = f"""left join lateral (
   select * from (select jsonb_object_agg(id, state order by rank) as states, count(*) as found from ({{rows}} limit {MOST_MEMBERS}) x) y
   where {{wanted}} >= 20 and found < {MOST_MEMBERS} offset 0)"""
-_ALIVE = """
+_ALIVE = f"""
 select job_id as id, 'dead' as state, 1 as rank from rota.dead where job_id between g.low and g.high
 union all select id, case when paused then 'paused' else 'scheduled' end, 2 from rota.job where id between g.low and g.high
-union all select job_id, state, 3 from rota.run where job_id = g.low or job_id > g.low and job_id <= g.high
+union all select job_id, {SHOWN_STATE}, 3 from rota.run where job_id = g.low or job_id > g.low and job_id <= g.high
 """
 _ENDED = (
     "select job_id as id, outcome as state, ended_at as rank from rota.history where job_id between g.low and g.high"
