@@ -91,7 +91,15 @@ class Steps:
         self._busy = self._count = self._last = self._bytes = 0
         """The number of steps that are running, and of all that the run has, with the highest number and the size of their results."""
 
-    def step(self, name: str, function: Callable[..., Any], call: Callable[[], Any], ending: Ending | None = None, *, awaited: bool) -> Work[Any]:
+    def step(
+        self,
+        name: str,
+        function: Callable[..., Any],
+        call: Callable[[], Any],
+        ending: Ending | None = None,
+        *,
+        awaited: bool,
+    ) -> Work[Any]:
         """`call` calls the function with its arguments."""
         if not callable(function):
             raise UsageError(f"step {name!r} got {quoted(function)}: give the function, and its arguments after it")
@@ -217,23 +225,22 @@ class Steps:
     def wait(self, name: str, signals: Sequence[str], duration: float | None, *, awaited: bool) -> Work[Step]:
         """Returns the wait once it has ended. Until then, it raises Suspend."""
         work = partial(self._wait, name, signals, duration, awaited=awaited)
-        step: Step = (yield self._among_branches(name, lambda ending: run_awaited(work(ending)))) if awaited else (yield from work(None))
+        step: Step = (
+            (yield self._among_branches(name, lambda ending: run_awaited(work(ending))))
+            if awaited
+            else (yield from work(None))
+        )
         return step
 
-    def _wait(self, name: str, signals: Sequence[str], duration: float | None, ending: Ending | None, *, awaited: bool) -> Work[Step]:
+    def _wait(
+        self, name: str, signals: Sequence[str], duration: float | None, ending: Ending | None, *, awaited: bool
+    ) -> Work[Step]:
         attempt = self._attempt
         with self._claim(name):
             step = yield from self._find(name, waits=True, awaited=awaited)
             if step is None or step.ended_at is None:
                 wait = Wait(name, step.number if step else self._number(), list(signals), duration, self._renews)
-                request = decide(self._store, attempt.run.key, attempt.run.fence, wait)
-                if ending:
-                    ending.begin()
-                if (step := (yield from self._pools.request(attempt, request, awaited=awaited))) is None:
-                    raise superseded(attempt)
-                self._bytes += len(step.result or "")
-                if step.ended_at is not None:
-                    attempt.renewed = time.monotonic()
+                step = yield from self._decide(wait, ending, awaited=awaited)
         if step.ended_at is not None:
             return step
         self._open.append(step)
@@ -252,6 +259,18 @@ class Steps:
                 raise NoRetry(f"the run cannot sleep in step {name!r}, because {_ACTED}")
             attempt.asleep = tuple(self._open)
         raise Suspend
+
+    def _decide(self, wait: Wait, ending: Ending | None, *, awaited: bool) -> Work[Step]:
+        attempt = self._attempt
+        request = decide(self._store, attempt.run.key, attempt.run.fence, wait)
+        if ending:
+            ending.begin()
+        if (step := (yield from self._pools.request(attempt, request, awaited=awaited))) is None:
+            raise superseded(attempt)
+        self._bytes += len(step.result or "")
+        if step.ended_at is not None:
+            attempt.renewed = time.monotonic()
+        return step
 
     @contextmanager
     def _claim(self, name: str) -> Iterator[None]:

@@ -83,7 +83,9 @@ def lock_attempt(store: Base, key: RunKey, fence: int) -> Steps[str | None]:
 def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
     if step.ended_at:
         run = sa.update(t.run).where(t.run.c.job_id == key.job_id, t.run.c.scheduled_for == key.scheduled_for)
-        yield Query(run.values(attempt=1, losses=0, expires_at=None, due_at=step.ended_at if renews else t.run.c.due_at))
+        yield Query(
+            run.values(attempt=1, losses=0, expires_at=None, due_at=step.ended_at if renews else t.run.c.due_at)
+        )
     yield Query(sa.delete(t.step).where(*_of(key), _s.step_name == step.step_name))
     yield _insert(key, step)
 
