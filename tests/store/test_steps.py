@@ -448,24 +448,23 @@ def test_a_backfill_of_a_cancelled_tick_waits_anew_and_repeats_no_write(shop):
         return [ctx.step("pay", shop.charge, ctx, 1), waits(ctx)]
 
     job = shop.submit(pays, every("30d"))
-    assert shop.run(30 * DAY + 1) == ["sleep"]
-    tick = shop.client.get(job).runs[0]["scheduled_for"]
+    assert shop.run(30 * DAY) == ["sleep"]
+    view = shop.client.get(job)
+    tick = view.runs[0]["scheduled_for"]
     shop.client.cancel(f"{job.id}@{tick}")
-    shop.house.bed.pass_time(4 * DAY)
-    tick = shop.client.get(job).history[0]["scheduled_for"]  # on Postgres, `pass_time` moves the ticks
     assert len(shop.client.backfill(job, tick, tick).runs) == 1
     assert [*shop.run(2), *shop.run(2)] == ["sleep"]
-    assert (shop.run(2 * DAY), shop.run(DAY + 1), shop.calls) == ([], ["succeeded"], [1])
+    assert shop.client.get(job).steps[-1]["until"] > view.steps[-1]["until"]
+    assert (shop.run(3 * DAY + 1), shop.calls) == (["succeeded"], [1])
 
 
 @on_every_store
 def test_a_sleeping_run_makes_its_schedule_skip_ticks_also_during_a_backfill(shop):
     job = shop.submit(waits, every("1h", overlap="skip"))
-    assert shop.run(3601) == ["sleep"]
-    tick = shop.client.get(job).runs[0]["scheduled_for"]
-    shop.client.cancel(f"{job.id}@{tick}")
     assert shop.run(3600) == ["sleep"]
-    tick = shop.client.get(job).history[0]["scheduled_for"]
+    shop.client.cancel(f"{job.id}@{shop.client.get(job).runs[0]['scheduled_for']}")
+    assert shop.run(3600) == ["sleep"]
+    tick = shop.client.get(job).history[0]["scheduled_for"]  # on Postgres, `pass_time` has moved it
     assert len(shop.client.backfill(job, tick, tick).runs) == 1
     assert shop.run(3600) == []
     assert len(shop.client.get(job).runs) == 2
