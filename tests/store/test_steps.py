@@ -453,7 +453,7 @@ def test_a_backfill_of_a_cancelled_tick_waits_anew_and_repeats_no_write(shop):
     tick = view.runs[0]["scheduled_for"]
     shop.client.cancel(f"{job.id}@{tick}")
     assert len(shop.client.backfill(job, tick, tick).runs) == 1
-    assert [*shop.run(2), *shop.run(2)] == ["sleep"]
+    assert [*shop.run(), *shop.run()] == ["sleep"]
     assert shop.client.get(job).steps[-1]["until"] > view.steps[-1]["until"]
     assert (shop.run(3 * DAY + 1), shop.calls) == (["succeeded"], [1])
 
@@ -462,9 +462,10 @@ def test_a_backfill_of_a_cancelled_tick_waits_anew_and_repeats_no_write(shop):
 def test_a_sleeping_run_makes_its_schedule_skip_ticks_also_during_a_backfill(shop):
     job = shop.submit(waits, every("1h", overlap="skip"))
     assert shop.run(3600) == ["sleep"]
-    shop.client.cancel(f"{job.id}@{shop.client.get(job).runs[0]['scheduled_for']}")
-    assert shop.run(3600) == ["sleep"]
-    tick = shop.client.get(job).history[0]["scheduled_for"]  # on Postgres, `pass_time` has moved it
+    tick = shop.client.get(job).runs[0]["scheduled_for"]
+    shop.client.cancel(f"{job.id}@{tick}")
+    shop.client.trigger(job)
+    assert [*shop.run(), *shop.run()] == ["sleep"]
     assert len(shop.client.backfill(job, tick, tick).runs) == 1
     assert shop.run(3600) == []
     assert len(shop.client.get(job).runs) == 2
