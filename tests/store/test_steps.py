@@ -461,13 +461,10 @@ def test_a_backfill_of_a_cancelled_tick_waits_anew_and_repeats_no_write(shop):
 @on_every_store
 def test_a_sleeping_run_makes_its_schedule_skip_ticks_also_during_a_backfill(shop):
     job = shop.submit(waits, every("1h", overlap="skip"))
-    assert shop.run(3600) == ["sleep"]
-    tick = shop.client.get(job).runs[0]["scheduled_for"]
-    shop.client.cancel(f"{job.id}@{tick}")
-    shop.client.trigger(job)
-    assert [*shop.run(), *shop.run()] == ["sleep"]
-    assert len(shop.client.backfill(job, tick, tick).runs) == 1
-    assert shop.run(3600) == []
+    assert shop.run(3 * 3600 - 100) == ["sleep"]  # the second tick, which came nearly an hour ago
+    missed = shop.client.get(job).history[0]["scheduled_for"]
+    assert len(shop.client.backfill(job, missed, missed).runs) == 1
+    assert shop.run(200) == []
     assert len(shop.client.get(job).runs) == 2
 
 
