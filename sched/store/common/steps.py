@@ -35,8 +35,8 @@ class Stepping(Finding, KeptSteps, Protocol):
     def lock_attempt(self, key: RunKey, fence: int) -> Steps[str | None]:
         """Locks a run, and returns the store's time. None if the run is not running under this fence."""
 
-    def write_wait(self, key: RunKey, step: Step) -> Steps[None]:
-        """Stores a wait, in place of the one with its name."""
+    def write_wait(self, key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
+        """Stores a wait, in place of the one with its name. One that has ended renews its run, as the step of a function does."""
 
     def take_signal(self, key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
         """Marks the oldest signal for a wait as taken, of those sent before its end. Returns its name and its value."""
@@ -48,7 +48,7 @@ class Stepping(Finding, KeptSteps, Protocol):
         """The latest SHOWN steps of these runs and signals of their job, the oldest first. Large JSON is None, and `bytes` has its size."""
 
     def forget_steps_from(self, key: RunKey, number: int) -> Steps[None]:
-        """Deletes the step with this number, and the later ones."""
+        """Deletes the step with this number, and the later ones, with the signals that they have taken."""
 
 
 def keeping_steps(store: Any) -> Stepping:
@@ -59,8 +59,8 @@ def keeping_steps(store: Any) -> Stepping:
 
 
 @transaction(reads=True, pinned=True, single=True, again=True)
-def stored_steps(store: Stepping, key: RunKey) -> Steps[list[Step]]:
-    return (yield from store.steps_of(key))
+def stored_steps(store: Stepping, key: RunKey, name: str | None = None) -> Steps[list[Step]]:
+    return (yield from store.steps_of(key, name))
 
 
 @transaction(pinned=True)
@@ -81,7 +81,7 @@ def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step |
     elif str(step.until) <= now:
         step = step._replace(ended_at=now)
     if step != stored:
-        yield from store.write_wait(key, step)
+        yield from store.write_wait(key, step, renews=wait.renews)
     return step
 
 

@@ -73,6 +73,10 @@ select {tick("clock_timestamp()")} from (
   select from rota.run where {_OF_RUN} and fence = %(fence)s and state = 'running' for no key update offset 0) r
 """
 WRITE_WAIT = f"""
+with renewed as (
+  update rota.run set attempt = 1, losses = 0, expires_at = null, due_at = case when %(renews)s then clock_timestamp() else due_at end
+  where {_OF_RUN} and %(ended)s and (attempt <> 1 or losses > 0 or expires_at is not null or %(renews)s)
+)
 insert into rota.step (job_id, scheduled_for, {", ".join(Step._fields)})
 values (%(id)s, %(tick)s, {", ".join(f"%({name})s" for name in Step._fields)})
 on conflict (job_id, scheduled_for, step_name) do update
@@ -83,6 +87,10 @@ update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = 
   select key from rota.signal g where {_OPEN_SIGNAL.format("%(id)s", "%(tick)s")} and signal_name = any(%(signals)s) and sent_at <= %(until)s
   order by sent_at, key limit 1)
 returning signal_name, value::text
+"""
+FORGET_FROM = f"""
+with gone as (delete from rota.step where {_OF_RUN} and number >= %(number)s returning step_name)
+delete from rota.signal where job_id = %(id)s and coalesce(scheduled_for = %(tick)s, true) and taken_by in (select step_name from gone)
 """
 
 
@@ -144,8 +152,8 @@ def lock_attempt(key: RunKey, fence: int) -> Steps[str | None]:
     return rows[0][0] if rows else None
 
 
-def write_wait(key: RunKey, step: Step) -> Steps[None]:
-    yield Query(WRITE_WAIT, {**_run(key), **step._asdict()})
+def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
+    yield Query(WRITE_WAIT, {**_run(key), **step._asdict(), "ended": step.ended_at is not None, "renews": renews})
 
 
 def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
@@ -165,7 +173,7 @@ def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], li
 
 
 def forget_steps_from(key: RunKey, number: int) -> Steps[None]:
-    yield Query(f"delete from rota.step where {_OF_RUN} and number >= %(number)s", {**_run(key), "number": number})
+    yield Query(FORGET_FROM, {**_run(key), "number": number})
 
 
 @transaction(pinned=True)
