@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
     from rota.sched.model.order import First
-    from rota.sched.store.common.redrive import DeadRow
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 
@@ -161,12 +160,13 @@ def is_ahead(store: Any, job_id: str, other: str) -> Steps[bool]:
     return bool(mine and its and mine.order_key == its.order_key and mine.position < its.position)
 
 
-def after_redrive(store: Any, runs: Sequence[DeadRow]) -> Steps[None]:
+def after_redrive(store: Any, keys: Mapping[str, str]) -> Steps[None]:
     """A redriven job keeps its place. One that has left its line at its death goes to the end.
 
     If other jobs need it, it goes only as far as the first job of the line that has `needs`. That job might be waiting for it.
+
+    keys: the order key of each redriven job that has one.
     """
-    keys = {run.job_id: run.order_key for run in runs if run.order_key is not None}
     kept = (yield from keeping_order(store).revive_places(list(keys))) if keys else set()
     left = [Place(job_id, key, 0, release_on_dead=True) for job_id, key in keys.items() if job_id not in kept]
     needed = {edge.member for edge in (yield from store.edges_to([place.job_id for place in left]))} if left else ()

@@ -159,7 +159,9 @@ def _take(
         yield from keeping_steps(store).forget_steps_from(key, repeated[key])
     for key in written.keys() & back:
         yield from store.give_key_back(key.job_id)
-    yield from after_redrive(store, [row for row in rows if how and row[:2] in written])
+    yield from after_redrive(
+        store, {row.job_id: row.order_key for row in rows if row.order_key and how and row[:2] in written}
+    )
     if written and store.keeps_needs:
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from pass_on_end(store, ids if alive else [])
