@@ -174,7 +174,8 @@ def pages(url, *addresses):
 
 
 def fields_for(which):
-    return urlencode([(*word.removeprefix("--").split("=", 1), "yes")[:2] for word in options_for(which)])
+    fields = [(*word.removeprefix("--").split("=", 1), "yes")[:2] for word in options_for(which)]
+    return urlencode([(name.replace("-", "_"), value) for name, value in fields])
 
 
 def buttons(page, action):
