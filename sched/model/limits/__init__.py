@@ -58,7 +58,7 @@ __all__ = [
     "rate_text",
     "rules_text",
 ]
-"""Stores of other people also import the names of `breaker.py` and `gates.py` from here."""
+"""Third-party stores also import the names of `breaker.py` and `gates.py` from here."""
 
 _RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)/([smhd])", re.ASCII)
 
@@ -102,10 +102,10 @@ class Limit:
     Args:
         name: the name of the limit. Handlers with the same limit share it.
         running: the most runs at a time. A run that waits for a retry does not count.
-        rate: the most starts, such as "100/s". Nothing is dropped, the runs start later.
-        key: the name of an argument, or "tenant". Runs with different keys take turns.
+        rate: the most starts, such as "100/s". Runs beyond the rate are not dropped, but start later.
+        key: the name of an argument, or "tenant". Its value is the key of a run. Runs with different keys take turns.
         each: the limit of each key.
-        breaker: pauses the limit while a service is away.
+        breaker: pauses the limit while a service is down.
 
     `rota limits set` changes these numbers without a deployment.
     """
@@ -152,12 +152,15 @@ def _check_numbers(limit: Limit | Each, what: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class EnforceLimits:
-    """Applies new limits to runs that were published before. Do this in a transaction of its own, after the limits are stored."""
+    """Applies new limits to runs that are already published.
+
+    Use a separate transaction, after the limits are stored.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class SetLimit:
-    """Sets rules of a limit, or of one of its keys. None keeps a rule."""
+    """Sets rules of a limit, or of one of its keys. A field that is None leaves that rule unchanged."""
 
     name: str
     key: str | None = None
@@ -195,7 +198,10 @@ class SetLimit:
 
 @dataclass(frozen=True, slots=True)
 class UnsetLimit:
-    """Removes the rules that users have set for a limit, or for one of its keys. Those from the code apply again."""
+    """Removes the rules that users have set for a limit, or for one of its keys.
+
+    The rules from the code apply again.
+    """
 
     name: str
     key: str | None = None
@@ -221,7 +227,7 @@ def changed(
     if old is None and isinstance(change, ReportOutcomes):
         return StoredLimit(change.name)  # the limit was removed meanwhile
     if old is None and (change.name.partition(":")[1] == "" or isinstance(change, UnsetLimit)):
-        names = sorted(name for name in known if not name.startswith("key:"))  # those are pauses of single keys
+        names = sorted(name for name in known if not name.startswith("key:"))  # these rows are pauses of single keys
         listed = f"known: {similar(change.name, names)}" if names else "there are no limits yet"
         raise NotFound(
             f"limit {change.name!r} is unknown ({listed}): a worker announces the limits of its handlers; "
@@ -233,7 +239,8 @@ def changed(
 def announced(known: Mapping[str, StoredLimit], handlers: Mapping[str, Mapping[str, Any]]) -> dict[str, StoredLimit]:
     """Returns the limits that change when a worker announces its handlers. `handlers` maps each to its options.
 
-    The last announcement wins. This is for stores that do not know which workers declare a limit (declarations.py).
+    The last announcement wins. Only stores that do not track which workers declare a limit use this function. The
+    others use `declarations.py`.
     """
     found = dict(known)
     for handler, options in handlers.items():

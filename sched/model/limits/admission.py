@@ -1,9 +1,12 @@
 """Decides which held runs may start. Pure.
 
-A run that has limits waits as `held` until each of them has room. The rows of runs that are waiting for a worker or running are the
-slots, so there is no counter that could drift. Keys take turns: the next key in line gets the next free slot.
+A run that has limits waits in the state `held` until each of them has room. A limit's used *slots* are counted from the
+rows of the runs that are running or waiting for a worker, so there is no counter that could drift. Held runs with the
+same queue, limits and keys form a *group*. The keys of a limit form a *line* and take turns: the next key in line gets
+the next free slot.
 
-A plan sees all groups of a limit with few keys. Of a limit with many, it sees only a `Window`: the keys that are next in line.
+If a limit has few keys, `plan` receives all its groups. If it has many, `plan` receives only a `Window`: the keys that
+are next in line.
 """
 
 from __future__ import annotations
@@ -45,21 +48,21 @@ __all__ = [
 ]
 
 PACE = 0.025
-"""The shortest pause between two looks at held runs, in seconds. Under a high rate, several start at once."""
+"""The shortest pause between two checks of held runs, in seconds. Under a high rate, one check starts several runs."""
 AGAIN = 1.0
-"""The longest pause between two looks at held runs, in seconds."""
+"""The longest pause between two checks of held runs, in seconds."""
 PLACE = "place"
-"""The entry in the state of a limit with many keys: where its next window begins, and the starts that are left of the turn there."""
+"""A state entry of a limit with many keys: where its next window begins, and the starts left in that key's turn."""
 
 Lane = HeldGroup
-"""The former name, which stores of other people import."""
+"""The former name of `HeldGroup`, which third-party stores import."""
 
 
 class Window(NamedTuple):
-    """The next part of a line that is too long to read. Each of its keys gets one turn.
+    """The keys that are next in a line that is too long to read completely. Each of these keys gets one turn.
 
-    name: the first limit of its groups, or the prefix of tenants or jobs.
-    groups: in the order of their turns.
+    name: the first limit of the window's groups. For the limits of tenants or jobs, it is only their prefix.
+    groups: the groups of these keys, in the order of their turns.
     spare: other groups of the line. They get the remaining room if fewer than `enough` runs of `groups` can start.
     """
 
@@ -72,14 +75,15 @@ class Window(NamedTuple):
 class Turns(NamedTuple):
     """The runs that may start now.
 
-    take: how many runs of each group.
+    take: the number of runs to start from each group.
     states: the new states of limits, if they have changed.
     wait: the time in seconds after which more runs may start.
     soonest: the time in seconds until a run that is still held has room. Infinite if each of them waits for the end of a run.
-    probes: the groups whose runs try whether a service is back. Those that have not been tried for the longest time go first.
-    stops: the windows that have run out of room, each with the place where it continues.
-    recount: returns `states` for other numbers than those of `take`.
-    paced: the gates of the groups in `take` that have a rate.
+    probes: the groups whose runs test whether a service is back, for a half-open breaker. The store starts the runs
+        that were tried least recently.
+    stops: the windows whose limits became full, each with the place at which the next window has to begin.
+    recount: computes `states` again if the store starts other numbers of runs than `take` says.
+    paced: the `limits` of each group in `take` that is subject to a rate.
     """
 
     take: Mapping[HeldGroup, int]
@@ -92,7 +96,10 @@ class Turns(NamedTuple):
     paced: Collection[str] = ()
 
     def states_after(self, started: Iterable[str]) -> States:
-        """The new states if only runs with these gates have started. The others use up no start of a rate, and no probe."""
+        """Returns the new states of the limits, given the `limits` of each run that the store has really started.
+
+        A planned run that did not start counts neither against a rate nor as a probe.
+        """
         numbers = Counter(started)
         taken = {group: numbers[group.limits] for group in self.take}
         return self.states if self.recount is None or taken == dict(self.take) else self.recount(taken)
@@ -101,18 +108,21 @@ class Turns(NamedTuple):
 class _Line:
     """Keys in the order of their turns, each with its groups. A key with weight 3 starts three runs in each of its turns.
 
-    left: the starts that are left of the first turn, if it has begun.
+    left: the starts that remain of the first key's turn, if an earlier plan began that turn.
     once: each key gets only one turn.
     """
 
     weights: Mapping[str, int] = {}
-    """The weights of queues. With them, the queues of a key draw lots for each start. Otherwise the oldest run is first."""
+    """The weights of queues.
+
+    If set, a weighted draw picks the queue for each start of a key. Otherwise the oldest run does.
+    """
 
     def __init__(self, turns: Iterable[Sequence[HeldGroup]], left: int = 0, *, once: bool = False) -> None:
         self._turns = deque(sorted(groups, key=lambda group: group.since) for groups in turns)
         self.left, self._once = left, once
         self.last: HeldGroup | None = None
-        """The group of the latest start. `self.left` starts are left of its turn."""
+        """The group of the latest start. Its key has `self.left` more starts in this turn."""
         self._rest, self.starts = left, 0
 
     def next(self, held: Mapping[HeldGroup, int], gauges: Mapping[str, Gauge]) -> HeldGroup | None:
@@ -154,7 +164,7 @@ def _by(groups: Iterable[HeldGroup], part: Callable[[str], str]) -> dict[str, li
 
 
 def _whole_line(gauge: Gauge, groups: Sequence[HeldGroup]) -> _Line:
-    """The line of a limit whose groups are all known."""
+    """Returns the line of a limit whose groups are all known. It continues where the previous plan stopped."""
     by_key = _by(groups, lambda limits: turn_in(limits)[1])
     last, left = gauge.state.get("turn", ["", 0])
     keys = sorted(by_key)
@@ -169,7 +179,7 @@ def _window_line(gauge: Gauge | None, window: Window) -> _Line:
 
 
 class _Plan:
-    """Hands out the room of limits."""
+    """Distributes the free capacity of limits among groups of held runs."""
 
     def __init__(self, gauges: Mapping[str, Gauge], groups: Iterable[HeldGroup]) -> None:
         self.gauges = gauges
@@ -182,8 +192,8 @@ class _Plan:
             self.gauges[name].take(group.queue, key)
 
     def serve(self, lines: Sequence[_Line], most: int) -> None:
-        """Starts runs until there are `most`, or no line has room."""
-        waiting = deque(CHANCE.sample(lines, len(lines)))  # limits that share a queue or tenant have no order
+        """Takes runs from each line in turn, until the plan has `most` runs or no line has room."""
+        waiting = deque(CHANCE.sample(lines, len(lines)))  # no line may always be first at a shared queue or tenant
         room = most - self.take.total()
         while waiting and room > 0:
             line = waiting.popleft()
@@ -269,10 +279,10 @@ _OVERLAP = {"limit": "overlap", "why": "another run of this job is alive"}
 def held_by(
     limits: Mapping[str, StoredLimit], slots: Iterable[Slot], group: HeldGroup, now: datetime
 ) -> dict[str, Any]:
-    """The limit that keeps the runs of a group from starting, and the reason.
+    """Returns the limit that keeps the runs of a group from starting, and the reason.
 
-    `all` has every limit that holds them, pauses first, and then by the length of the wait. Each has `limit`, `why`, the run's `key`,
-    and `paused`: "limit", "key" or None.
+    `all` lists every limit that blocks them: paused limits first, and then the longest wait first. Each entry has
+    `limit`, `why`, the run's `key`, and `paused`: "limit", "key" or None.
     """
     gauges = measure(limits, slots, [group], now)
     gates = gates_in(group.limits)
@@ -288,12 +298,13 @@ def held_by(
 def overview(
     limits: Mapping[str, StoredLimit], slots: Iterable[Slot], groups: Sequence[HeldGroup], now: datetime
 ) -> list[dict[str, Any]]:
-    """All limits with their rules and what waits for them, ready for JSON."""
+    """Returns all limits with their rules, pauses and numbers of active and held runs, ready for JSON."""
     gauges = measure(limits, slots, groups, now)
     held: Counter[tuple[str, str | None]] = Counter()
     since: dict[str, str] = {}
     for group in groups:
-        # A paused run has no queue. Like a run that waits for its job, it counts only for limits that would hold it anyway.
+        # A paused run (its queue is empty), or one that waits for another run of its job, counts as held only for the
+        # limits that are full anyway.
         other = not group.queue or any(gauges[JOB + job].used[None] for job in group.jobs)
         for name, key in gates_in(group.limits):
             if other and not gauges[name].wait(group.queue, key):

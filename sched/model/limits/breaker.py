@@ -24,7 +24,7 @@ __all__ = ["NEVER", "Breaker", "PauseLimit", "ReportOutcomes"]
 
 @dataclass(frozen=True, slots=True)
 class Breaker:
-    """Pauses a `Limit` while the service behind its handlers is away.
+    """Pauses a `Limit` while the service behind its handlers is down.
 
         Limit("stripe", running=20, breaker=Breaker(on=(ConnectionError,), pause="30s"))
 
@@ -35,10 +35,11 @@ class Breaker:
     An error in `on` is the fault of the service, so it does not count as an attempt, up to 20 times for each run.
 
     Args:
-        on: the exceptions that show that the service is away.
-        failures: the part of the last attempts that must have failed, from 0 to 1.
-        of: the number of attempts to look at.
-        within: ignores attempts from before a gap of this length. After its pause, such a gap also closes the breaker.
+        on: the exceptions that show that the service is down.
+        failures: the fraction of the last attempts that must have failed, from 0 to 1.
+        of: the number of latest attempts to consider.
+        within: the breaker forgets earlier attempts after this long without any attempt. After a pause, such a quiet
+            period also closes the breaker.
         pause: the length of the first pause.
         cap: the length of the longest pause.
         per_key: each key of the limit has a breaker of its own, which pauses only that key.
@@ -70,7 +71,7 @@ class Breaker:
 
 @dataclass(frozen=True, slots=True)
 class PauseLimit:
-    """Pauses a limit for some seconds, or until it is resumed. 0 resumes it."""
+    """Pauses a limit for some seconds, or with None until it is resumed. 0 seconds resumes it."""
 
     name: str
     seconds: float | None
@@ -117,7 +118,7 @@ class ReportOutcomes:
         circuit.report(self.outcomes, self.by, self.error, active=active, again=self.again)
 
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
-        """Judges these outcomes alone, for a store that does not say how many runs are active."""
+        """Applies only the reported outcomes to the breaker, for a store that does not count the active runs."""
         return _applied(self, old, now)
 
 

@@ -1,12 +1,13 @@
 """The pause and the breaker of a limit, or of one of its keys. Pure.
 
-A breaker is closed, open or half open. While it is open, it is a pause. While it is half open, it lets probes through, level by level.
+A breaker is closed, open or half open. An open breaker pauses its limit. A half-open breaker lets a few runs (*probes*)
+test the service, and doubles their number with each *level* that succeeds.
 
-Workers report only faults. The store knows how many runs have started and how many are still active, so every other run has ended
-without a fault, on any worker. A success therefore costs no report.
+Workers report only faults: errors that the breaker counts. The store knows how many runs have started and how many are
+still active, so it infers that all other runs have ended without a fault. A success therefore costs no report.
 
-A key that has failed or is paused has a row of its own among the limits (`key_row`). A report writes only that row, and a look at
-held runs reads only the rows of the keys at hand, however many keys fail.
+A key that has failed or is paused has a row of its own among the limits (`key_row`). A report writes only that row, and
+admission reads only the rows of the keys that it considers, however many keys fail.
 
 The entries of the state:
 
@@ -38,7 +39,7 @@ NEVER = "9999-12-31T00:00:00.000000Z"
 LEVELS = 8
 """After its pause, a breaker lets one run through, then two, four, and this many. Then it is closed."""
 KEY_ROW = "key:"
-"""The prefix of the rows of keys. Their `own` has the `limit` and the `key`."""
+"""The prefix of the name of a key's row. The `own` of such a row names the `limit` and the `key`."""
 
 _ENTRIES = ("until", "since", "by", "why", "last", "heard", "out", "opened", "level", "left", "tried", "excused")
 
@@ -49,7 +50,10 @@ def key_row(limit: str, key: str) -> str:
 
 
 class Circuit:
-    """Reads and changes `state`, and keeps the entries of others in it. `breaker` has the numbers of a `Breaker`."""
+    """The pause and breaker of one limit or key. It changes `state` in place, and leaves unrelated entries alone.
+
+    `breaker` has the settings of a `Breaker`, or is None if there is only a pause.
+    """
 
     def __init__(self, state: dict[str, Any], breaker: Mapping[str, Any] | None, now: datetime) -> None:
         self.state, self._breaker = state, breaker or {}
@@ -66,7 +70,7 @@ class Circuit:
 
     @property
     def idle(self) -> bool:
-        """Whether the state says nothing any more."""
+        """Whether the last pause and outcome are too old to matter, so that the state can be deleted."""
         return self._latest <= self._ago(self._within + self._breaker.get("cap", 0) * ("opened" in self.state))
 
     @property
@@ -87,7 +91,7 @@ class Circuit:
         until = NEVER if seconds is None else rfc3339(self._now + timedelta(seconds=seconds))
         if not (extend and self.state.get("until", "") >= until):
             self.state.update(until=until, by=by, why=why, since=self._time)
-            self.state.pop("out", None)  # the runs that the pause takes back have not succeeded
+            self.state.pop("out", None)  # the pause recalls published runs, which must not count as successes
 
     def close(self) -> None:
         """Ends the pause, and closes the breaker."""
@@ -97,12 +101,12 @@ class Circuit:
     # Admission.
 
     def recover(self, active: int, newest: str, since: str) -> None:
-        """Counts the runs that have ended, and moves the breaker on after its pause.
+        """Counts the runs that have ended as successes, and advances a half-open breaker.
 
         The next level begins when the probes of this one have ended without an error. The breaker also closes after a quiet time, in
         which no run has waited, started or failed.
 
-        active: the runs that have slots.
+        active: the number of runs that have slots in the limit.
         newest: when the latest of them started.
         since: when the first held run was due.
         """
@@ -139,7 +143,7 @@ class Circuit:
             self.state["out"] = self.state.get("out", 0) + 1
 
     def why(self) -> str:
-        """Says why `wait` holds runs."""
+        """Says why `wait` keeps runs from starting."""
         if not self.paused:
             return "its breaker tries whether the service is back"
         until = "it is resumed" if self.state["until"] == NEVER else self.state["until"]
@@ -151,8 +155,8 @@ class Circuit:
     def report(self, outcomes: str, by: str, error: str, *, active: int | None, again: bool) -> None:
         """Opens the breaker if enough attempts have failed, or if a probe fails.
 
-        outcomes: those of one worker, whose failed runs still have their slots.
-        active: the runs that have slots, if that is known.
+        outcomes: the latest outcomes of one worker, with 1 for a fault. Its failed runs still have their slots.
+        active: the number of runs that have slots in the limit, if the store knows it.
         again: the failed run has failed several times before.
         """
         state, breaker = self.state, self._breaker
@@ -163,7 +167,8 @@ class Circuit:
             self._note("")
             counted, ended = "out" in state, self._ended(active)
             state["out"] = max(-breaker["of"], min(state.get("out", active), active) - faults)
-            # The worker's own successes are among the counted ones. They only help to fill the first window.
+            # `ended` already includes this worker's successes. So its reported successes are used only while the
+            # breaker has fewer than `of` outcomes.
             if counted and (ended > outcomes.count("0") or len(state["last"]) + ended >= breaker["of"]):
                 outcomes = _mixed(faults, ended, breaker["of"])
         self._note(outcomes)
@@ -177,7 +182,11 @@ class Circuit:
             self.pause(seconds, by, f"its breaker is open: {error}")
 
     def _excuse(self, faults: int, *, again: bool) -> bool:
-        """Excuses one run in each level that keeps failing after other probes have succeeded."""
+        """Whether to ignore a failed probe, so that one broken run cannot reopen the breaker again and again.
+
+        This applies once per level, to a run that has failed several times, and only after the first level has
+        succeeded.
+        """
         if faults > 1 or not again or self.state.get("level", 0) < 2 or "excused" in self.state:
             return False
         self.state["excused"] = True
@@ -203,7 +212,10 @@ def circuit_of(limit: StoredLimit, key: str | None, state: dict[str, Any], now: 
 
 
 def _mixed(faults: int, successes: int, most: int) -> str:
-    """The last `most` of these outcomes, evenly mixed, because the store does not know their order."""
+    """Returns the last `most` outcomes as text.
+
+    Faults and successes are evenly mixed, because their order is unknown.
+    """
     total = faults + successes
     places = range(max(0, total - most), total)
     return "".join("01"[(n + 1) * faults // total - n * faults // total] for n in places)

@@ -1,7 +1,8 @@
 """Decides which limits are in force, from what the workers of each app declare. Pure.
 
-The row of a handler in the store has the declarations of its app. A declaration counts while one of
-its workers is live. If no worker of the handler is live, the last declarations stay.
+During a deploy, workers with different versions of an app can declare different limits for a handler. So the handler's
+row in the store keeps one *declaration* for each version, with the ids of the workers (*members*) that run it. A
+declaration counts while one of its workers is live. If no worker of the handler is live, the last declarations stay.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from rota.sched.model.names import Announced, HandlerRow
 
 JOINING = timedelta(seconds=10)
-"""The time that a worker may need from its first announcement until it is a member."""
+"""The time that a worker may need from announcing its handlers until it has registered as a member."""
 
 Rules = dict[str, Any]
 
@@ -38,7 +39,7 @@ class Declaration(NamedTuple):
 
     limit: its name and rules, or None if the handler has no limit.
     since: when it was first declared.
-    members: the workers that declare it. None if it was announced without a member.
+    members: the ids of the workers that declare it. None if the announcement did not name its worker.
     """
 
     limit: Rules | None
@@ -48,7 +49,7 @@ class Declaration(NamedTuple):
 
 
 def declarations(row: Announced) -> list[Declaration]:
-    """The declarations in the row of a handler. A row from before they were stored has only its options."""
+    """Returns the declarations in a handler's row. For an older row without any, derives one from the row's options."""
     if row.declarations is not None:
         return [
             Declaration(each["limit"], each["since"], each["members"], each.get("on_dead")) for each in row.declarations
@@ -57,7 +58,10 @@ def declarations(row: Announced) -> list[Declaration]:
 
 
 def with_declarations(options: Mapping[str, Any], found: Sequence[Declaration]) -> dict[str, Any]:
-    """The `options` and `declarations` for the row of a handler. An `on_dead` counts while any version declares it, and the newest one wins."""
+    """Returns the `options` and `declarations` for a handler's row.
+
+    An `on_dead` counts while any version declares it. If versions differ, the newest one wins.
+    """
     on_dead = {whose: to for each in sorted(found, key=_age) for whose, to in (each.on_dead or {}).items()}
     others = {name: value for name, value in options.items() if name != "on_dead"}
     return {"options": others | given({"on_dead": on_dead or None}), "declarations": [each._asdict() for each in found]}
@@ -67,8 +71,9 @@ def with_declarations(options: Mapping[str, Any], found: Sequence[Declaration]) 
 class Fleet:
     """The live workers at one moment.
 
-    silent: whether one of them has declared nothing. It may then have made any recent announcement without a member.
-    joining: an announcement without a member counts for this time, even if no such worker is live yet.
+    silent: whether some live worker is named in no declaration. Any recent announcement that names no worker may then
+        be from this worker.
+    joining: an announcement that names no worker counts for at least this long, because its worker may be starting.
     """
 
     now: datetime
@@ -99,7 +104,8 @@ class Fleet:
 def declare(handler: HandlerRow, row: Announced | None, members: list[int] | None, fleet: Fleet) -> HandlerRow:
     """Returns a handler with the declarations that its row has after an announcement by `members`.
 
-    Announcements without a member replace each other. With an empty list, the worker has not joined yet.
+    With `members=None`, the announcement replaces any earlier one that named no worker. An empty list means that the
+    worker has not registered as a member yet.
     """
     new = Declaration(handler.options.get("limit"), rfc3339(fleet.now), members, handler.options.get("on_dead"))
     others = []
@@ -116,9 +122,10 @@ def declare(handler: HandlerRow, row: Announced | None, members: list[int] | Non
 
 
 def outdated(rows: Sequence[Announced], fleet: Fleet) -> Iterator[Announced]:
-    """Yields the rows with declarations that count no more, as they have to be.
+    """Yields the corrected form of each row that has declarations which no longer count.
 
-    If an app has live workers, a handler that they all lack keeps only its own `on_dead`, and only if they have that one.
+    A handler may be missing from all live workers of its app. It then loses the app's `on_dead`. It keeps its own
+    `on_dead` only if the live workers have that handler.
     """
     live: defaultdict[str, set[str]] = defaultdict(set)
     for row in rows:
@@ -140,7 +147,10 @@ def _heard_by(each: Declaration, handlers: Collection[str]) -> Declaration:
 def declared_limits(
     rows: Sequence[Announced], fleet: Fleet, known: Mapping[str, StoredLimit]
 ) -> dict[str, StoredLimit]:
-    """Returns the limits that have to change. `known` has those that the handlers have or had."""
+    """Returns the stored limits that have to change.
+
+    `known` has the limits that these handlers have, or used to have.
+    """
     namesakes: defaultdict[str, list[Announced]] = defaultdict(list)
     by_limit: defaultdict[str, list[tuple[Announced, Declaration]]] = defaultdict(list)
     for row in rows:
@@ -160,7 +170,10 @@ def declared_limits(
 
 
 def _rules(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> Rules:
-    """The rules of a limit. Its handlers may have different names for the key, and different defaults. The newest of each counts."""
+    """Merges the declarations of one limit into its rules.
+
+    Each handler may name another argument as the key, with another default. Its newest declaration decides both.
+    """
     keyed = {
         row.name: given({"key": each.limit["key"], "default": each.limit.get("default")})
         for row, each in sorted(made, key=lambda pair: _age(pair[1]))
@@ -180,9 +193,10 @@ def _age(each: Declaration) -> tuple[bool, str, str]:
 
 
 def _deciding(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> list[Rules]:
-    """The rules that decide the numbers of a limit, the newest last: those of live workers, or else those of the last announcement."""
+    """Returns the limit's versions that live workers declare, or else its last announced ones. The newest is last."""
     live = [(row.app, each) for row, each in made if fleet.live([each])]
-    # Without members, only the time shows that an app has dropped a handler, so its last announcement speaks for it.
+    # A declaration that names no worker may be for a handler that the app has since dropped. So of these, only the
+    # latest one of each app counts.
     last = {app: each for app, each in sorted(live, key=lambda pair: pair[1].since) if each.members is None}
     found = [*last.values(), *(each for _, each in live if each.members is not None)]
     if not found:
@@ -193,9 +207,10 @@ def _deciding(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> li
 
 
 def _foreign_queues(namesakes: Sequence[Announced], apps: Collection[str], fleet: Fleet) -> list[str]:
-    """The queues in which the name of a handler means that of another app than these.
+    """Returns the queues in which a handler's name refers to another app's handler, so that the limit does not apply.
 
-    A queue that both sides use has the limit, unless only the other side has workers. That is the case after an app was renamed.
+    `apps` are the apps that declare the limit. In a queue that they share with another app, the limit applies, unless
+    only the other app has live workers. That happens after an app was renamed.
     """
     queues: defaultdict[tuple[bool, bool], set[str]] = defaultdict(set)
     for row in namesakes:
@@ -204,7 +219,7 @@ def _foreign_queues(namesakes: Sequence[Announced], apps: Collection[str], fleet
 
 
 def strictest(versions: Sequence[Rules]) -> Rules:
-    """Rules that keep the promises of all versions of a limit. The newest version comes last.
+    """Returns rules that satisfy all versions of a limit. The newest version comes last in `versions`.
 
     A limit has one key. If a version counts by another key, its numbers for each key apply to the whole limit.
 

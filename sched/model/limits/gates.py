@@ -1,4 +1,8 @@
-"""A limit as the store has it, and the gates of a run: the limits that it has to pass, each with its key. Pure."""
+"""The stored form of a limit, and the gates of a run. Pure.
+
+A *gate* is a limit that a run has to pass, together with the run's key in that limit, such as a customer id. A run
+stores its queue and its gates as JSON in the column `limits`: `["billing", ["stripe", "7"], ["tenant:acme", ""]]`.
+"""
 
 from __future__ import annotations
 
@@ -18,18 +22,22 @@ if TYPE_CHECKING:
 KEY_LIMIT = 60
 """A key of this length or more is stored as its first characters and a digest, because the store has an index on keys."""
 DIGEST = 10
-"""The characters of that digest: the start of the key's SHA-256, in base 64."""
+"""The length of that digest, which is the start of the key's SHA-256 in base 64."""
 KEY_JSON = KEY_LIMIT + len('"~"') + DIGEST
 """The most characters of a stored key as JSON text."""
 GATES_LIMIT = 640
 """The most characters of a run's limits that the SQL store can index. A limit of each kind fits, with the longest names and keys."""
 JOB = "job:"
-"""The prefix of a gate that is open while a job has no run under way.
+"""The prefix of a gate that blocks a run while the named job has another run under way.
 
-That is the run's own job if its runs must not overlap, or else the job that it replaces (`Policy.after`).
+The gate names the run's own job if that job's runs must not overlap. Otherwise it names the job that the run's job
+replaces (`Policy.after`).
 """
 SWEPT = "swept"
-"""The entry in the state of a limit whose keys may have rows: the time when idle ones were last deleted."""
+"""An entry in the state of a limit: when the idle rows of its keys were last deleted.
+
+Without it, no such rows count.
+"""
 
 ESCAPED = r'[\x00-\x1f"\\]'
 """The characters that JSON escapes, as a regular expression of Python and of Postgres."""
@@ -50,12 +58,15 @@ def stored_key(text: str) -> str:
 
 
 def given_key(text: str) -> str:
-    """The stored form of a key that a user gives: the key itself, or its stored form as Rota prints it."""
+    """Returns the stored form of a user's key. Users may also give the stored form, as Rota prints it."""
     return text if _DIGESTED.fullmatch(text) and _plain(text) == text else stored_key(text)
 
 
 def former_keys(key: str, known: Collection[str]) -> list[str]:
-    """The names in `known` that mean a stored key in the form of version 0.2.0, which kept the first characters of a key."""
+    """Returns the names in `known` under which version 0.2.0 stored this key.
+
+    That version cut long keys without a digest.
+    """
     found = _DIGESTED.fullmatch(key)
     if found is None:
         return []
@@ -79,10 +90,12 @@ class StoredLimit:
 
     name: its name, `queue:NAME` or `tenant:NAME`.
     handlers: the handlers that have it.
-    code: the rules from the code, as `Limit.rules` returns them. `except` has, for a handler, the queues in which its name means the
-        handler of another app. `keyed` has the `key` and its `default` for the handlers that have a default, or another key than `key`.
+    code: the rules from the code, as `Limit.rules` returns them, with two more entries. `except` maps a handler to the
+        queues in which its name refers to another app's handler, so that the limit does not apply. `keyed` maps a
+        handler to its `key` argument and that argument's `default`, if it has a default or its argument differs from
+        `key`.
     own: the rules that users have set. They override those from the code. `keys` has the rules of single keys.
-    state: its pause, and what `admission.py` notes.
+    state: its pause, and the bookkeeping of `admission.py`, such as the next turn and the next start under a rate.
     """
 
     name: str
@@ -113,11 +126,11 @@ class StoredLimit:
         return any(rule.get("rate") for rule in rules)
 
     def counts_running(self, key: str) -> bool:
-        """Whether a run with this key needs a slot."""
+        """Whether a `running` rule applies to runs with this key."""
         return any(self.rule(scope).get("running") is not None for scope in (None, key))
 
     def covers(self, queue: str, handler: str, tenant: str | None) -> bool:
-        """Whether runs of this kind pass the limit."""
+        """Whether the limit applies to runs with this queue, handler and tenant."""
         if handler in self.handlers:
             return queue not in self.code.get("except", {}).get(handler, ())
         return self.name in place_limits(queue, tenant)
@@ -151,7 +164,8 @@ def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None
         found.append([f"{JOB}{job}", ""])
     if not found:
         return None
-    # Only a handler with several limits can exceed the column, and only if nearly all names have their greatest length.
+    # Drop limits until the text fits the column. That is needed only if a handler has several limits, and nearly all
+    # names are as long as they can be.
     while len(text := _json([run.queue, *found])) > GATES_LIMIT and len(found) > 1 and ":" not in found[1][0]:
         del found[1]
     return text
@@ -171,12 +185,12 @@ def _json(value: object) -> str:
 
 
 def only_alone(limits: str) -> bool:
-    """Whether a run has no limits except that it waits for a job."""
+    """Whether a run's only gates are JOB gates, so that it waits for other runs of a job, but for no limit."""
     return all(name.startswith(JOB) for name, _ in json.loads(limits)[1:])
 
 
 def outside(limits: Iterable[StoredLimit], run: Any, name: str | None) -> bool:
-    """Whether a published run has to pass its limits again, because limit `name` has changed, or the run has other gates by now."""
+    """Whether a published run has to pass its limits again, because its limit `name` or its gates have changed."""
     mine = {tuple(_gate(each, run)) for each in limits if each.covers(run.queue, run.handler, run.tenant)}
     passed = {tuple(gate) for gate in json.loads(run.limits or "[]")[1:] if not gate[0].startswith(JOB)}
     return mine != passed or any(gate[0] == name for gate in mine)

@@ -1,4 +1,4 @@
-"""Measures the room that limits have: their slots, their rates and their pauses. Pure."""
+"""Measures how many more runs each limit lets start, given its used slots, its rates and its pauses. Pure."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ if TYPE_CHECKING:
     from rota.sched.model.limits.groups import HeldGroup, Slot
 
 SLACK = 0.1
-"""Under a rate, only the starts of this many seconds may wait for a worker, so that they never pile up."""
+"""At most this many seconds' worth of a rate's starts may wait for a worker, so that runs never pile up."""
 EARLY = 0.005
-"""Under a high rate, the starts of this many seconds go out together, so that a few runs do not wait for each other."""
+"""Under a high rate, this many seconds' worth of starts are published together, instead of one by one."""
 
 
 class Gauge:
-    """The room that one limit has. A scope is a key, or None for all runs."""
+    """The free capacity of one limit. In its methods, a *scope* is one key, or None for all runs of the limit."""
 
     def __init__(self, limit: StoredLimit, now: datetime) -> None:
         self.limit, self.state = limit, dict(limit.state)
@@ -37,12 +37,15 @@ class Gauge:
         self.circuits: dict[str | None, Circuit] = {None: circuit_of(limit, None, self.state, now)}
         self.used: defaultdict[str | None, int] = defaultdict(int)
         self._waiting: Counter[tuple[str, str | None]] = Counter()
-        """The runs of each queue that no worker has begun. A queue without workers does not stop the others."""
+        """The published runs that no worker has begun.
+
+        They count per queue, so a queue without workers blocks no other.
+        """
         self._newest: dict[str | None, str] = {}
         self._since: dict[str | None, str] = {}
 
     def count(self, queue: str, key: str, slot: Slot) -> None:
-        """Counts slots."""
+        """Adds published runs of this queue and key to the used slots."""
         for scope in (None, key):
             self.used[scope] += slot.number
             if self._rated and not slot.running:
@@ -51,13 +54,13 @@ class Gauge:
                 self._newest[scope] = slot.newest
 
     def holds(self, key: str, since: str) -> None:
-        """Notes held runs."""
+        """Records that runs of this key have been held `since` this time, which the breakers need."""
         for scope in (None, key):
             if scope in self.circuits and since < self._since.get(scope, NEVER):
                 self._since[scope] = since
 
     def recover(self) -> None:
-        """Moves the breakers on, once all slots and held runs are known."""
+        """Advances the breakers. Call it after all slots and held runs have been recorded."""
         for scope, circuit in self.circuits.items():
             circuit.recover(self.used[scope], self._newest.get(scope, ""), self._since.get(scope, NEVER))
 
@@ -76,7 +79,11 @@ class Gauge:
         return pause or max(self._wait(queue, None), self._wait(queue, key))
 
     def room(self) -> int:
-        """The number of runs that may start now, whatever their keys. 0 if the state would have to count them."""
+        """The number of runs that may start now, with any keys, and without a plan.
+
+        It is 0 if the limit is paused, or if each start has to update its state: for a rate, a breaker or the rows of
+        keys.
+        """
         if self.circuits[None].wait() or SWEPT in self.state or self._rated or self._rule.get("breaker"):
             return 0
         fullest = max((used for scope, used in self.used.items() if scope is not None), default=0)
@@ -98,11 +105,11 @@ class Gauge:
         return max(0.0, self._next.get(_name(scope), self._time) - int(rate * EARLY) / float(rate) - self._time)
 
     def _ahead(self, queue: str, scope: str | None, rate: float) -> bool:
-        """Whether enough runs wait for a worker."""
+        """Whether the published runs that wait for a worker have reached the bound that SLACK sets."""
         return self._waiting[queue, scope] >= max(1.0, rate * SLACK)
 
     def take(self, queue: str, key: str) -> None:
-        """Uses a slot."""
+        """Counts the start of one run against the slots, the rates and the breakers."""
         for scope in (None, key):
             self.used[scope] += 1
             if rate := self._rated and self.rules(scope).get("rate"):
@@ -113,7 +120,9 @@ class Gauge:
             circuit.take()
 
     def settle(self, held: Iterable[str]) -> None:
-        """Drops the rates of idle keys. If something else delays a start, its time is not saved up for later.
+        """Writes the next start under each rate to the state, and drops the entries of idle keys.
+
+        If something else delays a run, the unused starts of its rate do not accumulate into a later burst.
 
         held: the keys of the runs that still wait.
         """
@@ -130,7 +139,7 @@ class Gauge:
         return {name if key is None else key_row(name, key): each.state for key, each in self.circuits.items()}
 
     def paused(self, key: str) -> str | None:
-        """What a pause or a breaker stops: "limit", "key" or nothing."""
+        """Returns "limit" if a pause or breaker stops the whole limit, "key" if it stops this key, or else None."""
         stopped = (scope for scope in (None, key) if scope in self.circuits and self.circuits[scope].wait())
         return next(("limit" if scope is None else "key" for scope in stopped), None)
 
@@ -152,7 +161,7 @@ class Gauge:
 
 
 def with_new_rates(old: StoredLimit | None, new: StoredLimit, now: datetime) -> StoredLimit:
-    """A changed limit whose next starts follow the latest ones at its new rates."""
+    """Returns the `new` limit with new times for its next starts, counted from the latest starts at the new rates."""
     if old is None or "next" not in new.state:
         return new
     starts = {}
@@ -166,7 +175,7 @@ def with_new_rates(old: StoredLimit | None, new: StoredLimit, now: datetime) -> 
 
 
 def after_start(limit: StoredLimit, key: str | None, at: float) -> StoredLimit:
-    """A limit whose next start is not before `at`, for all runs or for those of a key."""
+    """Returns the limit with its next start postponed to at least `at`, for one key or with None for all runs."""
     starts = limit.state.get("next", {})
     return replace(limit, state={**limit.state, "next": {**starts, _name(key): max(at, starts.get(_name(key), at))}})
 
@@ -178,7 +187,7 @@ def _name(scope: str | None) -> str:
 def measure(
     limits: Mapping[str, StoredLimit], slots: Iterable[Slot], groups: Iterable[HeldGroup], now: datetime
 ) -> dict[str, Gauge]:
-    """The gauges of `limits`, and of all gates of `groups`. `limits` also has the rows of keys."""
+    """Returns a gauge for each limit, and for each gate of `groups`. `limits` also includes the rows of single keys."""
     gauges = {name: Gauge(limit, now) for name, limit in limits.items() if not name.startswith(KEY_ROW)}
     for row in (row for name, row in limits.items() if name.startswith(KEY_ROW)):
         gauge, key = gauges.get(row.own["limit"]), row.own["key"]

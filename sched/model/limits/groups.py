@@ -1,4 +1,8 @@
-"""Held runs and slots, as a store counts them: by their gates. Pure."""
+"""The counts of held and published runs that a store passes to admission. Pure.
+
+The store groups runs by their column `limits`. That JSON text has the run's queue and its *gates*: the limits that it
+has to pass, each with the run's key (`gates.py`).
+"""
 
 from __future__ import annotations
 
@@ -15,8 +19,8 @@ TENANT = "tenant:"
 class HeldGroup(NamedTuple):
     """Held runs with the same queue and the same limits. Any of them can take a free slot.
 
-    limits: as `rota.sched.model.limits.gates` returns them.
-    held: their number. The store may stop counting.
+    limits: the queue and the gates, as the function `gates` returns them.
+    held: the number of these runs. The store may stop counting early, so there can be more.
     since: when the first of them was due.
     """
 
@@ -40,7 +44,11 @@ class HeldGroup(NamedTuple):
 
 
 class Slot(NamedTuple):
-    """The number of published runs that have these limits, and whether they are running. `newest` is the latest time of a claim."""
+    """A count of published runs that have the same `limits`, and so use slots of these limits.
+
+    running: whether the runs are running, or still wait for a worker.
+    newest: the latest time at which one of them was claimed.
+    """
 
     limits: str
     running: bool
@@ -50,7 +58,7 @@ class Slot(NamedTuple):
 
 @lru_cache(maxsize=20_000)
 def gates_in(limits: str) -> tuple[tuple[str, str], ...]:
-    """The names of limits, each with the key of the run."""
+    """Parses the gates in a run's `limits`: the name of each limit, with the run's key."""
     return tuple((name, key) for name, key in json.loads(limits)[1:])
 
 
@@ -60,14 +68,14 @@ def queue_in(limits: str) -> str:
 
 
 def shared_in(limits: str) -> list[str]:
-    """The first limit and that of the queue. Many groups share them, unlike those of a tenant or a job."""
+    """Returns the limits that many groups share: the queue's, and the first unless it is a tenant's or a job's."""
     first, *others = (name for name, _ in gates_in(limits))
     return [first] * (not first.startswith((TENANT, JOB))) + [name for name in others if name.startswith("queue:")]
 
 
 @lru_cache(maxsize=20_000)
 def turn_in(limits: str) -> tuple[str, str]:
-    """The limit whose keys take turns, and the key: the first limit that has a key."""
+    """Returns the gate at which a run takes its turn: the first one with a key, or else the first one."""
     gates = gates_in(limits)
     return next((gate for gate in gates if gate[1]), gates[0])
 
@@ -79,6 +87,6 @@ def place_of(limits: str) -> str:
 
 @lru_cache(maxsize=20_000)
 def turn_place(limits: str) -> str:
-    """The start of `place_of` that all groups of the same turn have in common."""
+    """Returns the prefix of `place_of` that is common to all groups that share a turn (see `turn_in`)."""
     gates, turn = gates_in(limits), turn_in(limits)
     return json.dumps(gates[: gates.index(turn) + 1], ensure_ascii=False)[1:-1] if turn[1] else place_of(limits)

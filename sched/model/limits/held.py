@@ -1,7 +1,8 @@
-"""The pause of a held run. Pure.
+"""Pauses and resumes runs that wait for a limit (held runs). Pure.
 
-The limits of a held run begin with its queue, and schedulers admit only the runs of queues that they serve. A pause replaces that
-queue by NO_QUEUE, so the run stays held, and keeps its place among the runs that wait for the same limits.
+The column `limits` of a held run is a JSON list that begins with its queue, and schedulers admit only the runs of
+queues that they serve. A pause replaces that queue by NO_QUEUE. So the run stays held, and keeps its place among the
+runs that wait for the same limits.
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ class HeldRun(NamedTuple):
     """The columns of a held run that a pause changes.
 
     limits: JSON text.
-    by, at, reason: a pause that no job's row records.
-    again: the run has to pass its limits again, so it waits for a claim.
+    by, at, reason: who paused the run, when and why. Set only if its job has no row to record that.
+    again: the run returns to the schedulers, and has to pass its limits again.
     """
 
     tick: str
@@ -44,7 +45,7 @@ def is_paused(run: Mapping[str, Any]) -> bool:
 
 
 def waits_for_resume(run: Mapping[str, Any]) -> bool:
-    """Whether a live run is paused, or will be when its start comes."""
+    """Whether a live run is paused, or will be paused when its next attempt is due."""
     return is_paused(run) or bool(run.get("paused_by") and run["state"] != "running" and not is_first_attempt(run))
 
 
@@ -56,16 +57,26 @@ def is_first_attempt(run: Mapping[str, Any]) -> bool:
 
 
 def paused(run: Mapping[str, Any], by: str | None = None, at: str | None = None, reason: str | None = None) -> HeldRun:
-    """A held run that is paused. Only a run whose job has no row records who has paused it, when and why."""
+    """Returns the columns that pause a held run.
+
+    Pass `by`, `at` and `reason` only if its job has no row to record them.
+    """
     return HeldRun(run["scheduled_for"], with_queue(run["limits"], NO_QUEUE), by, at, reason)
 
 
 def resumed(run: Mapping[str, Any]) -> HeldRun:
-    """A run that passes its limits again, because a change of limits leaves paused runs out, and an update can change their keys."""
+    """Returns the columns that resume a held run.
+
+    The run has to pass its limits again, because its stored limits may be outdated: changes of limits skip paused runs,
+    and an update of the job can change its keys.
+    """
     return HeldRun(run["scheduled_for"], with_queue(run["limits"], run["queue"]), again=True)
 
 
 def is_untouched(run: Mapping[str, Any]) -> bool:
-    """Whether a run has neither a message nor an attempt, and has never died. Its job's definition can still change it."""
+    """Whether a run has no message, has never begun, and was never redriven.
+
+    An update of its job still applies to it.
+    """
     unpublished = run["state"] == "held" or (run["state"] == "waiting" and run["ready_at"] and not run["dispatch"])
     return bool(unpublished and run["begun_at"] is None and not run["lineage"])

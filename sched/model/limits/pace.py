@@ -1,7 +1,10 @@
-"""Keeps the rates of limits between real starts. Pure.
+"""Enforces the rates of limits at the moment when runs really start. Pure.
 
-Admission spaces the publishes. Messages can then wait in the broker and arrive together, so `begin` asks here again. A run that is
-a moment too early waits in its worker. Any other goes back to the schedulers, which count slow rates from the latest start, too.
+Schedulers already publish runs at the allowed rate. But messages can wait in the broker and then arrive together, so
+the store's `begin` checks the rate again here. A run that is at most MOMENT too early waits in its worker. A run that
+is earlier than that returns to the schedulers, which for slow rates also count from the latest real start.
+
+A *scope* identifies one rate: the rate of a whole limit, or of one of its keys.
 """
 
 from __future__ import annotations
@@ -21,11 +24,11 @@ K = TypeVar("K")
 TOLERANCE = 0.02
 """A start may be this many seconds ahead of its rate, so that a worker can begin several runs at once."""
 MOMENT = 1.0
-"""The longest wait in a worker, in seconds."""
+"""The longest time, in seconds, for which a worker keeps a run that is too early."""
 
 
 class LatestStart(NamedTuple):
-    """The latest start under a rate, and the time from which it no longer matters. Both are Unix times."""
+    """The Unix times of the latest start under a rate (`began`), and of the next allowed start (`matters`)."""
 
     scope: str
     began: float
@@ -40,7 +43,10 @@ def rates_of(limits: Mapping[str, StoredLimit], gates: str) -> dict[str, float]:
 def rated(
     limits: Mapping[str, StoredLimit], gates: Collection[tuple[str, str]]
 ) -> dict[str, tuple[str, str | None, float]]:
-    """The limit, the key or None, and the rate of each scope of these gates. A scope is a hash of the first two."""
+    """Maps each scope of these gates to its limit, its key or None, and its rate.
+
+    The scope is a hash of limit and key.
+    """
     names = {name for name in {name for name, _ in gates} & limits.keys() if limits[name].has_rate}
     return {
         hashlib.sha256(f"{name} {key!a}".encode()).hexdigest()[:36]: (name, key, rate)
@@ -52,12 +58,15 @@ def rated(
 def pace(
     runs: Mapping[K, Mapping[str, float]], latest: Mapping[str, float], now: float
 ) -> tuple[dict[K, float], list[LatestStart]]:
-    """Lets runs start in their order. Returns the seconds that the others have to wait, and the scopes that have changed.
+    """Decides, in the given order, which runs may start now.
 
-    runs: the rates of each.
-    latest: `began` by scope.
+    Returns the seconds that each of the other runs has to wait, and the new latest starts.
+
+    runs: the rates of each run, by scope.
+    latest: the time of the latest start, by scope.
     """
-    began = {scope: at for scope, at in latest.items() if at <= now + 2 * TOLERANCE}  # or the clock was set back
+    # Ignore starts in the future: they mean that the clock was set back.
+    began = {scope: at for scope, at in latest.items() if at <= now + 2 * TOLERANCE}
     early, changed = dict[K, float](), dict[str, LatestStart]()
     for run, rates in runs.items():
         due = {scope: max(now, began[scope] + 1 / rate) if scope in began else now for scope, rate in rates.items()}
