@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 SHELL = "rota_command"
-"""The handler that runs shell commands (sched/facade/commands.py). Only a right that names this handler covers it."""
+"""The handler that runs shell commands (sched/facade/commands.py). A right covers it only by naming it."""
 
 
 class Sender(NamedTuple):
@@ -38,14 +38,15 @@ class Right(NamedTuple):
     tenant: str | None = None
 
     def within(self, other: Right) -> bool:
-        """Whether `other` is the same right for the same jobs, or for more."""
+        """Whether `other` includes this right: it has the same user and action, and covers at least the same jobs."""
         return all(wider in {None, own} for own, wider in zip(self, other, strict=True))
 
 
 def covered(rights: Sequence[Right], sender: Sender | None, job: Any) -> bool:
     """Whether a sender has all the rights that it needs on `job`, a job or run with its queue, handler, tenant and submitter.
 
-    Users may change and redrive what they submitted themselves. Everything else needs a right.
+    Users may change and redrive the jobs that they submitted themselves, except shell commands. Everything else needs a
+    right.
     """
     if sender is None:
         return True

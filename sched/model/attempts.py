@@ -1,4 +1,9 @@
-"""The values that schedulers, workers and the store exchange about a run, from its dispatch to its result. Pure."""
+"""The values that schedulers, workers and the store exchange about a run, from its dispatch to its result. Pure.
+
+A *dispatch number* identifies the one valid message of a run, and changes when a scheduler publishes the run again. To
+*begin* a run is to ask the store to start its next attempt. The store then returns a *fence*, a number that identifies
+the attempt, and rejects later writes that carry another fence.
+"""
 
 from __future__ import annotations
 
@@ -28,14 +33,17 @@ class Dispatch(NamedTuple):
 class Begun(NamedTuple):
     """An attempt that the store has assigned to a worker. `args`, `policy` and `checkpoint` are JSON text.
 
-    policy: the job's own policy.
-    failures: the number of earlier errors of the run. Only the latest ones are kept, so it stops growing.
+    policy: the job's own policy, which overrides the handler's.
+    losses: the number of workers that were lost while they executed this run.
+    failures: the number of earlier errors of the run. A run keeps at most KEPT errors, so the number stops there.
     catchup, missed: as in `rota.sched.timing.plan.NewRun`.
     blocked: an earlier attempt blocked the event loop of its worker (`workers/running/blocked_loop.py`).
-    limited: the run has limits, so it waits for a retry in the store, without a slot.
-    unknown_at: the run's age in seconds, as text, when a worker first deferred it for an unknown argument. None after any other end.
-    returned: the run has failed, or was snoozed, handed back or backfilled. So its lags are no delay.
-    paced: a rate has counted this begin as a start, so the handler has to start at once.
+    limited: the run is subject to limits. It waits for a retry in the store, where it uses no slot of a limit.
+    unknown_at: the run's age in seconds, as text, when a worker first deferred it because the handler did not know an
+        argument. None if the previous attempt ended in any other way.
+    returned: the run has failed, was snoozed or handed back, or comes from a backfill. Its lags include that wait, so
+        the metrics do not count them as a late start.
+    paced: a rate limit has counted this begin as a start, so the worker has to call the handler at once.
     """
 
     key: RunKey
@@ -66,9 +74,10 @@ class Standing(NamedTuple):
     state: None if the run no longer exists.
     seconds: the time until it makes sense to try again: the rest of the retry delay, or of the owner's lease.
     locked: another transaction has locked the run, so the store has skipped the write. The worker tries again later.
-    early: the run may begin only after `seconds`, because of a rate.
-    suspect: the run could begin, but it is a suspect, and the worker has asked for none.
-    large: the run has large arguments, so it begins only in a batch of FEW runs.
+    early: a rate limit lets the run begin only after `seconds`.
+    suspect: the run could begin, but it has lost SUSPECT_LOSSES workers and may be crashing them. This worker has not
+        asked for such a run.
+    large: the run has large arguments, so it begins only in a small batch (`rota.sched.base.sizes.FEW`).
     """
 
     state: State | None
@@ -100,12 +109,15 @@ class Begins(NamedTuple):
 
 
 NO_RESULT = "null"
-"""The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
+"""The placeholder result between the commit of `ctx.transaction()`, which completes the run, and the handler's return.
+
+It cannot be confused with a result of None, which the store keeps as no text at all.
+"""
 
 WORKS_ON = "its handler works on after its timeout or cancel"
-"""The note in the progress of an attempt that has failed, but still counts for `overlap` and `running`."""
+"""The progress note of a failed attempt whose handler is still running. It counts for `overlap` and for limits."""
 SPOILED = "after_commit"
-"""The key in an error that came after the run's completion had committed."""
+"""The key that marks an error which the handler raised after its transaction had already completed the run."""
 
 EndKind = Literal[
     "succeeded",
@@ -123,32 +135,42 @@ EndKind = Literal[
 
 
 class End(NamedTuple):
-    """The end of an attempt, or an update from it, for the store. `result` and `error` are JSON text.
+    """A worker's report to the store: an attempt has ended, or has something to save.
+
+    `result` and `error` are JSON text.
+
+    The values of `kind`:
 
     succeeded, dead, cancelled: the run has ended.
     retry: the run starts again after `seconds`. The attempt counts.
     snooze: the run starts again after `seconds`. The attempt does not count.
     release: another worker can start the run at once. The attempt does not count.
-    checkpoint: the attempt continues. `result` is for later attempts.
-    progress: the attempt continues. `result` is for people.
-    completed: a transaction of the handler has already ended the run, and this adds the result or error that came after it.
-        It replaces NO_RESULT, and ends `goes_on`. If its own `result` is NO_RESULT, the handler has returned None. With `spoiled`, the run is dead.
-    pardon: a sweep has taken the run from this attempt, whose worker only lacked a connection. That loss does not count.
+    checkpoint: the attempt continues. `result` is a checkpoint for later attempts.
+    progress: the attempt continues. `result` is a progress report for people.
+    completed: the handler's transaction has already completed the run, and now the handler has returned or raised. The
+        store replaces the placeholder NO_RESULT with `result`, adds `error`, and clears `goes_on`. A `result` of
+        NO_RESULT means that the handler returned None. With `spoiled`, the run becomes dead.
+    pardon: a scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
+        store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
+    step: the attempt continues. The step named `reason` has this `result` and `number`, and took `seconds`. The store
+        resets the run's count of attempts, and with `redispatch` also restarts its `retry_for`. It rejects a step that
+        it already has.
 
-    step: the attempt continues. The step with the name `reason` has this `result` and `number`, and took `seconds`. The run gets all
-        its attempts again, and with `redispatch` also its `retry_for`. The store rejects a step that it already has.
+    The other fields:
 
-    With `redispatch`, the run has no message left in the broker, so a scheduler has to publish one when the run is due.
-
-    hold: the error is the fault of a service, not of the run. The handler's limit pauses for this many seconds, or with 0 its breaker
-        decides. The store ignores this.
-    waits: the store waits if another transaction has locked the run. Otherwise it may skip the end, so that it holds up no others.
+    redispatch: the run has no message left in the broker, so a scheduler has to publish one when the run is due.
+    hold: set if a service caused the error, and not the run. The worker pauses the handler's limit for this many
+        seconds, or with 0 reports the error to the limit's breaker. The store ignores this field.
+    waits: the store waits if another transaction has locked the run. Otherwise the store may skip this report, so that
+        it does not delay the rest of its batch.
     hold_key: `hold` applies only to this key of the limit.
-    hold_again: the run has failed several times before, so `hold` may be its own fault.
-    spoiled: the handler has failed after the completion. Its error has the key SPOILED, so nothing repeats the run.
-    policy: the job's own policy, which a spoiled run needs, and history does not keep.
-    goes_on: the handler has not ended with this success. It can still fail, so `wait` and the jobs that need it wait for its end.
-    sleeps: after a snooze, the run sleeps until one of the waits with these names ends. They are a list in JSON text.
+    hold_again: the run has failed several times before, so the run may have caused the error, and not the service.
+    spoiled: the handler raised after its transaction had completed the run. The error has the key SPOILED, which keeps
+        retries and redrives from repeating the committed work.
+    policy: the job's own policy. A spoiled run moves from history to the dead runs, and history keeps no policy.
+    goes_on: the handler's transaction has completed the run, but the handler is still running and can still fail. So
+        `wait`, and the jobs that need this one, wait until the handler returns.
+    sleeps: for a snooze, the names of steps that wait, as a JSON list. The run sleeps until one of these waits ends.
     """
 
     key: RunKey
@@ -187,18 +209,24 @@ class Death(NamedTuple):
 KEPT = 20
 """The most errors that a run keeps. Beyond that, each new error replaces the second oldest."""
 LOG = "log"
-"""The key of an attempt's log in its error. When an error with a log comes, only the first and the latest of the others keep theirs."""
+"""The key of an attempt's log in its error.
+
+Adding an error with a log drops the logs of all but the first and the previous error.
+"""
 
 
 def entry(attempt: int, kind: str, message: str, **more: str) -> str:
-    """The entry for an interruption, as JSON text. Runs keep such entries among their errors."""
+    """Returns the entry for an interruption, as JSON text. A run keeps such entries among its errors.
+
+    An interruption is an event that is no failure of the handler, such as a lost worker or a lost message.
+    """
     return json.dumps({"attempt": attempt, "type": kind, "message": message, "interruption": True, **more})
 
 
 def with_error(errors: str | None, error: str | None, now: str) -> str | None:
     """Adds an error or an interruption to the errors of a run. All are JSON text.
 
-    An interruption replaces one of the same type just before it, so that they do not push out errors.
+    An interruption replaces the previous entry if that has the same type, so that interruptions do not push out errors.
     """
     if error is None:
         return errors
@@ -221,7 +249,7 @@ NEVER_CAME = (
 
 
 def is_spoiled(errors: object) -> bool:
-    """Whether the decoded `errors` of a run have one that came after its completion."""
+    """Whether the decoded `errors` of a run include one that was raised after its completion had committed."""
     return isinstance(errors, list) and any(isinstance(each, dict) and SPOILED in each for each in errors)
 
 

@@ -1,7 +1,9 @@
-"""Finds the ticks of a schedule that were missed, and marks the runs that make up for them. Pure.
+"""Finds the ticks that a schedule has missed, and builds the runs that make up for them. Pure.
 
-A tick counts as missed only if the ledger says so: it has a row that ended without a success, or lies in a skipped series. A later
-success of that tick is newer than this row, so history keeps it at least as long. A tick without such a row is *unknown*.
+A tick is one of the times for which a job is scheduled. It counts as missed only if the store has evidence: a run of
+the tick that ended without success, or a *skipped series* (one row of history for consecutive skipped ticks) that
+includes it. This is safe although history gets deleted: a later success of the tick is newer than the evidence, so
+history keeps the success at least as long. A tick without any row is *unknown*, because it may have run.
 """
 
 from __future__ import annotations
@@ -30,19 +32,22 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import Schedule
 
 PORTION = 1000
-"""The most ticks that one transaction looks at."""
+"""The most ticks that one transaction checks."""
 MOST_TICKS = 100_000
 """The most ticks in the range of one backfill."""
 GIVE_WAY = 0.001
-"""Held runs start in the order of their due times. So when a live tick is held, the backfilled runs of its schedule become due later,
-by this many seconds for each of them. The more there are, the less often they have to move. Admission takes the rest of it back.
+"""Backfilled runs are postponed by this many seconds for each of them, so that a regular tick goes first.
+
+Runs that wait for a limit or for `overlap` (held runs) start in the order of their due times. So when a regular tick is
+held, the store moves the due times of the backfilled runs behind it. A larger backfill moves further, and so has to
+move less often. When a postponed run is admitted early, its due time becomes the present.
 """
 UNKNOWN = "unknown"
 _NO_RECORD = "history has no record of it, so it may have run"
 _SETTLED = {"succeeded": "succeeded", "dead": "dead"} | {str(state): "alive" for state in STATES}
-"""The states of ticks that a backfill leaves out, each with the word under which it counts them."""
+"""The states of the ticks that a backfill does not run again, each with its key in `Backfilled.left`."""
 _EARLIEST = datetime.fromisoformat("0010-01-01T00:00Z")
-"""The search for ticks looks around an instant, which overflows in the year 1."""
+"""The earliest start of a range. The search for ticks also reads earlier times, which would overflow in the year 1."""
 
 Bound = datetime | date | str
 
@@ -52,7 +57,7 @@ class Gap(NamedTuple):
 
     scheduled_for: the time of the tick.
     reason: `misfire`, `overlap`, `pause`, `expired`, `cancelled`, `discarded` or `unknown`.
-    detail: what the ledger says about it, for people.
+    detail: an explanation for people.
     """
 
     scheduled_for: str
@@ -65,10 +70,10 @@ class Backfilled:
     """The result of `Client.backfill`, or of one of its batches.
 
     job_id: the id of the schedule.
-    ticks: the number of ticks in the range that the schedule has passed.
+    ticks: the number of ticks in the range that lie before the schedule's next tick.
     gaps: the missed and the unknown ticks among them, the oldest first. Each has `scheduled_for`, `reason` and `detail`.
     runs: the runs that were added, or that a dry run would add.
-    left: the numbers of the other ticks, under `succeeded`, `alive` and `dead`.
+    left: the numbers of the ticks that were not missed, under the keys `succeeded`, `alive` and `dead`.
     unfired: the first tick that is due, but that no scheduler has claimed yet, if the range goes that far.
     paused: whether the schedule is paused.
     """
@@ -93,13 +98,15 @@ class Backfilled:
 class Backfill(NamedTuple):
     """The request for the next batch of a backfill.
 
-    start, end: the range, with both ends.
+    start, end: the range, including both ends.
     spacing: the time between the starts of two runs, in seconds. 0 starts them at once.
     unknown: also run the unknown ticks.
     due_from: the earliest due time of the next run.
-    tick_due: whether the schedule had a due tick during the last batch, whose lock may have kept a scheduler from claiming it.
-    glance: a dry run reads only the history since the start of the range. After a change of the clock, a tick can then be unknown.
-    continued: an earlier batch had the first ticks of the range.
+    tick_due: the schedule had a due tick during the last batch. The batch locked the schedule, so a scheduler may not
+        have been able to claim that tick.
+    glance: to be faster, a dry run reads only the history since the start of the range. If the clock was changed, it
+        can then miss a row, and report the tick as unknown.
+    continued: this is not the first batch of the range.
     """
 
     job: str
@@ -116,7 +123,7 @@ class Backfill(NamedTuple):
 
 
 class Recorded(NamedTuple):
-    """A live, dead or ended run. `at` is the due time of a live run, and the end of any other."""
+    """The store's row for a tick. `at` is the due time of a live run, and the end time of a dead or ended run."""
 
     tick: str
     state: str
@@ -157,9 +164,10 @@ def passed_ticks(schedule: Schedule, cursor: datetime, start: datetime, end: dat
 
 
 def times_since(changes: Sequence[Mapping[str, Any]]) -> str:
-    """The time from which on a schedule has had its present ticks, by its record of changes. Empty if it has always had them.
+    """Returns the time of the last change to a schedule's timing, from its record of changes. Empty if there was none.
 
-    The record keeps only the latest changes. If it has lost one of the definition, that one may have changed the ticks.
+    The record keeps only the latest changes. If it has dropped an update, that update may have changed the timing, so
+    the time of the oldest remaining entry is returned.
     """
     retimed = [each["at"] for each in changes if each["did"] == "changed" and set(each.get("to") or ()) & set(RULES)]
     if retimed:
@@ -169,9 +177,13 @@ def times_since(changes: Sequence[Mapping[str, Any]]) -> str:
 
 
 def no_ticks(schedule: Schedule, first: str, gaps: Iterable[Gap], job: Mapping[str, Any]) -> set[Gap]:
-    """The gaps that only mark the submit or change from which an interval counts. Its first tick is one interval later.
+    """Returns the unknown gaps of an interval schedule that were never ticks, so that the caller can drop them.
 
-    first: the first tick of the range. A range that goes back further asks for earlier intervals, and those must have no hole.
+    An interval counts from the job's submit or from a change, and its first tick is one interval later. Computing ticks
+    backwards also yields that starting point.
+
+    first: the first tick of the range. If the range begins well before the starting point, the user is asking for
+        earlier intervals, too. The starting point then stays a gap, so that the backfilled intervals have no hole.
     """
     if schedule.every is None or schedule.start is not None:
         return set()
@@ -181,7 +193,10 @@ def no_ticks(schedule: Schedule, first: str, gaps: Iterable[Gap], job: Mapping[s
 
 
 def pause_at(changes: Sequence[Mapping[str, Any]], tick: str) -> Mapping[str, Any] | None:
-    """The entry of a job's record that had paused it at this tick."""
+    """Returns the entry of the pause that was in force at this tick, from a job's record of changes.
+
+    None if none was.
+    """
     switches = [each for each in changes if each["did"] in {"paused", "resumed"} and each["at"] <= tick]
     return switches[-1] if switches and switches[-1]["did"] == "paused" else None
 
@@ -189,7 +204,7 @@ def pause_at(changes: Sequence[Mapping[str, Any]], tick: str) -> Mapping[str, An
 def find_gaps(
     ticks: Iterable[str], rows: Collection[Recorded], changes: Sequence[Mapping[str, Any]], kept_from: str
 ) -> tuple[list[Gap], Counter[str]]:
-    """Returns the gaps among ticks, and the numbers of the other ticks.
+    """Returns the missed and the unknown ticks, and the numbers of the other ticks by state.
 
     rows: the rows of these ticks, and of the skipped series that begins before them.
     kept_from: the store may already have dropped runs that ended before this time.
@@ -234,7 +249,10 @@ def _gap(tick: str, row: Recorded, changes: Sequence[Mapping[str, Any]]) -> Gap:
 
 
 def fills(gaps: Iterable[Gap], how: Backfill, now: datetime) -> list[Fill]:
-    """The runs for gaps. Their due times differ even without a rate, because held runs start in that order."""
+    """Returns a new run for each gap.
+
+    Their due times differ even without a rate, because held runs start in that order.
+    """
     first, step, found = max(now, how.due_from or now), _step(how), []
     for n, gap in enumerate(gaps):
         message = f"backfilled by {how.by} ({gap.reason}: {gap.detail})"
@@ -244,7 +262,7 @@ def fills(gaps: Iterable[Gap], how: Backfill, now: datetime) -> list[Fill]:
 
 
 def after(how: Backfill, due: Iterable[str]) -> Backfill:
-    """The request whose runs follow those with these due times."""
+    """Returns the request with `due_from` moved forward, so that its runs become due after all of these due times."""
     times = [datetime.fromisoformat(at) + _step(how) for at in due]
     return how._replace(due_from=max(filter(None, [*times, how.due_from]), default=None))
 
@@ -254,9 +272,10 @@ def _step(how: Backfill) -> timedelta:
 
 
 def rest_of_series(schedule: Schedule, first: str, reason: str, taken: Collection[str]) -> tuple[str, str] | None:
-    """The tick and the reason of a skipped series without its first ticks, which are `taken`. None if no tick is left.
+    """Returns the new first tick and reason of a skipped series whose first ticks are `taken`. None if no tick is left.
 
-    This is for a store with one row for each tick, where a backfilled run replaces the row of the series.
+    A store with one row per tick needs this. There, the backfilled run of the first tick replaces the row of the whole
+    series, so the remaining ticks need a new row.
     """
     start, last = datetime.fromisoformat(first), datetime.fromisoformat(series_end(reason) or first)
     later = takewhile(lambda tick: tick <= last, ticks_after(schedule, start, start))

@@ -1,14 +1,17 @@
-"""What screens show of a job that stores a task of Celery: its name, its id and its arguments. Pure.
+"""Extracts the name, id and arguments of a Celery task from the job that stores it, for display. Pure.
 
-Each message of Celery describes its arguments in two texts, `argsrepr` and `kwargsrepr`. A sender hides arguments by giving texts of
-its own, and nothing in the message says that it has. So a screen shows the stored arguments only if the texts spell them out
-completely. Otherwise it shows the texts, as Flower does. Screens never show the envelope, which has the serialized body and the
-arguments of the next steps.
+Such a job has an extra argument, the *envelope*, with the rest of Celery's message. Screens never show the envelope,
+because it contains the serialized body and the arguments of the next steps.
 
-An update or a redrive changes arguments, but not the texts. If a row has the record of that change, the rule judges the arguments
-from before it. A run has no record of its job's updates, so the texts always come with the words "sent as".
+A Celery message describes its arguments in two texts, `argsrepr` and `kwargsrepr`. A sender hides secret arguments by
+overriding these texts, and nothing in the message marks that. So a screen shows the stored arguments only if the texts
+spell them out completely. Otherwise it shows the texts, as Flower does.
 
-Anyone can submit an argument with the envelope's name, so nothing here relies on its form.
+An update or a redrive changes the arguments, but not the texts. If a row has a record of that change, the texts are
+compared with the arguments from before the change. A run has no record of its job's updates, so its texts may be
+outdated. That is why screens always label the texts "sent as".
+
+Anyone can submit an argument with the envelope's name, so nothing here relies on the envelope's form.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
 _DEPTH = 2
-"""The levels of arguments in which another job can carry a task. A job for `on_dead` has it in `dead.args`."""
+"""The depth to which arguments are searched for a task. An `on_dead` job has the dead task in `dead.args`."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
 
 
@@ -48,13 +51,13 @@ def name_of(text: str) -> str:
 
 
 def task_of(row: Mapping[str, Any]) -> Task:
-    """The task that a job or run stores, or that it reports on. Empty for other rows."""
+    """Returns the task that a job or run stores, or whose death an `on_dead` job reports. Empty for other rows."""
     headers = _headers(next(_tasks(row.get("args")), {}))
     return Task(str(headers.get("task") or ""), str(headers.get("id") or ""))
 
 
 def handler_text(row: Mapping[str, Any]) -> str:
-    """The handler of a job or run, or Celery's name in its place. A job that reports on a task has both."""
+    """Returns the handler's name for display, or Celery's name for a task. An `on_dead` job for a task shows both."""
     handler, name = str(row["handler"]), task_of(row).name
     if not name:
         return handler
@@ -62,12 +65,12 @@ def handler_text(row: Mapping[str, Any]) -> str:
 
 
 def shown_args(row: Mapping[str, Any]) -> Any:
-    """The arguments of a job or run for a screen: a JSON value, or a text that stands for hidden ones."""
+    """Returns the arguments of a job or run for display: a JSON value, or a text in place of hidden arguments."""
     return _shown(row["args"], list(_earlier(row)))
 
 
 def call_text(row: Mapping[str, Any]) -> str:
-    """The same on one line, with the beginning of each value: `customer=7, note='late'`, or `sent as (<secret>,) {}`."""
+    """Returns `shown_args` on one line, shortened: `customer=7, note='late'`, or `sent as (<secret>,) {}`."""
     shown = shown_args(row)
     if not isinstance(shown, dict):
         return " ".join(str(shown).split())[:200]
@@ -75,7 +78,7 @@ def call_text(row: Mapping[str, Any]) -> str:
 
 
 def is_editable(row: Mapping[str, Any]) -> bool:
-    """Whether a form may have the stored arguments of a job. It would reveal their envelope, too."""
+    """Whether an edit form may show the stored arguments of a job. The form would reveal the envelope, too."""
     args = row["args"]
     if not has_task(args):
         return True
@@ -84,7 +87,7 @@ def is_editable(row: Mapping[str, Any]) -> bool:
 
 
 def has_task(args: object) -> bool:
-    """Whether arguments are those of a task, or carry one."""
+    """Whether these arguments belong to a Celery task, or contain the arguments of one."""
     return any(_tasks(args))
 
 
@@ -124,7 +127,10 @@ def _shown(value: Any, earlier: Sequence[dict[str, Any]] = (), depth: int = _DEP
 
 
 def _texts(args: dict[str, Any], changed: Sequence[str]) -> str:
-    """The sender's texts, without one that describes a `changed` argument."""
+    """Returns the sender's `argsrepr` and `kwargsrepr` for display.
+
+    Omits a text that describes a `changed` argument.
+    """
     headers, positional = _headers(args), _array(args[ENVELOPE].get("positional"))
     stale = {"argsrepr" if name in positional else "kwargsrepr" for name in changed}
     texts = [str(headers[name]) for name in ("argsrepr", "kwargsrepr") if headers.get(name) and name not in stale]
@@ -172,7 +178,7 @@ def _repr(value: object, orders: Mapping[frozenset[str], list[str]]) -> str:
 
 
 def _as_lists(text: str) -> str:
-    """JSON has turned the sender's tuples into lists."""
+    """Rewrites the tuples in a repr as lists, because the stored JSON has turned the sender's tuples into lists."""
     return text.replace(",)", ")").replace("(", "[").replace(")", "]")
 
 

@@ -21,12 +21,12 @@ if TYPE_CHECKING:
     from rota.sched.model.access import Sender
 
 
-# The cause of a death: its reason without hosts, addresses, paths and ids.
+# The *cause* of a death is its reason without hosts, addresses, paths and ids, so that similar deaths form one group.
 # The patterns mean the same in Python and in Postgres, which builds its SQL from them (`postgres/fragments.py`). So they have no
 # classes that depend on a locale, no lookarounds, and no alternatives that could end in different places.
 
 READ, KEPT = 1_000, 200
-"""A cause comes from this many characters of the reason, and has at most that many."""
+"""A cause is derived from the first READ characters of the reason, and has at most KEPT characters."""
 
 _QUOTES = r"\u0022\u0027"
 PHRASES = (
@@ -35,7 +35,7 @@ PHRASES = (
     (r"([Cc]onnection to) [^ ]+ (timed out)", r"\1 0 \2"),
     (r"((?:^| )[Hh]ost(?:name)?:) [^ ]+", r"\1 0"),
 )
-"""Patterns that span words, each with its replacement. The digit makes the word vary."""
+"""Patterns that span words, each with its replacement. A replacement has the digit 0, so the word later becomes `#`."""
 
 _MARKS = (
     "[0-9]",
@@ -48,12 +48,16 @@ _MARKS = (
     "[a-z]_[a-z]*[A-Z]",  # cus_NffrFeUf
 )
 _DOTTED = r"[^ .]\.(?:[a-z]{2,}|[A-Z]{2,})(?:\.|[^A-Za-z_(. ][^ ]*|\.[^A-Za-z ][^ ]*)?"
-"""The end of the name of a host or file. The names of classes and calls do not match."""
+"""Matches the end of a host name or file name. It does not match the names of classes and calls."""
 VARIES = f"(?:(?:{'|'.join(_MARKS)})[^ ]*|{_DOTTED}) "
 """Matches the end of a word that differs from run to run, with the space after it."""
 
 EXACT = " [v2]"
-"""Ends a cause that is also the `numbered` text of other runs, so that it does not select them. Neither has a digit of its own."""
+"""A suffix that makes the filter `cause` match only by `cause_of`, and not by `numbered`.
+
+A cause gets it if the same text is the `numbered` form of other runs, which the filter would otherwise select, too.
+Neither form ever contains a digit, so the suffix cannot occur by chance.
+"""
 
 _TO_ZERO = str.maketrans("123456789", "000000000")
 
@@ -80,7 +84,10 @@ def _word(word: str) -> str:
 
 
 def numbered(reason: str) -> str:
-    """The cause as earlier releases print it: only words with a digit are replaced. Users have such texts in their scripts."""
+    """Returns the older form of a cause, which replaces only words with a digit.
+
+    Users have such texts in their scripts.
+    """
     return _numbered(reason[:KEPT].translate(_TO_ZERO))
 
 
@@ -129,7 +136,7 @@ class DeadFilter(Selection):
     portion: int = PORTION
     """The most runs that one transaction reads."""
     after: tuple[datetime, RunKey] | None = None
-    """The last run of the previous batch."""
+    """The time of death and the key of the last run in the previous batch."""
     ready_from: datetime | None = None
     """The earliest time at which to dispatch the first run. Only for a redrive with a rate."""
 
@@ -139,15 +146,15 @@ class Redrive:
     """The options of a redrive."""
 
     by: str
-    """The name of the user, for the lineage of the runs."""
+    """The name of the user. Each run records it in its lineage, the list of its redrives."""
     args: str | None = None
     """New arguments for the runs, as JSON text."""
     per_second: float | None = None
     """The rate at which the runs are dispatched."""
     arg: str | None = None
-    """New values for some arguments, as JSON text. Only a store with `redrives_arg` gets them."""
+    """New values for some arguments, as JSON text. Only a store with the flag `redrives_arg` supports this."""
     from_step: str | None = None
-    """The runs repeat this step and the later ones. A run that lacks it stays dead."""
+    """The runs repeat this step and the later ones. A run that has no such step stays dead."""
 
     def args_after(self, old: str) -> str | None:
         """The new arguments of a run, as JSON text. None if they stay."""

@@ -1,4 +1,8 @@
-"""Records the runs and pauses of declared schedules for `rota apply`, and compares the code with a stored schedule. Pure."""
+"""The rules of `rota apply`, which stores the schedules that an app declares in its code. Pure.
+
+This module compares a declared schedule with the stored one. It also defines `Memory`, which keeps a later apply from
+restarting a schedule that has ended, or from undoing a pause.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +29,8 @@ if TYPE_CHECKING:
 class Applied(NamedTuple):
     """A difference between the code and the store, and what is done about it.
 
-    what: `added`, `changed` or `removed`. `ended` if the code leaves the schedule no tick. `left` if it is no longer in the code,
-        but nothing may be removed.
+    what: `added`, `changed` or `removed`. `ended` if the declared schedule has no further tick. `left` if the schedule
+        is no longer in the code, but stays because the apply does not prune.
     before, after: the fields that differ, with their old and new values.
     """
 
@@ -37,12 +41,12 @@ class Applied(NamedTuple):
 
 
 class Memory(NamedTuple):
-    """The record of a declared schedule, which outlasts its job and history. A scheduler that ends the job does not change it.
+    """The record of a declared schedule, which outlasts its job and history. Schedulers never update it.
 
     job: the id of its latest job.
     request: the hash of its definition in the code, at the latest apply. Empty if it is unknown.
     runs: the runs that have counted against `max_runs` so far, in all its jobs.
-    finally_runs: the most that `runs` can be once the job has ended by itself.
+    finally_runs: the highest value that `runs` can reach if the job continues until its schedule ends.
     pause: who had paused the job when it was cancelled, and why.
     """
 
@@ -53,7 +57,10 @@ class Memory(NamedTuple):
     pause: list[Any] | None = None
 
     def of_job(self, job_id: str, schedule: Schedule | None, cursor: datetime, left: int | None) -> Memory:
-        """The memory while this job lives. `cursor` is its next tick, and `left` the number of runs that it may still make."""
+        """Returns the record for a job that exists.
+
+        `cursor` is its next tick, and `left` is what remains of its `max_runs`.
+        """
         if schedule is None or schedule.max_runs is None or left is None:
             return Memory(job_id, self.request, self.runs, self.runs)
         runs = max(self.runs, schedule.max_runs - left)
@@ -61,12 +68,12 @@ class Memory(NamedTuple):
         return Memory(job_id, self.request, runs, runs + min(left, ticks or left))
 
     def cancelled(self, by: str | None, reason: str | None) -> Memory:
-        """The memory once the job is cancelled. `by` has paused the job, for this reason."""
+        """Returns the record after a cancel. If the job was paused, `by` and `reason` say who paused it and why."""
         return self._replace(finally_runs=self.runs, pause=None if by is None else [by, reason])
 
 
 def memories(text: str | None) -> dict[str, Memory]:
-    """Reads the memories of a name, by app. An app can take the name of another app's schedule that has ended."""
+    """Parses the records of one schedule name, by app. An app can reuse the name of another app's ended schedule."""
     found = json.loads(text or "{}")
     return {app: Memory(**{k: v for k, v in each.items() if k in Memory._fields}) for app, each in found.items()}
 
@@ -91,7 +98,7 @@ def owner(policy: object) -> str | None:
 
 
 def stored_schedule(value: Any) -> Schedule | None:
-    """The schedule in a job's row. None if someone has edited the row, so that it is invalid."""
+    """Parses the schedule in a job's row. None if it is invalid, for example after someone has edited the row."""
     try:
         return Schedule.from_json(value)
     except (UsageError, TypeError, ValueError):
@@ -114,7 +121,10 @@ def difference(row: Mapping[str, Any] | None, job: NewJob) -> Applied | None:
 
 
 def _definition(row: Mapping[str, Any]) -> Definition:
-    """The definition of a stored schedule. Someone may have edited its row, and then it differs from the code."""
+    """Returns the definition of a stored schedule.
+
+    An invalid policy or schedule counts as absent, so apply replaces it.
+    """
     try:
         policy = Policy.from_json(row["policy"])
     except (UsageError, TypeError):

@@ -72,8 +72,8 @@ class PauseResult:
     changed: False if it was already in this state.
     by, at, reason: who paused it, when and why. `by` is None if a scheduler paused the job because it cannot compute the
         schedule.
-    waits: whether the job waits for other jobs.
-    members: the number of its members that were paused or resumed with it. None if the request has left them alone.
+    waits: whether the job waits for other jobs, its members.
+    members: the number of members that were paused or resumed with the job. None if the request did not include them.
     """
 
     id: str
@@ -158,7 +158,8 @@ class Trigger(Change[Triggered]):
 class Pause(Change[PauseResult]):
     """Pauses a job, or with `queue` a whole queue. Schedulers do not claim paused jobs.
 
-    members: also pause the members of the job (`rota.sched.client.members.pausing`), and those that are added later.
+    members: also pause the jobs that this job waits for, including any that are added later
+        (`rota.sched.client.members.pausing`).
     """
 
     queue: bool = False
@@ -199,7 +200,8 @@ class Update(Change[Edited]):
     arg: new values for some arguments.
     version: the version of the job that this change was written for. None accepts any version.
     run_now: also start an extra run now.
-    checked: the handler's own code has checked `args`. The workers may still have announced an older signature.
+    checked: the caller has validated `args` against the handler's code. The store then skips its own check, because the
+        signature that workers have announced may be older.
     """
 
     when: When | None = None
@@ -232,12 +234,19 @@ def check_new_args(args: Mapping[str, Any] | None, some: Mapping[str, Any] | Non
 
 
 def with_args(old: str, some: Mapping[str, Any]) -> str:
-    """Stored arguments with new values for some, as JSON text. Those that needed the setting once do not need it again."""
+    """Returns the stored arguments with `some` of them replaced, as JSON text.
+
+    Arguments that already exceed the default size limit were submitted under a raised limit. They may stay large, even
+    if this process has not raised its limit.
+    """
     return requests.args_text({**loads(old), **some}, HIGHEST_LIMIT if len(old.encode()) > ARGS_LIMIT else ARGS_LIMIT)
 
 
 def dropped_args(stored: Iterable[str], args: Mapping[str, Any] | None) -> tuple[str, ...]:
-    """The names of the stored arguments that `args` lacks. Raises UsageError if a task would lose its envelope."""
+    """Returns the names of the stored arguments that `args` lacks.
+
+    Raises UsageError if a Celery task would lose its ENVELOPE.
+    """
     dropped = tuple(name for name in stored if args is not None and name not in args)
     if ENVELOPE in dropped:
         raise UsageError(
@@ -369,7 +378,7 @@ def stale(job_id: str, version: int, expected: int, changes: Sequence[Mapping[st
 
 
 def change_text(change: Mapping[str, Any]) -> str:
-    """Describes an entry of the record for people: who made the change, when, and why."""
+    """Describes an entry in a job's record of changes for people: who made the change, when, and why."""
     before, after = change.get("from") or {}, change.get("to") or {}
     parts = [_difference(name, before.get(name), after[name]) for name in sorted(after)]
     what = f", {', '.join(parts)}" if parts else ""

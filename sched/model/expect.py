@@ -1,7 +1,7 @@
-"""Schedules with an `expect`: each has to succeed again within this time, or it is overdue. Pure.
+"""Detects overdue schedules. A schedule with the option `expect` is overdue after that long without a success. Pure.
 
-Once a minute, a scheduler looks for the latest success of each of them, and stores an `Expected`. The store deletes old history, so
-this is what remembers a success from long ago.
+Once a minute, a scheduler finds the latest success of each such schedule, and stores an `Expected`. That record
+remembers the success even after the store has deleted old history.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ class Expected(NamedTuple):
     """The result of a check.
 
     expect: the longest time without a success, in seconds.
-    since: the schedule has had no success after this time. It is the end of its latest successful run, or the time when Rota began to
-        wait for one.
+    since: the start of the period without a success. It is the end of the latest successful run, or the time when Rota
+        began to wait for one.
     overdue_at: when the schedule became overdue. None if it is not.
     """
 
@@ -45,7 +45,7 @@ def expected(known: Expected | None, expect: float, succeeded_at: str | None, ne
     """
     since = now if next_tick <= shifted(now, expect) else next_tick
     if known is not None and (known.expect == expect or known.overdue_at):
-        since = min(known.since, max(now, next_tick))  # it can only be later if the clock was set back
+        since = min(known.since, max(now, next_tick))  # `known.since` is later only if the clock was set back
     since = max(since, succeeded_at or since)
     late_at = shifted(since, expect)
     return Expected(expect, since, late_at if late_at <= now else None)

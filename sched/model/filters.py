@@ -1,7 +1,8 @@
-"""The one filter: the fields that select jobs and runs. Pure.
+"""Defines the filters that select jobs and runs, once for all interfaces. Pure.
 
-The keyword arguments of clients, the options of commands and the fields of the console derive from `Selection`. A new filter needs
-a field here with its keyword, and a condition in each store (`postgres/filters.py`, and `chosen` in `sql/dead.py`).
+The keyword arguments of clients, the options of commands and the fields of the console derive from `Selection`. A new
+filter needs a field here with its keyword, and a condition in each store (`postgres/filters.py`, and `chosen` in
+`sql/redrive.py`).
 """
 
 from __future__ import annotations
@@ -30,13 +31,13 @@ LONGEST = 1_000
 
 
 class About(NamedTuple):
-    """The form in which users give a filter.
+    """Describes how a filter appears in the command line, the console and the clients.
 
     metavar, help: for the option of the command line.
     example: for the field of the console.
     form: whether the value is a text, a time, pairs of names and values, or true or false.
-    of: the rows that it selects: all jobs and runs, only runs, or only dead runs.
-    keyword: the name that users write, if the field has another one.
+    of: the rows to which the filter applies: all jobs and runs, only runs, or only dead runs.
+    keyword: the name that users write, if it differs from the name of the field.
     """
 
     metavar: str
@@ -60,7 +61,7 @@ class Selection:
     job: an id, a unique prefix of one, a name or an idempotency key.
     args: the values of arguments by name. They are compared as text, so "7" finds the number 7, too.
     error: text within the reason or the errors of a run. Case does not matter.
-    cause: what killed dead runs, as `rota.sched.model.dead.cause_of` returns it.
+    cause: the cause of a dead run's death, as `rota.sched.model.dead.cause_of` returns it.
     backfilled: whether a backfill has made the run.
     awaits: the name of a signal for which a run waits, or was waiting when it ended.
     since, until: bounds for the time when a job was created, or when a run was claimed, died or ended.
@@ -98,7 +99,7 @@ class Selection:
 
 
 def by_position(order: str) -> Callable[[type[S]], type[S]]:
-    """Lets a subclass of Selection take the fields named in `order` by position, too. A new filter moves none of them."""
+    """Lets a subclass of Selection also take the fields in `order` by position. Adding a filter does not shift them."""
     names = tuple(order.split())
 
     def decorate(cls: Any) -> Any:
@@ -209,7 +210,7 @@ def split_pairs(words: Iterable[str], what: str) -> dict[str, str]:
 
 
 def escaped(text: str) -> str:
-    """A text as it stands within a string of stored JSON, such as the errors of a run."""
+    """Escapes a text as in a JSON string, to search for it in stored JSON, such as the errors of a run."""
     return json.dumps(text, ensure_ascii=False)[1:-1]
 
 

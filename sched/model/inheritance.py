@@ -1,4 +1,7 @@
-"""What a new job carries besides its request: `meta`, and what it inherits from the run that submits it. Pure."""
+"""The context that a new job gets from the submitting code: `meta`, and values inherited from the submitting run.
+
+Pure.
+"""
 
 from __future__ import annotations
 
@@ -20,13 +23,19 @@ META_LIMIT = 4096
 """The size limit of `meta`, in bytes of JSON."""
 _TOO_LARGE = f"the limit is {META_LIMIT}: pass large values as arguments"
 CHECKSUM = "rota.checksum"
-"""The key in `meta` with which an adapter vouches for the arguments of one job. AMQP refuses it, and no job inherits it."""
+"""The key in `meta` for the Celery adapter's checksum of a job's ENVELOPE.
+
+The checksum shows that the adapter wrote the envelope. So AMQP senders may not set this key, and no job inherits it.
+"""
 ENVELOPE = "_celery"
-"""The argument in which that adapter keeps a task's id and what follows the task. No change may drop it."""
+"""The argument in which the Celery adapter keeps a task's id and its next steps. No update or redrive may drop it."""
 
 
 class Inheritance(NamedTuple):
-    """What a run hands to the jobs that it submits. `meta`, `dead` and `dead_handler` are those of its policy."""
+    """The values that a run passes to the jobs that it submits.
+
+    `Policy` documents `meta`, `dead` and `dead_handler`.
+    """
 
     tenant: str | None
     meta: Mapping[str, Any] | None
@@ -35,11 +44,15 @@ class Inheritance(NamedTuple):
 
 
 INHERITANCE: ContextVar[Inheritance | None] = ContextVar("inheritance", default=None)
-"""That of the run that is submitting in this thread or task. None if there is no run, or if it has nothing to hand on."""
+"""The inheritance from the run that is submitting in this thread or task. None outside a run, or if it is empty."""
 
 
 def carried(call: Call, own: object = None) -> dict[str, Any] | None:
-    """Returns the `meta` of a new job: the inherited one, then that of the app's hooks, then its `own`. The later one wins."""
+    """Returns the `meta` of a new job.
+
+    It merges the inherited values, the results of the app's submit hooks, and `own`, in this order. A later value
+    overrides an earlier one.
+    """
     inherited, hooks = INHERITANCE.get(), () if call.app is None else call.app.submit_hooks
     found = dict(inherited.meta or {}) if inherited else {}
     found.pop(CHECKSUM, None)

@@ -20,26 +20,31 @@ if TYPE_CHECKING:
 KEY_SECONDS = 7 * 86_400
 """The lifetime of an idempotency key, in seconds."""
 KEY_RECHECK_SECONDS = 86_400
-"""Housekeeping looks at a key this long after it has expired. It deletes the key, unless its job is still there, alive or dead.
+"""Housekeeping deletes an idempotency key this many seconds after it has expired, unless its job is still live or dead.
 
-Such a key expires again at that moment. So it counts only for `keep` and `replace`, and is looked at once a day.
+In that case, housekeeping sets the key's expiry to the present, and so checks it again a day later. The key stays
+expired. Only `on_conflict="keep"` and `"replace"` still use it to find the job.
 """
 REPLACED = "replaced jobs"
-"""The scope under which a store with `mark` keeps replaced jobs (`BaseStore.note_replaced`)."""
+"""The scope of the records of replaced jobs, in a store that keeps them with `mark` (`BaseStore.note_replaced`)."""
 FORMER_SECONDS = 14 * 86_400
-"""An ended schedule can be found by its name for this time."""
+"""Users can still find a schedule by its name for this many seconds after it has ended."""
 
 OnConflict = Literal["refuse", "keep", "replace"]
 """The action of a submit if another job has its key.
 
-refuse: returns the job if its request was the same, and raises Conflict otherwise. This counts for KEY_SECONDS.
+refuse: returns that job if its request was the same, and raises Conflict otherwise. This applies for KEY_SECONDS.
 keep: returns the job if it has not ended, even if its request differs. Otherwise stores the new one.
-replace: cancels the job, and stores the new one. A running attempt ends first, and the job gets no other.
+replace: cancels that job, and stores the new one. If an attempt of the old job is running, the new job waits for its
+    end, and the old job is not retried.
 """
 
 
 def replacing(by: str) -> tuple[str, str]:
-    """Returns the name and the reason for the cancel of a replaced job. `by` is the id of its replacement."""
+    """Returns the actor and the reason to record for the cancel of a replaced job.
+
+    `by` is the id of its replacement.
+    """
     return f"job {by}", "it has the same key, and replaces this one"
 
 
@@ -71,7 +76,10 @@ class ResultType(Protocol):
 
 
 class _Typed:
-    """Remembers the type of a handler's results. That is no field, so `==`, `asdict` and `pickle` leave it out."""
+    """A mixin that remembers a handler's result type.
+
+    The type is not a field, so `==`, `asdict` and `pickle` ignore it.
+    """
 
     __slots__ = ("_returns",)
 
@@ -85,7 +93,7 @@ class _Typed:
 
 
 class Origin(Protocol):
-    """What a submit needs from the `App` of a call."""
+    """The part of a call's `App` that a submit uses."""
 
     name: str
     store: str | Callable[[], str] | None
@@ -97,7 +105,7 @@ class Origin(Protocol):
 
 
 class _OfApp(_Typed):
-    """Remembers the app of a call, in the same way."""
+    """A mixin that also remembers the app of a call, again not as a field."""
 
     __slots__ = ("_app",)
 
@@ -120,7 +128,7 @@ class Call(_OfApp):
     queue: str | None = None
     _: KW_ONLY
     _like: InitVar[Call | None] = None
-    """`dataclasses.replace` reads this attribute of the original, which is the original itself (see below)."""
+    """Lets `dataclasses.replace` keep the app: it passes `original._like`, a property that returns the original."""
 
     def __post_init__(self, _like: Call | None) -> None:
         if _like is not None:
@@ -163,9 +171,12 @@ SUBMITTED = {
 }
 """The fields of `NewJob` that its runs have, too, with their types in Postgres. docs/contributing/changes.md shows how to add one."""
 INHERITED = {**SUBMITTED, "app": "text", "predecessor": "uuid", "reported_death": "text", "reported_handler": "text"}
-"""The columns that a job hands to its runs, and fields of `Run`. Dead runs keep them. The statements of both stores derive from this."""
+"""The columns that a claim copies from a job to its run. They are fields of `Run`, and dead runs keep them.
+
+Both stores build their SQL statements from this table.
+"""
 INHERITED_BY_HISTORY = tuple(name for name in SUBMITTED if name != "policy")
-"""Those that history keeps, too. A run that has ended needs no policy."""
+"""The inherited columns that history keeps, too. A run that has ended needs no policy."""
 
 
 class NewJob(NamedTuple):
@@ -178,10 +189,11 @@ class NewJob(NamedTuple):
     submitter: the AMQP user who sent the job, or "" if the message does not say. None for jobs from Python, the command line and
         handlers.
     returns: the type of the job's results, for the reference that the submit returns. It is not stored.
-    needs: its members: new jobs, and texts that name stored ones. `submit_jobs` stores them, and a store's `submit` does not.
-    joins: the job whose waiters get this one as a further member.
-    order_key, release_on_dead: the options of these names. `submit_jobs` gives the job its place in the line.
-    continues: the running job right behind which it gets that place (`rota.sched.model.order.Continuing`).
+    needs: the jobs that this job waits for, its *members*: new jobs, and texts that name stored jobs. `submit_jobs`
+        stores the members, but a store's `submit` does not.
+    joins: the id of another job. Each job that waits for that job also waits for this one (`ctx.add_members`).
+    order_key, release_on_dead: as for `Client.submit`. `submit_jobs` puts the job in the line of its order key.
+    continues: a running job. This job goes right behind it in the line (`rota.sched.model.order.Continuing`).
     """
 
     id: str
@@ -214,7 +226,10 @@ class NewJob(NamedTuple):
 
     @property
     def plain(self) -> bool:
-        """Whether the job runs once and has no key, name, members or order key, so that it is due and no duplicate."""
+        """Whether the job runs once and has no key, name, members or order key.
+
+        It cannot be a duplicate, or wait for a job.
+        """
         free = self.key is None and self.name is None and self.order_key is None
         return free and not self.needs and not isinstance(self.when, Schedule)
 

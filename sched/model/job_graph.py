@@ -1,4 +1,7 @@
-"""Validates the `needs` of a submit before any I/O, and builds the members. Pure."""
+"""Validates the `needs` of a submit before any I/O, and builds the jobs in it. Pure.
+
+A job with `needs` is a *waiter*, and the jobs that it waits for are its *members*.
+"""
 
 from __future__ import annotations
 
@@ -25,16 +28,19 @@ if TYPE_CHECKING:
 _NOW = Once()
 
 Known = dict[Submission, tuple[tuple[object, ...], "NewJob"]]
-"""The job of each submission, with the parts that the submission had then."""
+"""The job that was built for each submission, with the submission's call, time and options at that moment."""
 
 
 @dataclass
 class JobGraph:
-    """Builds a job with its members. A `Submission` is one job, however many of them need it. Each call is a job of its own.
+    """Builds a job with its members.
+
+    A `Submission` becomes one job, however many jobs need it. A plain call becomes a new job each time.
 
     new_job: builds a job without members.
     request_of: returns the hash of a job's request, without its members.
-    known: the submissions of earlier calls that belong to the same graph. This adds to it. One that has changed since is a new job.
+    known: the submissions that were already built for this graph. The builder adds to it. A submission that has changed
+        since it was built becomes a new job.
     """
 
     new_job: Callable[..., NewJob]
@@ -87,7 +93,7 @@ class JobGraph:
         return job
 
     def job_of(self, item: Submission, depth: int = 0) -> NewJob:
-        """The one job of a submission."""
+        """Returns the job of a submission, and builds it on first use."""
         parts = (item.call, item.when, item.options)
         if item in self.known and all(map(is_, parts, self.known[item][0])):
             return self.known[item][1]
@@ -98,7 +104,7 @@ class JobGraph:
         return self.known[item][1]
 
     def _hash(self, member: NewJob | str) -> str:
-        """Stands for a member in the request of its waiter."""
+        """Returns the text that represents a member in the request hash of its waiter."""
         if isinstance(member, str):
             return member
         if member.id not in self.hashes:

@@ -1,4 +1,4 @@
-"""Defines the metrics that members report, and aggregates them over several members. Pure."""
+"""Defines the metrics that members (schedulers and workers) report, and aggregates them. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 Lag = Literal["schedule", "queue", "start", "run"]
-"""schedule: from due to claimed. queue: from claimed to begun. start: from due to begun. run: the duration of the handler."""
+"""The measured intervals of a run.
+
+schedule: from its due time until a scheduler claims it.
+queue: from the claim until a worker begins it.
+start: from its due time until a worker begins it.
+run: the duration of the handler.
+"""
 
 Refusal = Literal["claim", "begin", "finish", "retry", "transaction", "heartbeat"]
 """The writes that the store can reject, because the member was declared dead or another attempt has taken over the run."""
@@ -33,10 +39,10 @@ republished: repeated publishes, by reason.
 """
 
 HOUR = 60
-"""Members report this many minutes one by one."""
+"""The number of recent minutes for which members report separate counts."""
 
 _FIRST, _GROWTH = 0.0005, math.log(1.2)
-"""The upper limit of a histogram's first bucket in seconds, and the growth from one bucket to the next."""
+"""The upper limit of a histogram's first bucket in seconds, and the logarithm of the factor between two buckets."""
 
 
 def upper(number: int) -> float:
@@ -45,7 +51,10 @@ def upper(number: int) -> float:
 
 
 bucket = partial(bisect_left, [upper(number) for number in range(200)])
-"""Returns the number of the bucket for a time in seconds. Workers call it four times for each run. The last bucket is beyond all dates."""
+"""Returns the number of the bucket for a time in seconds. It has to be fast: workers call it four times for each run.
+
+The last bucket is larger than any span between two dates.
+"""
 
 
 def run_seconds(members: Iterable[Mapping[str, Any]], queue: str) -> float | None:
@@ -63,9 +72,9 @@ def totals(members: Iterable[Mapping[str, Any]], counter: str) -> dict[str, int]
 
 
 def last_hour(members: Iterable[Mapping[str, Any]], now: datetime) -> list[dict[str, Any]]:
-    """Combines the minutes of several members. The oldest comes first, and the last one is not over yet.
+    """Sums the members' counts for each minute of the last hour. The oldest comes first, and the last is not over yet.
 
-    Each has the number of `ended` and of `dead` runs, and the longest delay of a start as `late_s`.
+    Each minute has the numbers of `ended` and of `dead` runs, and the longest delay of a start as `late_s`.
     """
     minute, found = int(now.timestamp() // 60), [each.get("minutes", {}) for each in members]
     hour = []
@@ -86,7 +95,7 @@ def percentiles(members: Iterable[Mapping[str, Any]], lag: Lag) -> dict[str, flo
 
 
 def quantile(histogram: Counter[int], share: float) -> float | None:
-    """Returns the time within which this share of a histogram lies, in seconds. None if it is empty."""
+    """Returns a quantile of a histogram, in seconds. `share` is 0.5 for the median. None if the histogram is empty."""
     seen, wanted = 0, share * histogram.total()
     for number in sorted(histogram):
         seen += histogram[number]

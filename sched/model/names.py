@@ -1,6 +1,7 @@
 """Looks up handlers and queues by name, and explains names that are unknown or ambiguous. Pure.
 
-A handler's full name is `APP.HANDLER`. The short name is enough as long as only one app has it.
+Workers *announce* their handlers: they write them to the store. A handler's full name is `APP.HANDLER`. The short name
+is enough as long as only one app has it.
 """
 
 from __future__ import annotations
@@ -40,9 +41,13 @@ class Announced(NamedTuple):
 
 
 def latest(announced: Sequence[Announced], names: Iterable[str] | None) -> dict[str, HandlerRow]:
-    """Looks up names in all announcements of their handlers, the latest first. None returns all handlers, under both names.
+    """Returns the latest announcement for each name.
 
-    The latest announcement of a short name decides which rivals count. So a name stays ambiguous while all workers are down.
+    With `names=None`, returns all handlers, by short and by full name.
+
+    `announced` has to be sorted with the latest first. Another app is a rival for a short name if it announced the name
+    within LATELY of the latest announcement. The present time plays no part, so a name stays ambiguous while all
+    workers are down.
     """
     if names is None:
         names = sorted({name for each in announced for name in (each.name, f"{each.app}.{each.name}")})
@@ -126,7 +131,8 @@ class HandlerRow:
     options: its retry policy and timeout.
     rivals: the other apps that also have a handler of this name. Only for a handler that was found by its short name.
     queues: the queues that the workers of its app serve.
-    declarations: what the versions of its app declare (`declarations.py`). The store fills this in.
+    declarations: the limit and `on_dead` that each version of its app declares (`limits/declarations.py`). The store
+        fills this in.
     """
 
     name: str

@@ -1,7 +1,8 @@
 """Jobs that wait for other jobs. Pure.
 
-A *waiter* is an ordinary job that is due NEVER and has `Policy.needs`. An *edge* ties it to each of its *members*. An edge is *open*
-until a scheduler has noted on it how the member ended. There is no counter: the waiter becomes due when it has no open edge.
+A *waiter* is an ordinary job that has `Policy.needs` and the due time NEVER. The jobs that it waits for are its
+*members*, and one row, an *edge*, ties it to each of them. An edge is *open* until a scheduler has recorded the
+member's outcome on it. There is no counter: the waiter becomes due when it has no open edge.
 """
 
 from __future__ import annotations
@@ -23,13 +24,13 @@ from rota.sched.model.steps import SLEEPING
 NEVER = datetime(9999, 12, 30, tzinfo=UTC)
 """The due time of a waiter."""
 MOST_MEMBERS = 100_000
-"""The most members of one submit, with those of its members."""
+"""The most members in one submit, at all depths together."""
 DEEPEST = 50
 """The most levels of `needs` within one submit."""
 ADDED = 2**31 - 1
-"""The place of every member that another member has added. It needs no lock to find."""
+"""The `place` of every member that was added with `ctx.add_members`. It is constant, so choosing it needs no lock."""
 UNKNOWN = "unknown"
-"""The outcome of a member of which the store has no trace."""
+"""The outcome of a member that the store no longer has, because its history was deleted."""
 OPEN = ("scheduled", "paused", SLEEPING, *STATES)
 """The states of a member that has neither ended nor died."""
 MEMBER_STATES = (*OPEN, "succeeded", "dead", "cancelled", "expired", "discarded", UNKNOWN)
@@ -40,9 +41,10 @@ class Edge(NamedTuple):
     """Ties a waiter to a member.
 
     place: the position of the member in `needs`.
-    regardless: the waiter runs whatever the outcome is.
-    own: the member was stored for the waiter, and has no key by which others could name it.
-    leaf: the member is known to have no members. Only a submit gives this.
+    regardless: the waiter runs even if the member does not succeed.
+    own: the member was submitted together with the waiter, and has no idempotency key, so other jobs cannot name it by
+        key.
+    leaf: the member is known to have no members of its own. Only a submit sets this.
     """
 
     waiter: str
@@ -56,8 +58,8 @@ class Edge(NamedTuple):
 class Branch(NamedTuple):
     """An edge to a member that has members itself.
 
-    outcome: what is noted on the edge.
-    regardless: the member runs whatever the outcomes of its own members are.
+    outcome: the member's outcome, as recorded on the edge. None if the edge is open.
+    regardless: the member runs even if its own members do not succeed.
     """
 
     waiter: str
@@ -67,10 +69,11 @@ class Branch(NamedTuple):
 
 
 class OpenEdge(NamedTuple):
-    """An open edge, and where its member is.
+    """An open edge, with the current state of its member.
 
     state: one of OPEN, or `dead`. None if the member has ended. A member that is asleep is `retrying` here.
-    seconds: the time after which the member can end without another dispatch. None if it cannot.
+    seconds: the earliest time, in seconds from now, at which the member can end without a scheduler dispatching it
+        again. None if it needs another dispatch.
     """
 
     waiter: str
@@ -86,7 +89,7 @@ class OpenEdge(NamedTuple):
 
 
 class Failure(NamedTuple):
-    """A member that has ended without success, and whose waiter needs one."""
+    """A member that has ended without success, although its waiter requires a success."""
 
     waiter: str
     member: str
@@ -122,7 +125,7 @@ class BatchMember:
 
     @classmethod
     def stored(cls, job_id: str, state: str, reason: str | None, result: str | None) -> BatchMember:
-        """`result` is JSON text."""
+        """Creates a member from the columns in the store. `result` is JSON text."""
         return cls(job_id, state, reason or (NEVER_CAME if result == NO_RESULT else None), result)
 
     @property
@@ -132,14 +135,22 @@ class BatchMember:
 
     @property
     def result(self) -> Any:
-        """What its handler has returned, as JSON values. Raises RunFailed unless it has succeeded, and ResultLost as `Client.wait`."""
+        """The member's result, as JSON values.
+
+        Raises RunFailed if it did not succeed, and ResultLost as `Client.wait` does.
+
+        Raises Refused if the member has not ended.
+        """
         if self.state in OPEN:
             raise Refused(f"job {self.job_id} has no result yet, because it is {self.state}: use `Client.wait`")
         return result_of(self.job_id, self.state, self.reason, self._result and loads(self._result))
 
 
 def listed(needs: Any) -> list[Any]:
-    """The items of `needs`. Raises UsageError unless it is a list of few enough, without reading an endless one to its end."""
+    """Returns the items of `needs`.
+
+    Raises UsageError if it is not a list, or is too long. An endless iterator is safe.
+    """
     if not isinstance(needs, Iterable) or isinstance(needs, str | bytes | Mapping):
         raise UsageError(f"needs is {quoted(needs)}: give a list of handler.call(...) or of stored jobs")
     items = list(islice(needs, MOST_MEMBERS + 1))

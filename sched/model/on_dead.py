@@ -1,7 +1,7 @@
-"""The job that reports a death to the user's code: which handler gets it, and its arguments. Pure.
+"""Builds the job that calls the user's `on_dead` handler when a run dies. Pure.
 
-A store adds the job in the transaction of the death. The function `rota.react_to_death` of the Postgres store repeats these rules in
-SQL, and `conformance/on_dead.py` compares the stores.
+A store adds the job in the transaction that marks the run as dead. The function `rota.react_to_death` of the Postgres
+store repeats these rules in SQL, and `conformance/on_dead.py` compares the stores.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rota.sched.model.run import Run
 
 TOGETHER = timedelta(seconds=10)
-"""The handlers of one announcement are stored within this time."""
+"""A worker stores all its handlers within this time, so rows this close together count as one announcement."""
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class DeadRun:
     attempts: the attempts that it has spent.
     redrives: how often it was redriven before this death.
     error_type, error_message, traceback: its last error. None if it has none, as when no worker had its handler.
-    log: the first and the last lines that this attempt has logged, each with `at`, `level`, `logger` and `message`.
+    log: the first and the last lines that the failed attempt logged, each with `at`, `level`, `logger` and `message`.
     """
 
     job_id: str
@@ -63,10 +63,11 @@ class DeadRun:
 
 
 def reaction(handler: str, queue: str, rows: Sequence[Announced]) -> Mapping[str, str] | None:
-    """Returns the `handler`, `queue` and `parameter` for the death of a run. None if its app has no `on_dead` for it.
+    """Returns the `handler`, `queue` and `parameter` of the `on_dead` for a dead run. None if there is no `on_dead`.
 
-    The run's app is the one that has announced its handler, or else the one that serves its queue. The `on_dead` of the handler
-    comes before that of the app, which stands in the rows of the app's latest announcement.
+    The run belongs to the app that has announced its handler. If no app has, it belongs to the app that serves its
+    queue. The handler's own `on_dead` takes precedence over the app's, which is read from the app's latest
+    announcement.
     """
     related = [row for row in rows if row.name == handler or queue in row.queues]
     if not related:
@@ -79,9 +80,13 @@ def reaction(handler: str, queue: str, rows: Sequence[Announced]) -> Mapping[str
 
 
 def job_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) -> NewJob | None:
-    """Returns the job that reports the death of a run. None if there is no handler for it, or the run itself stems from a death.
+    """Returns the `on_dead` job for a dead run. None if there is no `on_dead` for it.
 
-    recovered: the run that `run.reported_death` names has succeeded, or its history is gone. The death is a new one then.
+    To prevent endless loops, it is also None if the run is an `on_dead` job itself, or was submitted by one, directly
+    or through other jobs. `run.reported_death` then names the run whose death began the chain.
+
+    recovered: the run that `run.reported_death` names has since succeeded, or its history is gone. This death is then
+        reported as a new one.
     """
     if (run.reported_death is not None and not recovered) or (to := reaction(run.handler, run.queue, rows)) is None:
         return None
@@ -97,7 +102,7 @@ def job_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) -> 
         "traceback": error[0].get("traceback"),
         **({"log": error[0][LOG]} if LOG in error[0] else {}),
     }
-    dead = f'{{"args":{run.args},{json.dumps(fields, ensure_ascii=False)[1:]}'  # the text keeps each number as it is
+    dead = f'{{"args":{run.args},{json.dumps(fields, ensure_ascii=False)[1:]}'  # parsing `args` could round numbers
     own = Policy(
         **given({"meta": policy.get("meta"), "trace": checked(policy.get("trace"))}),
         dead=str(run.key),

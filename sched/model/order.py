@@ -1,12 +1,13 @@
 """Order keys: the jobs of one key run one at a time, in the order in which their submits have committed. Pure.
 
-The jobs of a key form a *line*, and each job has a *place* in it. A submit locks the line until its commit, so the positions of the
-places follow the order of the commits. Every new job is due BEHIND, which no claim reaches. A scheduler makes the first job of a line
-due, and that job keeps its place until it has ended. So claims, retries and limits need to know nothing about order.
+The jobs of a key form a *line*, and each job has a *place* in it. A submit locks the line until it commits, so the
+places follow the order of the commits. Every new job gets the due time BEHIND, which is so far away that no scheduler
+claims it. A scheduler makes the first job of a line due, and that job keeps its place until it has ended. So claims,
+retries and limits need to know nothing about order.
 
-A submit, and the end of a job, store a *note* for the line in their own transaction. A scheduler that finds a note looks at the first
-job of that line. If a submit and an end race, the note of the later commit shows both to the scheduler. So the end of a job never waits
-for a submitter's lock.
+A submit, and the end of a job, each store a *note* in their own transaction. The note asks a scheduler to check the
+first job of the line. If a submit and an end race, the scheduler reads the later note after both have committed, and so
+sees both. This is why the end of a job never has to wait for a submitter's lock.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class Place(NamedTuple):
 class First(NamedTuple):
     """The first job of a line.
 
-    last: the latest position that the line has given out.
+    last: the highest position that a job in this line has received.
     job_id: None if the line is empty.
     state: `behind` until a scheduler has made the job due. It is `busy` from then on, until its handler has ended.
     """
@@ -65,7 +66,10 @@ class First(NamedTuple):
 
 
 class Continuing(str):
-    """An order key whose job continues the running job `job_id`, as a retry of Celery with other arguments does. It comes next."""
+    """An order key that puts the new job right behind the running job `job_id`, instead of at the end of the line.
+
+    The Celery adapter uses it for a retry with other arguments, which is a new job.
+    """
 
     __slots__ = ("job_id",)
     job_id: str
@@ -100,7 +104,10 @@ def is_behind(row: Mapping[str, Any]) -> bool:
 
 
 def jobs_between(counted: int, low: int, high: int) -> int:
-    """The number of places from position `low` to `high`. Above COUNTED it is an estimate, which includes cancelled jobs."""
+    """Returns the number of jobs from position `low` to `high`. `counted` is the store's count, which stops early.
+
+    Above COUNTED, it is an estimate from the positions, which includes cancelled jobs.
+    """
     return counted if counted <= COUNTED else max(counted, (high - low) // GAP + 1)
 
 

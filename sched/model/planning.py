@@ -1,6 +1,8 @@
 """Plans the ticks of schedules that are due: which of them become runs, and when each schedule is due next. Pure.
 
-A store locks the rows of due schedules, adds each to a `TickPlan`, and then applies the plan.
+A store locks the rows of due schedules, adds each to a `TickPlan`, and then applies the plan. A tick is one of the
+times for which a job is scheduled. A *zone mark* records the time zone rules with which a tick was computed, so that a
+scheduler notices when the rules change.
 """
 
 from __future__ import annotations
@@ -24,9 +26,9 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 MOST_WAITING = 100
-"""The most ticks under `overlap="skip"` that wait for a backfilled run."""
+"""With `overlap="skip"`, at most this many ticks wait for a backfilled run. Further ticks are skipped."""
 _MOST_OF = 0.9
-"""A run that is alive for this part of an interval has used it up. The rest allows for the delay of its claim."""
+"""A run counts as slower than its schedule after this fraction of an interval. The margin allows for a late claim."""
 
 
 def first_due(schedule: Schedule, job_id: str, now: datetime) -> tuple[datetime, datetime, str | None]:
@@ -37,12 +39,18 @@ def first_due(schedule: Schedule, job_id: str, now: datetime) -> tuple[datetime,
 
 @lru_cache(maxsize=8192)
 def _parsed(schedule: str) -> Schedule:
-    """Many jobs share a schedule, and checking it takes longer than planning its tick."""
+    """Parses a schedule.
+
+    The cache matters: many jobs share a schedule, and validating it costs more than planning a tick.
+    """
     return Schedule.from_json(json.loads(schedule))
 
 
 class _Ticks(NamedTuple):
-    """A stored tick, the two after it, and the zone mark of the next. Most jobs share them with others."""
+    """A job's stored tick, the two ticks after it, and the zone mark of `next`.
+
+    Most jobs share these, so they are cached.
+    """
 
     schedule: Schedule
     at: datetime
@@ -54,7 +62,7 @@ class _Ticks(NamedTuple):
 
 @lru_cache(maxsize=8192)
 def _ticks(stored: str, cursor: str) -> _Ticks | None:
-    """None if this tick is the last."""
+    """Computes the ticks that follow the stored tick, `cursor`. None if that is the last tick."""
     schedule, at = _parsed(stored), datetime.fromisoformat(cursor)
     if (following := next_tick(schedule, at, at)) is None:
         return None
@@ -65,7 +73,7 @@ def _ticks(stored: str, cursor: str) -> _Ticks | None:
 
 @lru_cache(maxsize=8192)
 def takes_turns(schedule: str | None) -> bool:
-    """Whether the ticks of a stored schedule depend on its live runs."""
+    """Whether a stored schedule restricts overlap, so that planning its ticks needs the number of its live runs."""
     try:
         return bool(json.loads(schedule or "{}").get("overlap", "allow") != "allow")
     except (ValueError, AttributeError, RecursionError):
@@ -75,7 +83,11 @@ def takes_turns(schedule: str | None) -> bool:
 class Due(NamedTuple):
     """A schedule that is due. `schedule` is JSON text.
 
-    Ticks from `ahead[0]` up to but not including `ahead[1]` have already run.
+    cursor: its stored next tick.
+    left: the runs that remain of its `max_runs`.
+    missed: the ticks that were skipped since its last run. None if there were too many to count.
+    zone_data: the zone mark of `cursor`.
+    ahead: after the clock was set back, the ticks from `ahead[0]` up to but not including `ahead[1]` have already run.
     """
 
     job_id: str
@@ -88,18 +100,20 @@ class Due(NamedTuple):
 
 
 class Beside(NamedTuple):
-    """Says that a schedule has backfilled runs that are alive. They do not count as its live runs, but no run overlaps them.
+    """Marks a schedule that has live backfilled runs. Its regular runs wait for them, instead of being skipped.
 
-    since: when the oldest of its other runs was claimed or admitted. None if all of these are held, or there are none.
-        A sleeping run counts from its tick, because the time of its claim is that of its wake.
+    since: when the oldest of its regular live runs was claimed or admitted. None if all of them are held, or there are
+        none. For a sleeping run it is the tick, because the run's claim time is set to its wake-up time.
     """
 
     since: datetime | None
 
     def blocks(self, schedule: Schedule, tick: datetime, live: int, now: datetime, missed: int | None) -> bool:
-        """Whether `overlap="skip"` skips a tick. A run that is only alive because it had to wait for its turn is no reason.
+        """Whether `overlap="skip"` skips a tick during a backfill.
 
-        After a slow run has caused a skip, ticks are skipped until those that wait have run. Otherwise the backfill would get no turn.
+        A regular run causes a skip only if it is slow itself, and not if it merely had to wait behind a backfilled run.
+        After such a skip, further ticks are skipped until the waiting ticks have run. Otherwise the backfill would
+        never get a turn.
         """
         following = next_tick(schedule, tick, tick)
         slow = self.since and following and now - self.since >= (following - tick) * _MOST_OF
@@ -131,7 +145,7 @@ class Move(NamedTuple):
 
 
 class Skip(NamedTuple):
-    """A range of ticks that do not run, which starts `at` this one."""
+    """A range of consecutive ticks that do not run. `at` is the first of them."""
 
     job_id: str
     at: datetime
@@ -161,7 +175,7 @@ class TickPlan:
         """Plans one job. If its schedule cannot be computed, only this job is paused.
 
         live: the number of its runs that have not ended, without backfilled ones.
-        beside: given if it has backfilled runs, and its runs must not overlap.
+        beside: set if the job has live backfilled runs, and its runs must not overlap.
         """
         try:
             if live or beside or not self._add_punctual(due):
@@ -170,9 +184,12 @@ class TickPlan:
             self.broken.append((due.job_id, not_computed(error)))
 
     def _add_punctual(self, due: Due) -> bool:
-        """Plans a job without live runs if it has one due tick, which is on time. Returns whether it has.
+        """The fast path for a job without live runs that has exactly one due tick, on time.
 
-        That is nearly every job. The policies have nothing to decide then, and would take ten times as long.
+        Returns False for any other job.
+
+        Nearly every job takes this path. The misfire and overlap policies have nothing to decide for it, and applying
+        them would take ten times as long.
         """
         ticks = _ticks(due.schedule, due.cursor)
         if ticks is None or due.ahead or (due.left is not None and due.left <= 1):
@@ -212,7 +229,7 @@ class TickPlan:
         self.take(due.job_id, step, schedule, step.fire if beside else waiting)
 
     def take(self, job_id: str, step: Advance, schedule: Schedule, waiting: Sequence[datetime] = ()) -> None:
-        """Adds the plan for one job. `schedule` computes its next tick. Adds nothing if that fails.
+        """Adds the plan for one job. Adds nothing if computing the zone mark of its next tick raises.
 
         waiting: the ticks that become held runs.
         """
@@ -226,11 +243,12 @@ class TickPlan:
 
 
 def retimed(job: Any, now: str, ran: str | None, *, back: bool) -> dict[str, Any]:
-    """The columns of a job that change, because zone rules are new or the clock was set `back` to `now`.
+    """Returns the columns of a job to update after time zone rules have changed, or the clock was set `back` to `now`.
 
     ran: the first tick after now that has already run.
     """
-    if job.schedule is None:  # any later one-off job may be meant for exactly its time
+    # A one-off job moves only if it was submitted to run at once. Any other may need its exact time.
+    if job.schedule is None:
         at_once = job.created_at > now and job.next_run_at < shifted(job.created_at, 0.01)
         return {"next_run_at": now, "created_at": now} if at_once else {}
     try:

@@ -30,9 +30,10 @@ TIES = {
     "dead": "reported_death",
     "dead_handler": "reported_handler",
 }
-"""The fields of a Policy that tie a job to something else, each with the column in which a store keeps it.
+"""The fields of a Policy that refer to an app or to other jobs, each with the column in which a store keeps it.
 
-Requests and the rows for users have them in the policy. `to_columns` and `from_columns` convert between the two forms.
+In requests, and in the rows that users see, these fields are part of the policy. `to_columns` and `from_columns`
+convert between the two forms.
 """
 _NOTES = (*TIES, "meta")
 
@@ -105,12 +106,17 @@ class Policy:
     expect: the time within which a schedule has to succeed again, in seconds (`rota.sched.model.expect`).
     trace: the `traceparent` and `tracestate` of the submitting code (`rota.sched.base.tracing`).
     app: the app whose code declares the schedule (`rota.sched.client.apply`).
-    after: the job that had this one's key and was running. No run begins before it has ended (`rota.sched.store.common.on_conflict`).
+    after: a job that had the same key and was running when this job replaced it. No run of this job begins before that
+        job has ended (`rota.sched.store.common.on_conflict`).
     meta: context from the submitting code, such as a request id (`rota.sched.model.inheritance`).
-    dead: the run whose death has caused this job, directly or through other jobs. Its own death causes none, unless that run
-        has succeeded (`rota.sched.model.on_dead`).
-    dead_handler: the handler of that run. A run of this handler hands on itself as `dead`, so a restarted loop is reported again.
-    needs: `success` or `end`, of all its members. Only a job that still waits for them has this (`rota.sched.model.needs`).
+    dead: set for an `on_dead` job, and for the jobs that descend from it. It names the run whose death began the chain.
+        To prevent endless loops, such a job's own death calls no `on_dead`, unless the named run has since succeeded
+        (`rota.sched.model.on_dead`).
+    dead_handler: the handler of the run in `dead`. When a later run of this handler submits jobs, they get that later
+        run as `dead`. For example, each `poll` submits the next, and `on_dead` restarts the chain. Once a restarted
+        `poll` has succeeded, the next death in the chain calls `on_dead` again.
+    needs: `success` if the job waits for all its members to succeed, or `end` if any outcome will do. Only a job that
+        is still waiting has this (`rota.sched.model.needs`).
     """
 
     retry: Mapping[str, Any] | None = None
@@ -163,12 +169,12 @@ def given(values: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def stored_field(policy: object, name: str) -> Any:
-    """Returns a field of the policy in a row. None if it has none, or if someone has edited the policy into another kind of value."""
+    """Returns a field of the policy in a row. None if the field is missing, or if the policy is not a JSON object."""
     return policy.get(name) if isinstance(policy, dict) else None
 
 
 def to_columns(whole: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Returns the column `policy`, as JSON text, and those of TIES, for the result of `Policy.to_json`."""
+    """Splits the result of `Policy.to_json` into the columns of TIES and the column `policy`, which is JSON text."""
     rest = dict(whole or {})
     ties = {column: rest.pop(name, None) for name, column in TIES.items()}
     return {**ties, "policy": json.dumps(rest, ensure_ascii=False) if rest else None}
@@ -178,7 +184,7 @@ def from_columns(row: Any) -> str | None:
     """Returns the whole policy of a stored job or run, as JSON text."""
     ties = given({name: getattr(row, column, None) for name, column in TIES.items()})
     stored: str | None = row.policy
-    with suppress(ValueError, TypeError):  # someone has edited the row, and its reader reports that
+    with suppress(ValueError, TypeError):  # for an invalid policy, the code that parses it reports the error
         return json.dumps({**json.loads(stored or "{}"), **ties}, ensure_ascii=False) if ties else stored
     return stored
 

@@ -136,7 +136,10 @@ def _member_request(job: NewJob) -> str:
 
 
 def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
-    """Adds what the submitting code hands on. It is no part of the request, and the runs of a schedule begin without it."""
+    """Adds the trace, `meta` and inherited values of the submitting code to a job's policy.
+
+    They are not part of the request hash. Schedules do not get them.
+    """
     if not isinstance(when, Once):
         if meta is not None:
             raise UsageError(f"meta {quoted(meta)} is for jobs that run once: give a schedule such values as arguments")
@@ -149,7 +152,7 @@ def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
 
 
 def _carries(call: Call) -> bool:
-    """Whether a job without options may get something from a hook or from the run that submits it."""
+    """Whether a submit hook, or the submitting run, may add values to a job that has no options."""
     return INHERITANCE.get() is not None or ((app := call.app) is not None and bool(app.submit_hooks))
 
 
@@ -185,14 +188,17 @@ def _plain_job(call: Any, when: When, own: Policy, submitter: str | None = None)
 
 
 def graph(known: Known) -> JobGraph:
-    """Builds the jobs of one call of a run, which share the submissions of its other calls."""
+    """Returns a builder for the jobs of one call in a handler, such as `ctx.follow`.
+
+    `known` has the submissions of the run's other calls, so that a submission in several calls becomes one job.
+    """
     return JobGraph(new_job, _member_request, known)
 
 
 def new_jobs(items: Iterable[Submittable], shared: JobGraph | None = None) -> list[NewJob]:
     """Returns the jobs of a `submit_many`, in order. Raises UsageError for the first invalid item, with its position.
 
-    shared: the graph to which all items belong. Otherwise each is on its own.
+    shared: one builder for all items, so that they can share members. Without it, each item is built separately.
     """
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
         raise UsageError(f"items is {quoted(items)}: give a list of handler.call(...)")
@@ -235,7 +241,7 @@ def new_jobs(items: Iterable[Submittable], shared: JobGraph | None = None) -> li
 def args_text(args: Mapping[str, Any], allowed: int = ARGS_LIMIT) -> str:
     """Returns arguments as canonical JSON, with sorted keys and no spaces. Raises UsageError if they are not JSON or too long.
 
-    allowed: the size that passes whatever the setting is.
+    allowed: arguments up to this many bytes always pass. Larger ones pass only if the configured limit allows them.
     """
     if not isinstance(args, dict):
         raise UsageError(f"args {quoted(args)} are not an object: give one with a member for each argument")
@@ -262,7 +268,10 @@ _string = json.JSONEncoder(ensure_ascii=False).encode
 
 
 def _simple_text(args: Mapping[str, Any], room: int) -> str:
-    """The canonical JSON of the most common arguments, which need no other check. Empty for all others, and above `room` bytes."""
+    """The fast path of `args_text`, for simple values that need no other check.
+
+    Returns "" for others, or above `room`.
+    """
     members = {}
     for name, value in args.items():
         if type(name) is not str or (room := room - len(name) - (len(value) if type(value) is str else 0)) < 0:

@@ -1,8 +1,10 @@
 """The rules that move a run from its claim to its end. Pure: each rule takes the run and the store's time, and returns the new run.
 
-A store locks the row of a run, reads it as a `Run`, applies a rule, and writes the result. Times are RFC 3339 text in UTC, so they
-can be compared like times. The Postgres store has the same rules as SQL, because it moves hundreds of runs in one statement. The
-conformance suite and its state machine hold all stores to the same behaviour.
+A store locks the row of a run, reads it as a `Run`, applies a rule, and writes the result. Times are RFC 3339 text in
+UTC, so comparing the texts compares the times. The Postgres store has the same rules in SQL, because it moves hundreds
+of runs in one statement. The conformance suite and its state machine check that all stores behave alike.
+
+A live run is `waiting` for a scheduler or a worker, `running`, `retrying` later, or `held` until its limits have room.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ if TYPE_CHECKING:
     from rota.sched.model.limits import StoredLimit
 
 DOUBTS = 10
-"""The wait for a missing message stops doubling after this many times."""
+"""Each time that a run's message seems lost, the wait for the next message doubles, at most this many times."""
 UNKNOWN_SECONDS = 60.0
 """The longest pause before a worker that lacks a run's handler tries to begin the run again."""
 STEP_SECONDS = 5
@@ -44,17 +46,20 @@ _LIVE: dict[str, State] = {state: state for state in STATES}
 
 
 class Run(NamedTuple):
-    """A run in the ledger, live or ended. JSON values are text.
+    """The stored state of a run, live or ended. JSON values are text.
 
     dispatch: the number in the run's one valid message. 0 if it has none.
-    scheduler: the member that gave this number.
+    scheduler: the scheduler that assigned the dispatch number.
     ready_at: a scheduler gives the run a new dispatch number at this time.
-    fence, owner: the current or the last attempt, and its worker.
+    fence, owner: the number that identifies the current or last attempt, and the worker of that attempt.
+    losses: the number of workers that were lost while they executed the run.
+    lineage: an entry for each redrive of the run.
     audits: how often the run's message seemed to be lost.
     unknown_since: when a worker first lacked the run's handler.
     limits: the limits that the run has to pass (`rota.sched.model.limits.gates`).
     backfill: who has backfilled the tick, and why it was missed.
-    paused_by, paused_reason, paused_at: the pause of a run whose job has no row.
+    paused_by, paused_reason, paused_at: the pause of a run whose job has no row to record it. A job that runs once
+        loses its row when a scheduler claims it.
     goes_on: as in `End`.
     app, predecessor, reported_death, reported_handler: see TIES in `rota.sched.model.policy`.
     """
@@ -117,7 +122,10 @@ class Run(NamedTuple):
 
     @property
     def live_state(self) -> State | None:
-        """The state of a live run. None if it has ended. Rules match all its values, so that mypy finds those that lack a new one."""
+        """The state of a live run, or None if it has ended.
+
+        Rules match on every value of this, so that mypy reports each rule that does not handle a new state.
+        """
         return _LIVE.get(self.state)
 
     @property
@@ -132,11 +140,14 @@ class Run(NamedTuple):
 
     @property
     def asked_at(self) -> str:
-        """When the run's tick came, or somebody triggered or redrove it. Steps and sleeps move `due_at`, but not this time."""
+        """The time of the run's tick, trigger or latest redrive. Steps and sleeps move `due_at`, but not this time."""
         return min(self.due_at, json.loads(self.lineage)[-1]["at"] if self.lineage else self.scheduled_for)
 
     def sleeping_until(self, at: str) -> Run:
-        """A run that has no message sleeps, and then has all its attempts. It keeps only the gate of its job."""
+        """Puts a run that has no message to sleep until `at`, and resets its attempts.
+
+        A sleeping run gives up its limits. It keeps `limits` only if they make it wait for other runs of a job (JOB).
+        """
         limits = self.limits if f'["{JOB}' in (self.limits or "") else None
         run = self._replace(retry_at=at, ready_at=at, claimed_at=at, due_at=at, expires_at=None)
         return run._replace(attempt=0, losses=0, limits=limits)
@@ -160,7 +171,7 @@ class Run(NamedTuple):
         )
 
     def withdrawn(self, now: str) -> Run:
-        """The run has to pass its limits again. Its message is no longer valid."""
+        """Invalidates the run's message. The run returns to the schedulers, and has to pass its limits again."""
         state = "waiting" if self.state == "held" else self.state
         return self._replace(state=state, dispatch=0, ready_at=max(now, self.retry_at or now), limits=None)
 
@@ -216,7 +227,7 @@ class Run(NamedTuple):
         )
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:
-        """The run for a worker whose begin or end was refused. `lease_ends` is the end of its owner's lease.
+        """Describes the run to a worker whose begin or end was rejected. `lease_ends` is the end of its owner's lease.
 
         STANDINGS of the Postgres store does the same in SQL.
         """
@@ -238,7 +249,7 @@ class Run(NamedTuple):
     # The end of an attempt.
 
     def settled(self, end: End, now: str) -> Run | None:  # noqa: PLR0911 - one for each kind of end
-        """The run after the end of an attempt, or after a message from it. None if the attempt may not write."""
+        """Applies a worker's report to the run. Returns None if the store has to reject the report."""
         if end.kind == "completed":
             return self._completed(end, now)
         if end.kind == "pardon":
@@ -269,7 +280,10 @@ class Run(NamedTuple):
         )
 
     def _completed(self, end: End, now: str) -> Run:
-        """Adds what came after the transaction in which the handler completed the run. Repeating it adds no second error."""
+        """Adds the result or error that followed the handler's completing transaction.
+
+        A repeated call adds no second error.
+        """
         if self.state != "succeeded" or self.fence != end.fence:
             return self
         errors = self.errors if self.spoiled else with_error(self.errors, end.error, now)
@@ -280,11 +294,17 @@ class Run(NamedTuple):
 
     @property
     def spoiled(self) -> bool:
-        """Whether an error came after the completion. The run has taken effect, whatever its state says."""
+        """Whether the handler raised after its transaction had completed the run.
+
+        Its writes stay, even if the run is dead.
+        """
         return f'"{SPOILED}": true' in (self.errors or "")
 
     def ended(self, outcome: Outcome, reason: str | None, now: str) -> Run:
-        """The run ends, or is dead. One that is asleep has its wake as the time of its claim, which will never come."""
+        """Ends the run, or makes it dead.
+
+        A sleeping run has its future wake-up time as its due time and claim time, so both are reset to its last begin.
+        """
         run = self._replace(due_at=str(self.begun_at), claimed_at=self.begun_at) if self.asleep else self
         return run._replace(state=outcome, reason=reason, ended_at=now, ready_at=None, retry_at=None)
 
@@ -302,7 +322,7 @@ class Run(NamedTuple):
     # Recovery.
 
     def lost(self, now: str) -> tuple[Literal["lose", "cancel", "poison"], Run]:
-        """The run has lost its worker. Returns the event, too."""
+        """Applies the loss of the run's worker. Returns the event (see `states.lose`) and the new run."""
         event = lose(self.losses, cancel_requested=self.cancel_requested)
         if event == "cancel":
             why = f"{self.cancel_reason or 'cancelled'} (its worker was lost meanwhile)"
@@ -315,7 +335,10 @@ class Run(NamedTuple):
 
     @property
     def _kept_dispatch(self) -> int:
-        """The number of a run that waits for a scheduler again. If it gives up a slot, its message must not begin it any more."""
+        """The dispatch number to keep when the run returns to the schedulers.
+
+        A run with limits gets 0: it gives up its slot in these limits, so its old message must not begin it any more.
+        """
         return 0 if self.limits else self.dispatch
 
     def recovered(
@@ -344,13 +367,16 @@ class Run(NamedTuple):
         newest: Mapping[str, str],
         after: float,
     ) -> Literal["expire", "adopt", "missing"] | None:
-        """Whether a run that is not running needs help: it is too late to begin, or its message is lost.
+        """Returns the recovery that a run needs while it is not running, or None if it needs none.
+
+        The result is `expire` if it is too late to begin the run, `adopt` if its scheduler was lost before the broker
+        confirmed the message, and `missing` if the message is overdue and seems lost.
 
         schedulers: whether each scheduler is live, and up to which dispatch number the broker has confirmed its messages.
         empty: the queues in which the broker has no message.
         newest: when the latest running run of each queue was published.
-        after: the longest time, in seconds, that a message normally takes until its run begins. It doubles with each audit,
-            or a run could overtake its own slow message again and again.
+        after: the longest time, in seconds, that a message normally takes until its run begins. It doubles each time
+            the message seems lost. Otherwise a new message could invalidate a slow one again and again.
         """
         if self.late(now):
             return "expire"
@@ -385,7 +411,8 @@ class Run(NamedTuple):
 
         seen: when a worker last announced the handler.
 
-        A run with limits gives up its slot and its message, like a retry, and passes its limits again after the pause.
+        A run with limits gives up its slot in them and its message, as for a retry. It passes its limits again after
+        `pause_without_handler`.
         """
         if self.unknown_since is not None and max(self.unknown_since, seen or "") < shifted(now, -after):
             why = f"no worker of queue {self.queue} has had handler {self.handler[:101]} for {after:.15g} s"
@@ -453,7 +480,7 @@ def _inherited(row: object) -> dict[str, Any]:
 
 
 def never_ran(job: Any, outcome: Outcome, why: str, now: str, tick: str | None = None) -> Run:
-    """A tick that ends without a run: the job's next one, or with `tick` the first of a range."""
+    """Returns the history row for a tick that never ran: the job's next tick, or the first `tick` of a range."""
     run = claimed(job, tick or job.scheduled_for, tick or job.next_run_at, now)
     return run._replace(claimed_at=None).ended(outcome, why, now)
 
@@ -465,7 +492,7 @@ def expiry(due: str, policy: str | None) -> str | None:
 
 
 def unknown_to_worker(key: RunKey, fence: int, attempt: int, cancel_requested: bool) -> End:  # noqa: FBT001 - a column
-    """The end of an attempt that a worker does not know, because the answer to its begin was lost."""
+    """Returns the `End` for an attempt that the store has begun, but whose worker never received the store's answer."""
     kind: EndKind = "cancelled" if cancel_requested else "release"
     return End(
         key,
@@ -482,6 +509,6 @@ def pause_without_handler(unknown_after: float) -> float:
 
 
 def with_limits(end: End, run: Run | None, limits: Iterable[StoredLimit]) -> End:
-    """A run with limits waits for its next attempt in the store, so that it passes them again."""
+    """Sets `redispatch` if a run with limits will start again, so that it has to pass its limits again."""
     limited = run and any(each.covers(run.queue, run.handler, run.tenant) for each in limits)
     return end._replace(redispatch=True) if limited and end.kind in {"retry", "snooze", "release"} else end

@@ -1,6 +1,7 @@
 """Reads the SQL text of `ctx.write`: finds its `:names`, and checks that it is one statement that changes data. Pure.
 
-The writes of many runs share a transaction. Any other statement, such as `commit`, `set` or MySQL's `truncate`, would reach them all.
+The writes of many runs share a transaction. Any other statement, such as `commit`, `set` or MySQL's `truncate`, would
+affect all these runs.
 """
 
 from __future__ import annotations
@@ -27,11 +28,14 @@ _TOKENS = {
 }
 _NESTING = re.compile(r"/\*|\*/")
 _CACHED = 4000
-"""Longer statements usually contain their data, so a cache would only keep their memory."""
+"""Only statements below this length are cached.
+
+Longer ones usually contain literal data, and would only waste memory.
+"""
 
 
 class SqlText(NamedTuple):
-    """A statement. Each of its `names` stands between two of its `pieces`."""
+    """A statement, split at its `:name` placeholders. `names[n]` stands between `pieces[n]` and `pieces[n + 1]`."""
 
     text: str
     pieces: tuple[str, ...]

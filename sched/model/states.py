@@ -4,8 +4,8 @@ A tick is in exactly one table at a time: in `job` (the future), in `run` (the p
 `history` (the past, with one of OUTCOMES). Tests compare the store's check constraint with STATES, and the diagram in
 docs/explanation/protocol.md with TRANSITIONS.
 
-Each group of states has a function that matches all states, so mypy asks whether a new state belongs to it. SQL takes its lists of
-states from these functions (`states_that`).
+Each group of states, such as `is_idle`, is a function that matches on every state. So after you add a state, mypy
+reports each group that does not handle it. SQL takes its lists of states from these functions (`states_that`).
 """
 
 from __future__ import annotations
@@ -59,7 +59,10 @@ Each is one transaction of the store.
 
 
 def of_later_release(_: Never) -> None:
-    """Lets mypy ask about a new state, as `assert_never` does, where a worker may meet a state of a later release and must go on."""
+    """Makes mypy report an unhandled state, as `assert_never` does, but does not raise.
+
+    Use it where a worker may read a state that a later release has added, and has to continue.
+    """
 
 
 def is_idle(state: State | None) -> bool:
@@ -109,7 +112,7 @@ def is_admitted(state: State) -> bool:
 
 
 def takes_slot(state: State) -> bool:
-    """Whether a run in this state counts for its limits, unless it waits for a scheduler to publish it."""
+    """Whether a run in this state uses a slot of its limits. A run that a scheduler has yet to publish does not."""
     match state:
         case "waiting" | "running":
             return True
@@ -120,7 +123,10 @@ def takes_slot(state: State) -> bool:
 
 
 def is_under_way(state: State) -> bool:
-    """Whether a run in this state is in an attempt or between two. If runs must not overlap, no other run of its job is admitted."""
+    """Whether a run in this state is in an attempt or between two.
+
+    It then blocks other runs of a job that forbids overlap.
+    """
     match state:
         case "running" | "retrying":
             return True

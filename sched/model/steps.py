@@ -1,8 +1,11 @@
 """Steps, sleeps and signals: their values, limits and rules (docs/guides/steps.md). Pure.
 
-A step is a named, stored result of a part of a handler. A wait is a step whose result is a signal, or the end of its time. A sleep is a
-wait for no signal. While a run waits it is *asleep*: it is `retrying`, has no message, and its claim counts from the time of its retry.
-So sweeps, which read the runs that were claimed in the past, do not see it.
+A step is a named, stored result of a part of a handler. A wait is a step that ends with a signal or a timeout. A sleep
+is a wait without signals.
+
+While a run waits it is *asleep*: its state is `retrying`, it has no message, and both `retry_at` and `claimed_at` are
+its future wake-up time. The schedulers' search for lost runs reads only runs that were claimed in the past, so it skips
+sleeping runs.
 """
 
 from __future__ import annotations
@@ -20,14 +23,14 @@ from rota.sched.base.storable import for_jsonb
 MOST_STEPS, MOST_SIGNALS, MOST_AWAITED = 10_000, 10_000, 100
 """The most steps of a run, the most signals of a job, and the most signals that one wait names."""
 VALUE_LIMIT, RUN_LIMIT = 1024 * 1024, 32 * 1024 * 1024
-"""The most bytes of JSON in a result or a signal, and in all results of a run."""
+"""The most bytes of JSON in one step result or signal, and in all step results of a run together."""
 NAME_LIMIT = 200
 FOREVER = "9999-12-01T00:00:00.000000Z"
 """The end of a wait without a timeout."""
 SLEEPING = "sleeping"
 """The state that lists show for a run that is asleep."""
 SHOWN, SHOWN_BYTES = 100, 2000
-"""A job's view has this many of its latest steps and signals, and only the results and values up to this size."""
+"""`Client.get` returns at most SHOWN of a job's latest steps and signals, and omits values above SHOWN_BYTES."""
 
 
 class Step(NamedTuple):
@@ -35,7 +38,7 @@ class Step(NamedTuple):
 
     number: its place among the steps of its run.
     ended_at: None while it waits.
-    until, signals: the end of a wait, and the signals that end it earlier. None for the step of a function.
+    until, signals: the timeout of a wait, and the signals that end it earlier. None for a step that calls a function.
     signal_name: the signal that has ended the wait. Its value is the result.
     """
 
@@ -50,7 +53,11 @@ class Step(NamedTuple):
 
 
 class Wait(NamedTuple):
-    """A wait as a handler asks for it. `seconds` is None without a timeout. With `renews`, its end restarts `retry_for`."""
+    """A handler's request to wait.
+
+    seconds: the timeout. None if there is none.
+    renews: the end of the wait restarts the run's `retry_for`.
+    """
 
     name: str
     number: int
@@ -83,7 +90,10 @@ Verdict = Literal["sent", "duplicate", "conflict", "unknown", "ended", "schedule
 
 
 def check_name(name: object, what: str) -> str:
-    """MariaDB and MySQL ignore spaces at the end of a name."""
+    """Validates a name or key.
+
+    It may not begin or end with a space, because MariaDB and MySQL ignore trailing spaces.
+    """
     check_text(name, what, NAME_LIMIT)
     if not name or name != str(name).strip():
         raise UsageError(f"{what} is {quoted(name)}: give text that is not empty, and has no spaces at its ends")
@@ -102,7 +112,10 @@ def new_signal(name: str, value: Any, key: str | None, by: str) -> NewSignal:
 
 
 def signalled(verdict: Verdict, job_id: str, tick: str | None, signal: NewSignal) -> Signalled:
-    """Raises Refused, NotFound or Conflict unless the signal is stored."""
+    """Turns a store's verdict into the result of `Client.signal`.
+
+    Raises Refused, NotFound or Conflict for a rejection.
+    """
     job = short(job_id)
     target = f"run {job}@{tick}" if tick else f"job {job}"
     refusals = {

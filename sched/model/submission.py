@@ -44,7 +44,7 @@ class _Option(Generic[T]):
         return None if item is None else item.options.get(self._name)  # type: ignore[return-value]
 
     def __set__(self, item: Submission, value: T | None) -> None:
-        changed: Any = {**item.options, self._name: value}  # a new one, because `copy.copy` shares the old one
+        changed: Any = {**item.options, self._name: value}  # a new dict, because `copy.copy` shares the old one
         item.options = changed
 
 

@@ -1,6 +1,7 @@
-"""The figures of each handler and the delays of each queue: their form in a worker's row, and their sum over workers. Pure.
+"""Packs the statistics that each worker keeps per handler and queue, and sums them over all workers. Pure.
 
-A row has them under the key `trends`, as two packed texts of a bounded size. Times are minutes of Unix time.
+A worker's row in the store has them under the key `trends`, as two compressed texts of a bounded size. Times are
+minutes of Unix time.
 
     handlers  {handler: [[minute, bucket, attempts, bucket, attempts, ...], ...]}, with the buckets of `metrics.bucket`
     delays    {queue: [minute, milliseconds, minute, milliseconds, ...]}
@@ -26,15 +27,22 @@ if TYPE_CHECKING:
 
 DAY = 24 * HOUR
 SLOT = 5
-"""A worker counts in slots of this many minutes. It merges those before the last hour into whole hours."""
+"""A worker counts in periods (slots) of this many minutes.
+
+It merges slots from before the last hour into whole hours.
+"""
 FAILED, DEAD = -1, -2
-"""These buckets count the attempts that have failed, and those among them that have left a dead run."""
+"""The numbers of two extra buckets, which count the failed attempts, and the failed attempts that left a dead run."""
 HANDLER_BYTES, DELAY_BYTES = 24_000, 4_000
 """The largest sizes of the packed texts."""
 OTHERS = "(others)"
-"""Stands for the handlers for which a row has no room."""
+"""The name under which handlers are counted together if the packed text has no room for them."""
 _GRAINS = ((SLOT, HOUR, 1), (10, 3 * HOUR, 1), (20, 6 * HOUR, 2), (30, 12 * HOUR, 2))
-"""From fine to coarse: the minutes of a slot within the last hour and before it, and the number of buckets that become one."""
+"""The resolutions that `pack_handlers` tries, from fine to coarse.
+
+Each has the minutes per slot within the last hour, the minutes per slot before it, and the number of neighbouring
+buckets to merge.
+"""
 
 
 class HandlerPeriod(TypedDict):
@@ -58,13 +66,13 @@ class HandlerFigures(TypedDict):
     limit: str | None
     """The name of its limit."""
     changes: list[Literal["failing", "slower"]]
-    """The differences between the last hour and the rest of the day."""
+    """Whether the handler fails more often, or is slower, in the last hour than in the rest of the day."""
     hour: HandlerPeriod
     day: HandlerPeriod
     before: HandlerPeriod
     """The last day without the last hour."""
     hours: list[HandlerPeriod]
-    """24 hours of the clock. The last one is not over yet."""
+    """The last 24 clock hours, the oldest first. The last one is not over yet."""
 
 
 def _pack(value: object) -> str:
@@ -89,7 +97,8 @@ def pack_handlers(slots: Slots, minute: int) -> str:
     for counts in slots.values():
         for (name, number), n in counts.items():
             weights[name][number >= 0] += n
-    names = sorted(weights, key=weights.__getitem__, reverse=True)  # those that fail keep their names, then the busiest
+    # Failing handlers come first, and then the busiest. The last ones lose their names and become OTHERS.
+    names = sorted(weights, key=weights.__getitem__, reverse=True)
     while len(text) > HANDLER_BYTES and names:
         del names[int(0.9 * len(names) * HANDLER_BYTES / len(text)) :]
         text = _pack(_merged(slots, minute, _GRAINS[-1], set(names)))
@@ -116,7 +125,10 @@ def _merged(
 
 
 def pack_delays(delays: Mapping[str, Mapping[int, float]]) -> str:
-    """Packs the longest delay of each queue and minute. If that exceeds DELAY_BYTES, the queues with the shortest stay out."""
+    """Packs the longest delay of each queue and minute.
+
+    Above DELAY_BYTES, drops the queues with the shortest delays.
+    """
     names = sorted(delays, key=lambda name: max(delays[name].values()), reverse=True)
     rows = {name: [n for at, late in delays[name].items() for n in (at, round(1000 * late))] for name in names}
     while len(text := _pack({name: rows[name] for name in names})) > DELAY_BYTES:
@@ -162,7 +174,10 @@ def _urgency(row: HandlerFigures) -> tuple[int, ...]:
 
 
 def _figures(app: str, name: str, limit: str | None, parts: Mapping[tuple[bool, int], Counter[int]]) -> HandlerFigures:
-    """`parts` has the counts by whether they belong to the last hour, and by their age in hours of the clock."""
+    """Sums one handler's counts.
+
+    Each key of `parts` says whether they are from the last hour, and their age in hours.
+    """
     hour = _period([counts for (recent, _), counts in parts.items() if recent], HOUR)
     before = _period([counts for (recent, _), counts in parts.items() if not recent], DAY - HOUR)
     hours = [[parts[key] for key in ((False, age), (True, age)) if key in parts] for age in range(23, -1, -1)]
@@ -199,7 +214,7 @@ def failed_share(period: HandlerPeriod) -> float:
 
 
 def _changes(hour: HandlerPeriod, before: HandlerPeriod) -> list[Literal["failing", "slower"]]:
-    """The thresholds keep single failures and a few milliseconds from counting as a change."""
+    """Compares the last hour with the rest of the day. The thresholds ignore single failures and a few milliseconds."""
     found: list[Literal["failing", "slower"]] = []
     share = failed_share(hour)
     if share >= 2 * failed_share(before) + 0.01 and (hour["failed"] >= 3 or share >= 0.5):

@@ -1,7 +1,8 @@
-"""The ways by which a run comes to its start, and the rules that each may skip. Pure.
+"""The ways in which a run can start, such as a claim, a retry or a redrive, and the rules that each way may skip. Pure.
 
-Every rule holds on every way that does not name it here. Each store's `begin` takes from this table which runs it has to check again,
-`tests/store/test_ways.py` tries each cell, and docs/reference/rules.md shows it.
+A rule applies to every way, unless the way lists it in `skips`. Each store's `begin` uses the table WAYS to decide
+which runs it has to check again. `tests/store/test_ways.py` tests each pair of a way and a rule, and
+docs/reference/rules.md shows the table.
 """
 
 from __future__ import annotations
@@ -15,7 +16,12 @@ Rule = Literal["pause", "cancel", "key", "overlap", "limits", "expiry"]
 
 
 class Way(NamedTuple):
-    """column: is set in a run that has come this way. None for a new run, which is checked when it is stored. skips: each with why."""
+    """One way in which a run can start.
+
+    column: a column that is set in each run that starts this way. None for a new run, which is checked when it is
+        stored.
+    skips: the rules that do not apply, each with the reason.
+    """
 
     column: str | None
     skips: Mapping[Rule, str] = {}
@@ -32,5 +38,8 @@ WAYS = {
 
 
 def checked_again(*rules: Rule) -> list[str]:
-    """The columns that show that `begin` has to check one of these rules. A run in which none is set costs no lookup."""
+    """Returns the columns that mark the runs for which `begin` has to check any of these rules.
+
+    Other runs need no lookup.
+    """
     return sorted({way.column for way in WAYS.values() if way.column and not way.skips.keys() >= {*rules}})
