@@ -1,4 +1,4 @@
-"""Pauses of a plan that another thread can end early (`plans.py`)."""
+"""Lets another thread wake a request that is sleeping between two of its steps (`plans.py`)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Alarm:
-    """Ends the present pause of a plan, or else its next one."""
+    """Wakes a sleeping plan. If the plan is not sleeping when the alarm rings, its next sleep returns at once."""
 
     def __init__(self) -> None:
         self._rung = threading.Event()
@@ -41,14 +41,14 @@ class Alarm:
 
 @dataclass(frozen=True, slots=True)
 class Nap:
-    """A step of a plan: a pause that ends when the alarm rings."""
+    """A step of a plan: sleep for `seconds`, or until the alarm rings."""
 
     seconds: float
     alarm: Alarm
 
 
 class Watcher:
-    """Stands in for the `end_watcher` of a store that tells nobody of ends."""
+    """A watcher that does nothing, for a store without an `end_watcher`, which would notify clients when a run ends."""
 
     def watching(self, job_id: str, hear: Callable[[], None]) -> AbstractContextManager[None]:  # noqa: ARG002 - as in a store
         return nullcontext()

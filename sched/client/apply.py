@@ -1,7 +1,8 @@
-"""Brings the stored schedules in line with those that an app declares in its code (`app.schedule`). This is a plan.
+"""Implements `Client.apply`: makes the stored schedules match those that an app declares with `app.schedule`.
 
-Each declared schedule is stored with the name of its app. So this never changes schedules of other apps, or those that people have
-submitted. `sched/store/common/apply.py` has the rules. A dry run is the same transaction, rolled back.
+Each declared schedule is stored with the name of its app. So an apply never changes the schedules of other apps, or
+those that people have submitted. `sched/store/common/apply.py` has the rules. A dry run is the same transaction, rolled
+back. `plans.py` explains the generators (plans) in this module.
 """
 
 from __future__ import annotations
@@ -53,7 +54,9 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool, dry_run: bool) 
         for own in app.apps:
             jobs = [_job(own, name) for name in own.schedules]
             done += yield from apply_schedules(cast("Applying", store), own.name, jobs, by, prune=prune)
-        if not tried or any(each.what != "left" for each in done):  # else an earlier try has lost only its answer
+        # A retry that changes nothing means that an earlier try committed and its response was lost. Return that try's
+        # changes.
+        if not tried or any(each.what != "left" for each in done):
             tried[:] = done
         return list(tried)
 

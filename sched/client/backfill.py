@@ -1,7 +1,7 @@
-"""Runs the missed ticks of a schedule, for clients and the command line. This is a plan (`sched/client/plans.py`).
+"""Implements `Client.backfill`, which runs the missed ticks of a schedule, as a plan (`plans.py`).
 
-A first pass reads the whole range, so that a refusal comes before any change. The second pass checks each batch again, and adds its
-runs in the same transaction. After an interruption, the same request continues with the rest.
+A first pass reads the whole range, so that a refusal comes before any change. The second pass checks each batch again,
+and adds its runs in the same transaction. If the backfill is interrupted, repeating the request does the rest.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ if TYPE_CHECKING:
     """Called after each batch with its result and the number of ticks in the range. An exception stops the backfill."""
 
 _PAUSE, _FOR_A_CLAIM = 0.05, 1.1
-"""The seconds between two batches, in which the schedule is not locked. A scheduler that has found it locked returns after a second."""
+"""The seconds between two batches, during which the schedule is not locked.
+
+The longer pause applies if the schedule had a due tick. A scheduler that found it locked tries again after a second.
+"""
 
 
 def backfilling(store: Store, how: Backfill, per_second: float | None, progress: Progress | None) -> Plan[Backfilled]:

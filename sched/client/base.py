@@ -1,4 +1,4 @@
-"""The base of both clients: their settings, and the decorators that turn a plan into a method of both."""
+"""The base of both clients: their settings, and decorators that turn a plan (`plans.py`) into a method."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class _List(Protocol[P, T_co]):
 
 
 def listing(first: Callable[Concatenate[Any, P], Listing[T]]) -> _List[P, T]:
-    """Turns the request for a first page into a method that checks its arguments at once, and reads pages when they are needed."""
+    """Turns a function that returns a `Listing` into a method that validates at once, and reads the pages lazily."""
 
     @wraps(first)
     def run(client: Any, *args: P.args, **kwargs: P.kwargs) -> Any:
@@ -84,7 +84,7 @@ class Base:
             check_text(name, "name", requests.SCOPE_LIMIT)
         self.store = store
         self.brief = False
-        """Whether lists leave out large arguments. Set it for a screen, which collects many rows."""
+        """Whether lists omit large arguments. Set it to save memory if you collect many rows, as the console does."""
         self.name = name or f"client@{socket.gethostname()}"
         self._timeout = seconds(timeout, "timeout")
         self._ends: PerProcess[Watcher] = PerProcess(getattr(store, "end_watcher", Watcher))

@@ -1,7 +1,8 @@
-"""Cancels a job, a run, or all that match a filter. This is a plan (`sched/client/plans.py`).
+"""Implements `Client.cancel` for a job, a run, or all that match a filter, as a plan (`plans.py`).
 
-With a filter, it reads jobs and then live runs in batches. So it also finds a job that a scheduler claims meanwhile. Each cancel is a
-transaction of its own, which keeps no other job locked. After an interruption, the same request continues with the rest.
+With a filter, the plan reads jobs first and live runs second, in batches. So it also finds a job that a scheduler
+claims meanwhile. Each cancel is a separate transaction, which keeps no other job locked. If the cancel is interrupted,
+repeating the request does the rest.
 """
 
 from __future__ import annotations
@@ -162,7 +163,11 @@ def _walk(  # noqa: PLR0913 - the fields of the request
 
 @transaction(reads=True)
 def _waiters_first(store: Any, rows: Sequence[Row], which: Filter) -> Steps[list[Row]]:
-    """Puts the jobs first that match, and wait for these. Otherwise the cancel of its members would start a job with `regardless`."""
+    """Returns `rows`, preceded by the matching jobs that wait for them.
+
+    A job with `regardless` has to be cancelled before the jobs that it waits for. Otherwise their cancel would start
+    it.
+    """
     edges = yield from above(store, [row["id"] for row in rows])
     waiters = {edge.waiter for edge in edges}
     first = []
@@ -175,7 +180,7 @@ def _waiters_first(store: Any, rows: Sequence[Row], which: Filter) -> Steps[list
 def _if_it_matches(
     store: Any, kind: RowKind, row: Row, which: Filter, cancel: Transaction[Cancelled]
 ) -> Transaction[Cancelled]:
-    """Checks the filter again, because someone may have changed the job since its page was read."""
+    """Wraps a cancel so that it checks the filter again, because the job may have changed since its page was read."""
 
     def steps() -> Steps[Cancelled]:
         if kind == "job":
@@ -192,7 +197,7 @@ def _if_it_matches(
 
 
 def _passes(row: Row, which: Filter) -> bool:
-    """Checks the filters that the store of someone else may not apply to live runs."""
+    """Applies the filters that a third-party store may ignore for live runs."""
     if which.backfilled is not None and which.backfilled != bool(row.get("backfill")):
         return False
     return which.error is None or mentions(which.error, row.get("backfill"), row["errors"])

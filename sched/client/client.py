@@ -39,7 +39,7 @@ T = TypeVar("T")
 
 
 def _with_coroutines(cls: type[T]) -> type[T]:
-    """Gives a class each request as a coroutine function, by which mocks and frameworks know that they have to await it."""
+    """Redefines each request of a class as `async def`, so that mocks and frameworks know to await it."""
 
     def coroutine(request: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(request)

@@ -1,7 +1,7 @@
-"""Submits from anywhere: decides where `call.submit()` goes, and keeps the default clients.
+"""Decides where `call.submit()` sends a job, since it has no client, and keeps the default clients.
 
-The first of these takes the job: the run that is calling, a sandbox that is open, the store that the call's app names, the framework,
-and the store of this process.
+The job goes to the first of these that exists: the run that is calling, an open test sandbox, the store that the call's
+app names, a framework such as Django (`use_framework`), and the store of this process.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class _Framework(NamedTuple):
 
 @dataclass
 class _Process:
-    """What this process knows about the way of its jobs."""
+    """The destinations that this process has for jobs, and its default clients by URL."""
 
     store: str | None = None
     framework: _Framework | None = None
@@ -67,8 +67,12 @@ _process = _Process()
 
 
 def use_store(url: str, app: Origin | None = None) -> None:
-    """Puts a store in the place of ROTA_STORE. A worker names its own, which it may have got from `--store`, and its app."""
-    load_all()  # each process of a worker comes here at its start
+    """Makes `url` the store of this process, in place of ROTA_STORE.
+
+    A worker calls this with its own store, which may come from `--store`. It logs a warning if `app` names another
+    store.
+    """
+    load_all()  # each worker process calls this function at its start
     _process.store = url
     if app is not None and (own := _own_store(app)) and mask(own) != mask(url):
         log.warning(
@@ -86,11 +90,12 @@ def use_framework(
     clients: Callable[[], Clients],
     depth: Callable[[], int] = lambda: 0,
 ) -> None:
-    """Lets a framework submit in its own transactions. Both functions take a call, a time and the options.
+    """Lets a framework store jobs in its own transactions. `submit` and `asubmit` take a call, a time and the options.
 
-    joins: whether a run has a transaction of the framework open, which then takes the job in place of the run.
+    joins: returns whether a run has a transaction of the framework open. If so, the job goes to the framework, and not
+        to the run.
     clients: returns the default clients of apps that name no store. They join an open transaction, too.
-    depth: is 0 outside of transactions, and grows with each one that the caller is in.
+    depth: returns 0 outside the framework's transactions, and a higher number for each level of nesting.
     """
     _process.framework = _Framework(submit, asubmit, joins, clients, depth)
 
@@ -102,7 +107,7 @@ def sandbox_of(app: Origin | None) -> Client | None:
 
 @contextmanager
 def standing_in(app: Origin, clients: Clients) -> Iterator[None]:
-    """Sends the jobs of all apps and threads to a sandbox. If several are open, each gets those of its own app."""
+    """Sends the jobs of all apps and threads to a sandbox. If several are open, each gets the jobs of its own app."""
     _process.sandboxes.append((app, clients))
     try:
         yield
@@ -145,12 +150,12 @@ def run_or_client(call: Call) -> Context | Client:
 
 
 def depth() -> int:
-    """Returns 0 outside the framework's transactions, and more for each one that the caller is in."""
+    """Returns 0 outside the framework's transactions, and a higher number for each level of nesting."""
     return _process.framework.depth() if _process.framework else 0
 
 
 def _way(call: Call, connection: object | None) -> Context | _Framework | None:
-    """What takes the job in place of the default client."""
+    """Returns the run or the framework that has to store the job. None if the default client has to."""
     if connection is not None:
         return None
     own, run = None if _process.sandboxes else _own_store(call.app), None if REPORTING.get() else current_run()

@@ -1,4 +1,4 @@
-"""Turns the arguments of `jobs`, `runs` and the other lists into what a store reads, and the store's pages into iterators."""
+"""Implements `Client.jobs`, `runs` and the other lists: builds the store's filter, and iterates over its pages."""
 
 from __future__ import annotations
 
@@ -39,7 +39,8 @@ PAGE = 1000
 class Listing(Generic[T_co]):
     """A list that is read page by page.
 
-    day: a day of history that the store must still have after the last page.
+    day: the day of history that is being listed. If the store no longer has it after the last page, the list may be
+        incomplete, and `next_page` raises NotFound.
     """
 
     def __init__(self, kind: RowKind, which: Filter, day: str | None = None) -> None:
@@ -50,7 +51,7 @@ class Listing(Generic[T_co]):
         self.searched_since: str | None = None
 
     def next_page(self, store: Store) -> Plan[Sequence[T_co]]:
-        """Reads the rows of the next page. Each run gets a `state`, also if it has ended."""
+        """Reads the rows of the next page. Dead and ended runs get a `state`, as live runs have."""
         if self._which.after is None:
             self._which = yield from by_task_name(store, self._which, unannounced=True)
         page: Page = yield store.find(self._kind, self._which)
@@ -69,9 +70,12 @@ class Listing(Generic[T_co]):
 
 
 def by_task_name(store: Store, which: S, *, unannounced: bool = False) -> Plan[S]:
-    """Returns the filter with the handler of a task in place of Celery's name. A handler's full name, APP.HANDLER, comes first.
+    """If the filter's handler is the name of a Celery task, replaces it with Rota's name for that task.
 
-    unannounced: also if no worker has announced that handler. A change would rather report the name as it was given.
+    A dotted name that matches a handler's full name, APP.HANDLER, stays as it is.
+
+    unannounced: replace the name even if no worker has announced that handler. Lists set this. Requests that change
+        jobs do not, so that their error shows the name as the user gave it.
     """
     if which.handler is None or (handler := name_of(which.handler)) == which.handler:
         return which
@@ -87,12 +91,15 @@ class _Search:
 
     @property
     def searched_since(self) -> str | None:
-        """The time at which a `recent` search of history began, if it has left out older runs. The first row sets it."""
+        """The earliest time that a `recent` search of history covered, if it omitted older runs.
+
+        Set with the first row.
+        """
         return self._listing.searched_since
 
 
 class Rows(_Search, Iterator[T_co]):
-    """The rows of a list. Between two pages it holds nothing of the store, so a loop can leave it at any time.
+    """The rows of a list. No transaction or cursor stays open between two pages, so a loop can stop at any time.
 
     It reads large arguments one row at a time, when the loop reaches that row.
     """
@@ -175,7 +182,7 @@ def of_runs(  # noqa: PLR0913 - the fields of the request
 
 
 def _of_day(day: date, which: Filter) -> Listing[RunRow]:
-    """Lists a day of history. Stores read a whole day in an order of their own, which takes no filters."""
+    """Lists a day of history. Stores have their own way to read a whole day, but it takes no filters."""
     if which == Filter(limit=None, page=PAGE):
         return Listing("history", Filter(day=str(day)), str(day))
     first, last = (datetime.combine(day, edge, UTC) for edge in (time.min, time.max))

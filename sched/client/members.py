@@ -1,4 +1,8 @@
-"""Lists, cancels and pauses the members of a job. These are plans (`sched/client/plans.py`)."""
+"""Lists, cancels and pauses the members of a job, as plans (`plans.py`).
+
+The *members* of a job are the jobs that it waits for (`needs`), and that job is their *waiter*. A member can have
+members, too.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +59,8 @@ class Members(Listing[BatchMember]):
             job = yield _find(able, self._todo[0], None)
             branches = yield transaction(reads=True)(able.branches)(job)
             self._todo, self._seen = waiters.Tally(able, job, branches).waiters()[::-1], set()
-        # A waiter below may have left history, while its edges are still there.
+        # Pass a position, so that the store does not look the waiter up: a nested waiter's history may be deleted while
+        # its list of members still exists.
         after = self._after or ((self._todo[-1], *waiters.START[1:]) if self._deep else None)
         page, self._after = yield waiters.members(able, self._todo[-1], after, results=results)
         if self._after is None:
@@ -76,7 +81,10 @@ def cancelling_members(  # noqa: PLR0913 - the fields of the request
     dry_run: bool,
     borrowed: bool = False,
 ) -> Plan[list[Cancelled]]:
-    """Cancels a job, its members that have not ended, and theirs. After an interruption, the same request continues with the rest."""
+    """Cancels a job, and its unfinished members at all depths.
+
+    After an interruption, repeating the request does the rest.
+    """
     target = yield _find(keeping_needs(store), target, sender)
     done: dict[str, Cancelled] = yield replace(_change_all([target], cancel), dry=dry_run)
     done |= yield from _changing_below(
@@ -96,7 +104,7 @@ def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResu
     except NotFound as error:
         if not change.members:
             raise
-        # The members of a cancelled job go on.
+        # The job has ended, for example by a cancel, but its members may still be live.
         ended, done = error, PauseResult((yield _find(keeping_needs(store), target, change.sender)), False, False)
     if not change.members and done.members is None:
         return done
@@ -109,7 +117,11 @@ def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResu
 
 @transaction()
 def _pause_member(store: Any, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
-    """An AMQP user may end its own pause of any member, because that pause also stops added members on which it has no rights."""
+    """Pauses or resumes one member.
+
+    An AMQP user may always undo its own pause, even without rights on the member. That is necessary, because its pause
+    also applies to members that are added later, on which it may have no rights.
+    """
     if change.sender and isinstance(change, Resume):
         found = yield from store.lock_pause(job_id, queue=False)
         if found and found[1].by == change.by:
@@ -129,10 +141,12 @@ def _changing_below(  # noqa: PLR0913 - keywords
 ) -> Plan[dict[str, T]]:
     """Changes the members in these states at all depths, after the job itself has changed. Returns the results by id.
 
-    Each waiter comes before its members, whose end would start it if it has `regardless`. A member that is added after the change
-    of its waiter is stored as cancelled or paused. The second round finds those that were added just before.
+    Each waiter is changed before its members, because their end would start a waiter that has `regardless`. A member
+    that is added after its waiter was changed is stored as cancelled or paused. A second round finds the members that
+    were added just before.
 
-    waits: wait for completions that are open, and may be adding members. In a caller's transaction, the locks would hold up later ones.
+    waits: before the second round, wait for open transactions that are completing a running member, because they may
+        add members. Do not set it in a caller's transaction, whose locks would then block later completions.
     """
     done, seen = dict[str, T](), {target}
     for first in (True, False):
@@ -148,7 +162,10 @@ def _changing_below(  # noqa: PLR0913 - keywords
 
 
 def dead_below(store: Store, target: str) -> Plan[list[str]]:
-    """The dead members of a job, at all depths. One that only counts as dead, because it waits for dead jobs, is left out."""
+    """Returns the dead members of a job, at all depths.
+
+    Omits a member that has no dead run itself, and counts as dead only because it waits for dead jobs.
+    """
     pairs = yield from _below(store, (yield _find(keeping_needs(store), target, None)))
     waiting = {waiter for waiter, member in pairs if member.state == "dead" or member.state in OPEN}
     dead = list({member.job_id: None for _, member in pairs if member.state == "dead"})

@@ -1,8 +1,8 @@
 """Plans: the steps of a client's requests, without any I/O.
 
-A plan is a generator. Each step that it yields is a transaction, a tuple of the caller's own connection and a transaction, a
-number of seconds to wait, or a `Nap`. The client carries out the step and sends the result back. The plan returns the result of the request.
-`Client` and `AsyncClient` run the same plans (`sched/client/client.py`).
+Plans let `Client` and `AsyncClient` share the code of each request (`sched/client/client.py`). A plan is a generator.
+Each step that it yields is a transaction, a tuple of the caller's own connection and a transaction, a number of seconds
+to wait, or a `Nap`. The client executes the step and sends the result back. The plan returns the result of the request.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def surely(
 
     attempt: returns the transaction. Its argument says whether this is a retry.
     remedy: the advice in the error message if the outcome is still unknown at the end.
-    first: takes the place of the first attempt.
+    first: a plan to run instead of the first attempt.
     """
     n, unknown = 0, False
     while True:
@@ -66,7 +66,10 @@ def surely(
 
 
 def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
-    """Yields `carry_out(step)` for each step of a plan. The plan receives the result, or the RotaError."""
+    """Yields `carry_out(step)` for each step of a plan.
+
+    Sends each result back into the plan, or throws the RotaError.
+    """
     resume: Callable[[Any], Any] = plan.send
     value = None
     while True:
@@ -91,7 +94,7 @@ def submitting(
 
     With `connection`, all jobs or none become part of the caller's transaction, and there are no retries.
 
-    first: takes the place of the first try, for a single job.
+    first: a plan to run instead of the first try, for a single job (`shared_commits.py`).
     """
     refs: list[JobRef] = []
     if note := getattr(type(run := CURRENT.get()), "_note_submit", None):

@@ -111,8 +111,8 @@ class ReadMethods(Base):
             day: list the history of this day (UTC), such as "2026-11-30", as `rota export` does. The iterator raises NotFound if
                 Rota does not keep that day, or deletes it meanwhile.
             limit: read only this many rows, in one request. The latest run then comes first.
-            recent: as for `jobs`. With `until`, search the latest runs before that time. If the search has left out older history,
-                `searched_since` of the iterator is the time at which it began.
+            recent: as for `jobs`. With `until`, search the latest runs before that time. If the search has omitted
+                older history, `searched_since` of the iterator is the earliest time that it covered.
             error: only runs with this text in their reason or errors. Case does not matter.
             backfilled: True selects only the runs of backfills, and False only the others.
             cause: only dead runs with this cause, as `rota dead --causes` prints it.
@@ -143,7 +143,8 @@ class ReadMethods(Base):
     def members(self, target: str | JobRef, *, state: str | None = None, deep: bool = False) -> Listing[BatchMember]:
         """Lists the jobs that a job needs, in the order of `needs`, as `rota members` does. It pages like `jobs`.
 
-        Rota keeps this list as long as the job or its history. `get(...).needs` has the numbers of a job that still waits.
+        Rota keeps this list as long as it keeps the job or its history. While the job waits, `get(...).needs` counts
+        its members by state.
 
         Args:
             target: the result of `submit`, or the id or key of the job.
@@ -209,21 +210,23 @@ class ReadMethods(Base):
 
         If `wait` knows the handler, the result has the type of the handler's return annotation. Otherwise it is JSON.
 
-        On Postgres, a second connection hears of the end at once, for up to 64 jobs of a client. `wait` also reads the store again after
-        20 ms, and then less often, down to once a second. That finds the end on other stores, behind a pooler, and if an open
-        transaction had already written it. `wait` continues after an outage of the store.
-        A dead run raises RunFailed at once. If you redrive the run, call `wait` again.
+        On Postgres, a second connection is notified of the end at once, for up to 64 jobs of a client. `wait` also
+        polls the store: after 20 ms, and then less often, down to once a second. Polling finds the end on other stores,
+        behind a connection pooler, and if the transaction that ends the run was already open when `wait` began. `wait`
+        continues after an outage of the store. A dead run raises RunFailed at once. If you redrive the run, call `wait`
+        again.
 
         Args:
             target: the result of `submit`, or the id or key of a job that runs once. For a schedule, its next run or an earlier one, as
                 `JOB@TIME`.
-            timeout: the longest time to wait. Default: without end. If the store does not answer, a request can take longer, up to
-                the timeout of this client.
+            timeout: the longest time to wait. Default: no limit. If the store does not answer, a request can take
+                longer, up to the timeout of this client.
             handler: the job's handler. The result of `submit` already knows it.
 
         Raises:
             RunFailed: the run is dead, or was cancelled, skipped or discarded, or has expired. `outcome` and `reason` say why.
-            ResultLost: the run has succeeded, but the store does not have its result, or not unchanged. `reason` says why.
+            ResultLost: the run has succeeded, but the store has no result for it, or could not keep it unchanged.
+                `reason` says why.
             TimedOut: the run has not ended in time. This is also a `TimeoutError`. The message says what the run waits for.
             UsageError: the job is a schedule, and you have not named a run.
             NotFound: the job does not exist. A job that you submitted with `connection` exists after your commit.

@@ -1,7 +1,7 @@
 """Redrives and discards dead runs, for clients, the command line and AMQP. Both are plans (`sched/client/plans.py`).
 
-They process dead runs in batches, the oldest death first, with one transaction for each batch. After an interruption, the same
-request continues with the rest.
+They process dead runs in batches, the oldest death first, with one transaction for each batch. After an interruption,
+repeating the request does the rest.
 """
 
 from __future__ import annotations
@@ -79,9 +79,9 @@ def selecting(
     everything: bool,
     members_of: str | JobRef | None = None,
 ) -> Plan[DeadFilter | None]:
-    """Returns the filter for a client's request. Raises as `dead_filter`, but `until` can narrow the runs of named jobs.
+    """Returns the filter for a client's request. None if `members_of` has no dead members.
 
-    None if `members_of` has no dead members.
+    Raises the same errors as `dead_filter`, except that `until` may be combined with the names of jobs.
     """
     if members_of is not None:
         if given or everything or any(value is not None for value in which.values()):
@@ -106,7 +106,7 @@ def selecting(
 
 
 def judging(store: Any, runs: Sequence[Row]) -> Plan[list[Row]]:
-    """Gives each dead run a `refusal`, as `with_refusals` does."""
+    """Adds `refusal` to each dead run: the reason why a redrive would fail now, or None (see `with_refusals`)."""
     if not runs or not hasattr(store, "key_holders"):
         return [run | {"refusal": TOOK_EFFECT if is_spoiled(run["errors"]) else None} for run in runs]
     judged: list[Row] = yield transaction(reads=True)(with_refusals)(store, runs)

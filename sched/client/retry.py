@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
     """Carries out `Client.retry`.
 
-    The request names the attempt that each run has last begun. So if it is sent again after a lost answer, it does not cut short the
-    wait after a later attempt.
+    The request includes the time at which each run last began. So if it is sent again after a lost response, it does
+    not end the retry delay of a later attempt.
     """
     job, tick = yield from naming(store, str(target) if isinstance(target, RunKey) else target)
     view: JobView = yield store.show(job, tick, 1)
@@ -38,7 +38,7 @@ def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
 
 
 def _instead(view: JobView, name: str, *, of_run: bool) -> str:
-    """The state of a job or run that is not retrying, with the command that helps."""
+    """Describes the state of a job or run that is not retrying, and names the command to use instead."""
     if view.runs:
         return f"it is {view.state}, and `rota explain {name}` says more"
     if view.dead:

@@ -1,7 +1,8 @@
-"""Lets the threads or tasks that share a client store their jobs in one commit. Otherwise each would wait for the commits of all others.
+"""Group commit: lets the threads or tasks that share a client store their jobs in one transaction.
 
-One sender at a time leads: it stores its own job, and those of others that wait. It takes only half of all senders, so that the rest
-can prepare their next jobs while the store waits for its disk. Each sender gets the answer or the error that it would have got alone.
+Otherwise each sender would wait for the commits of all others. One sender at a time is the *leader*: it stores its own
+job, and the jobs of waiting senders. It takes only about half of all senders, so that the other half can prepare their
+next jobs while the store waits for its disk. Each sender gets the result or the error that it would have got alone.
 """
 
 from __future__ import annotations
@@ -30,7 +31,10 @@ if TYPE_CHECKING:
 
 @dataclass(eq=False, slots=True)
 class _Sender:
-    """A call of `submit`. Once it is `served`, an `answer` of None tells it to store its job alone."""
+    """One call of `submit`.
+
+    The leader sets `served` and `answer`. If `answer` stays None, the sender stores its job alone.
+    """
 
     job: NewJob
     alarm: Alarm = field(default_factory=Alarm)
@@ -49,7 +53,11 @@ class SharedCommits:
         self._last_size = 0
 
     def accepts(self, job: NewJob) -> bool:
-        """Whether a job cannot hold up others. A user's open transaction may hold its key, and a handler may wait for a connection."""
+        """Whether a job may share a commit, which it may only if it cannot block the other jobs.
+
+        For example, a user's open transaction may have locked the job's key, and a handler may have to wait for a
+        connection.
+        """
         simple = isinstance(job.when, Once) and job.on_conflict == "refuse" and not job.needs and len(job.args) <= LARGE
         return simple and (job.plain or self._shares_keys) and not job.order_key and CURRENT.get() is None
 
@@ -75,13 +83,16 @@ class SharedCommits:
         return refs
 
     def _turn(self, me: _Sender) -> Plan[list[_Sender]]:
-        """Returns the senders that this one has to lead, or none if another one has taken its job."""
+        """Waits for this sender's turn, and returns the batch that it has to store.
+
+        Empty if another leader took its job.
+        """
         try:
             with self._lock:
                 self._waiting.append(me)
                 leader = self._leader = self._leader or me
             if leader is not me:
-                yield Nap(SHARE_SECONDS, me.alarm)  # then it replaces the leader, which may be waiting for a lock
+                yield Nap(SHARE_SECONDS, me.alarm)  # after this time, take over: the leader may be waiting for a lock
             with self._lock:
                 if me not in self._waiting:
                     return []
@@ -105,7 +116,7 @@ class SharedCommits:
             elif not all(job.plain for job in jobs):
                 submit = self._store.without_lock_waits(submit)
             answers = yield submit
-        except RotaError as error:  # unless the store is away, the error may be about only one of the jobs
+        except RotaError as error:  # unless the store is unreachable, the error may concern only one of the jobs
             answers = [error if isinstance(error, Unreachable) or len(jobs) == 1 else None] * len(jobs)
         finally:
             self._pass_on(batch[0], len(batch))

@@ -1,6 +1,7 @@
 """Reads a job, or one of its ticks.
 
-History has one row for a series of skipped ticks, under the first of them. This finds that row for each of the others, too.
+History has one row for a series of consecutive skipped ticks, stored under the first tick. This module also finds that
+row for the other ticks of the series.
 """
 
 from __future__ import annotations
@@ -31,11 +32,14 @@ if TYPE_CHECKING:
 
 
 _WITHIN = (600.0, 86_400.0, None)
-"""A series is searched among the rows that ended this many seconds after the tick, so that a long history is seldom read."""
+"""The growing periods after a tick, in seconds, in which to search for its series.
+
+This avoids reading a long history.
+"""
 
 
 def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: bool = True) -> Plan[JobView]:
-    """As `Store.show`, but also knows ticks without a row: skipped ones, and due ones that wait behind the job's next tick."""
+    """Like `Store.show`, but also finds ticks without a row: skipped ones, and due ones after the next tick."""
     try:
         view: JobView = yield store.show(job, tick, past)
     except NotFound:
@@ -100,16 +104,16 @@ def _is_tick(schedule: Schedule, tick: str, anchor: str) -> bool:
     return next_tick(schedule, at - timedelta.resolution, datetime.fromisoformat(anchor)) == at
 
 
-# Tells a run, `JOB@TIME`, from a key that looks like one. This is a plan (`sched/client/plans.py`).
+# Parsing a target, which can be a job, a run (`JOB@TIME`), or an idempotency key that looks like a run.
 
 
 def named(target: str | JobRef) -> str:
-    """The text for a job that may be given as the result of `submit`."""
+    """Returns the id of a `JobRef`, and any other target unchanged."""
     return target.id if isinstance(target, JobRef) else target
 
 
 def naming(store: Store, target: str) -> Plan[tuple[str, str | None]]:
-    """As `split_run`, but a text that is the key of a job stays whole."""
+    """Splits a target into its job and tick. A key that looks like `JOB@TIME` stays whole if a job has that key."""
     if key_or_run(target):
         with suppress(NotFound):
             yield store.show(target, None, 1)

@@ -17,12 +17,15 @@ if TYPE_CHECKING:
 
 
 def minute_of(now: str) -> float:
-    """The minutes of Unix time."""
+    """Converts RFC 3339 text to minutes since the Unix epoch."""
     return datetime.fromisoformat(now).timestamp() / 60
 
 
 def counted(store: Store) -> Plan[Callable[[], list[HandlerFigures]]]:
-    """Reads the handlers that workers have announced or counted. Returns the function that adds up their figures."""
+    """Reads the workers' handler statistics.
+
+    Returns a function that sums them, so the caller decides where that runs.
+    """
     reports: list[Mapping[str, Any]]
     now, reports = yield store.trends("handlers", 86_400)
     known = yield store.handlers()

@@ -1,7 +1,7 @@
 """Waits until a run has ended, and returns its result. This is a plan (`sched/client/plans.py`).
 
-It reads the run again and again, with growing pauses. So it works with every store, and continues after an outage. A store with an
-`end_watcher` cuts the pause short when the run ends.
+The plan polls the store with growing pauses. So it works with every store, and continues after an outage. A store with
+an `end_watcher` cuts the pause short when the run ends.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 FIRST, GROWTH, LONGEST = 0.02, 1.5, 1.0
-"""The first pause between two looks in seconds, the factor for each further one, and the longest."""
+"""The first pause between two polls in seconds, the factor by which each pause grows, and the longest pause."""
 
 
 def waiting(
@@ -71,7 +71,10 @@ def waiting(
 
 
 class _Looks:
-    """Finds the run once, and then reads only its end."""
+    """Polls for the end of one run.
+
+    It resolves the target once, and after that only checks whether the run has ended.
+    """
 
     def __init__(self, store: Store, name: str) -> None:
         self._store, self._name = store, name
@@ -84,7 +87,9 @@ class _Looks:
             job, self._tick = yield from naming(self._store, self._name)
             self.view = JobView(job, None)
         tick = self._tick
-        if self.which is None or (tick and self.view.job):  # a tick that is no run yet can be skipped within a series
+        # A tick that is not yet a run may get skipped within a series, and then has no row of its own. `showing` finds
+        # it.
+        if self.which is None or (tick and self.view.job):
             self.view = yield from showing(self._store, self.view.id, tick, past=2, steps=False)
             self.which = _run_of(self.view, tick)
             if (self.view.job or self.view.runs) and not (self.view.dead or self.view.history):
@@ -113,7 +118,7 @@ def _ended(store: Store, which: Filter) -> Steps[list[Row]]:
 
 
 def _typed(row: Row, submitted: ResultType | None, handler: Handler[..., Any] | None) -> Any:
-    """The result of a run, with the type that `handler` returns, or else the handler of the submit."""
+    """Returns a run's result, converted to the return type of `handler`, or else of the handler that was submitted."""
     returns, name = handler.returns if handler else submitted, row["handler"].rpartition(".")[2]
     if returns is not None and returns.handler == name:
         return returns.load(_result(row))

@@ -69,10 +69,10 @@ class WriteMethods(Base):
             needs: the job's members, at most 100,000: new jobs as for `submit_many`, and stored jobs by reference, id or key. The job
                 runs once all have succeeded. It waits while one is dead, and is cancelled if one is cancelled, expires or is discarded.
                 The other options do not apply to the members.
-            regardless: run the job once its members have ended or died, whatever the outcomes were.
+            regardless: run the job once its members have ended or died, even if they did not succeed.
             order_key: jobs with the same order key run one at a time, in the order in which their submits have committed. Other
                 submits of this key wait for the commit. A dead job blocks the later ones until you redrive or discard it.
-            release_on_dead: let the later jobs of the order key go on if this one dies.
+            release_on_dead: let the later jobs of the order key run if this one dies.
             name: a unique name for a schedule. It works like a key, but for as long as the schedule exists.
             queue: the queue of the job. Default: the handler's.
             tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.
@@ -181,8 +181,8 @@ class WriteMethods(Base):
 
             client.update("nightly-refresh", tz="Europe/Rome", misfire="skip", reason="moved")
 
-        No run is lost or doubled. The old definition decides about ticks that are already due, and the new schedule starts with
-        its first tick after now. You can safely send the same update again.
+        No run is lost or duplicated. Ticks that are already due follow the old definition, and the new schedule starts
+        with its first tick after now. You can safely send the same update again.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
@@ -314,9 +314,10 @@ class WriteMethods(Base):
 
         Args:
             target: the result of `submit`, or the id, name or key of the schedule.
-            start, end: the range, with both ends: aware datetimes, dates, or text. A date is that whole day in the schedule's zone.
+            start, end: the range, including both ends: aware datetimes, dates, or text. A date is that whole day in the
+                schedule's zone.
             per_second: the rate at which the runs start. Default: all at once.
-            unknown: also run ticks of which the store has no record. They may have run before.
+            unknown: also run ticks that have no record in the store. They may have run before.
             dry_run: change nothing, and return the gaps with their reasons.
             progress: a function that is called after each batch, with the result of the batch and the number of ticks in the
                 range. If it raises an exception, the backfill stops.

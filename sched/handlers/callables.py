@@ -1,4 +1,4 @@
-"""Looks through partials, callable objects and decorators, to the function that a handler or hook really runs."""
+"""Unwraps partials, callable objects and decorators, to find the function that a handler or hook really runs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def called(function: Any) -> Any:
-    """The function that a call enters first: that of a partial, or the method `__call__` of an object."""
+    """Returns the function that a call enters first: the function in a partial, or an object's `__call__`."""
     while isinstance(function, partial):
         function = function.func
     method = type(function).__call__ if callable(function) else None

@@ -78,8 +78,9 @@ class Context(Protocol):
     def is_last_attempt(self) -> bool:
         """True if this attempt uses up the `attempts` of the retry policy, or `retry_for` has passed.
 
-        An attempt that does not count is still repeated: after a snooze, a lost worker, or an error that a breaker covers. And a run
-        can die earlier, for example from an exception that is not retried. Only `on_dead` hears of each death exactly once.
+        Even then the run is repeated if this attempt does not count: after a snooze, a lost worker, or an error that a
+        breaker covers. A run can also die earlier, for example from an exception that is not retried. To act exactly
+        once on each death, use `on_dead`.
         """
 
     @property
@@ -138,17 +139,18 @@ class Context(Protocol):
         """
 
     def add_members(self, items: Iterable[Submittable]) -> None:
-        """Records jobs for which each job that needs this one has to wait, too. They are stored with the run's completion.
+        """Records new jobs, to be stored with the run's completion. Each job that needs this job also waits for them.
 
-        Takes the items of `Client.submit_many`, each of which counts as one write. The call is the same in `def` and `async def`.
-        The attempt fails if no job needs this one, or if the new members would close a cycle.
+        Takes the same items as `Client.submit_many`. Each item counts as one write. The call is the same in `def` and
+        `async def`. The attempt fails if no job needs this one, or if the new members would close a cycle.
         """
 
     def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Calls a function, and stores its result under a name. Later attempts of the run get that result without the call.
 
-        What the function records with `write` and `follow`, or writes in a `transaction`, commits together with its result. If it raises,
-        nothing is stored. The result has the type of the function's return annotation, and at most 1 MiB of JSON.
+        The function's calls of `write` and `follow`, and its writes in a `transaction`, commit together with its
+        result. If the function raises, nothing is stored. The result has the type of the function's return annotation,
+        and at most 1 MiB of JSON.
 
         Raises:
             NoRetry: the run has used the name before, the result cannot be stored, or a stored result does not fit the annotation.
@@ -227,12 +229,14 @@ class Context(Protocol):
 
         Args:
             raw: return a psycopg connection instead of an SQLAlchemy connection.
-            checkpoint: commit the block together with this JSON value, and let the run go on. Later attempts find the value in
-                `last_checkpoint`, also after a redrive. It has the limit of `checkpoint`, and cannot be None.
+            checkpoint: commit the block together with this JSON value, without completing the run. Later attempts find
+                the value in `last_checkpoint`, also after a redrive. The value has the size limit of `checkpoint`, and
+                cannot be None.
 
         Raises:
             Superseded: the run was taken from this attempt, so nothing was committed.
-            Refused: an earlier transaction has already completed the run, another one is open, or the handler tried to end this one.
+            Refused: an earlier transaction has already completed the run, another one is open, or the handler tried to
+                commit or roll back this one itself.
             UsageError: `raw` is set, but the store is not Postgres.
         """
 
@@ -245,8 +249,9 @@ class Context(Protocol):
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
         """Submits a job from a sync handler. Inside `ctx.transaction()`, the job is stored only if that transaction commits.
 
-        Takes the same arguments as `Client.submit`, except `connection`. Raises UsageError inside `async with ctx.transaction()`.
-        Raises Refused if writes are pending outside a transaction: use `follow` then.
+        Takes the same arguments as `Client.submit`, except `connection`. The call raises UsageError inside an
+        asynchronous `ctx.transaction()`. Outside a transaction, it raises Refused if `write` or `follow` has recorded
+        something that is not yet committed: use `follow` then.
         """
 
     async def asubmit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
@@ -273,7 +278,8 @@ class Context(Protocol):
         """Stores a JSON value of at most 64 kB for later attempts, which read it from `last_checkpoint`. For sync handlers.
 
         The checkpoint survives the death of the worker. Raises Superseded if the run was taken from this attempt.
-        Inside `ctx.transaction()`, an exception that leaves the block undoes the checkpoint. Outside it, raises Refused if writes are pending.
+        Inside `ctx.transaction()`, the checkpoint is rolled back if the block raises. Outside a transaction, raises
+        Refused if `write` or `follow` has recorded something that is not yet committed.
         """
 
     async def acheckpoint(self, value: Any) -> None:
@@ -287,7 +293,7 @@ class Context(Protocol):
 CURRENT: ContextVar[Context | None] = ContextVar("run", default=None)
 """The context of the handler that is running in this thread or task. Tasks that a handler starts inherit it."""
 REPORTING = ContextVar("reporting", default=False)
-"""True while Rota logs the end of the current run. A job that a log handler submits then is no part of that run."""
+"""True while Rota logs the end of the current run. A job that a log handler submits then bypasses the run's context."""
 
 
 def current_run() -> Context | None:

@@ -1,6 +1,7 @@
 """Converts arguments and results between JSON and the types of a handler's annotations, with pydantic.
 
-JSON travels and is stored. Rota imports this module only for handlers that need it, because pydantic makes their start 50 ms longer.
+Only the JSON form is sent and stored. Rota imports this module only for handlers that need it, because importing
+pydantic takes 50 ms.
 """
 
 from __future__ import annotations
@@ -29,26 +30,27 @@ if TYPE_CHECKING:
     from rota.sched.base.json_schema import Fault
 
 
-# Carries through JSON which fields of a pydantic model are not set, so that a partial update stays partial.
-# The JSON has all fields, and names these under UNSET. A worker that computed their defaults again could get other values.
+# The next functions record in the JSON which fields of a pydantic model are unset, so a partial update stays partial.
+# The JSON has all fields, and lists the unset ones under the key UNSET. Omitting them would not do, because a worker
+# that computed their defaults again could get other values.
 
 
 def mark(value: Any, dumped: Any) -> None:
-    """Names the fields that are not set in the JSON of a value."""
+    """Adds the key UNSET to `dumped`, the JSON of `value`, for each model in it that has unset fields."""
     for model, fields in _models(value, dumped):
         if unset := _keys(model, fields).keys() - model.model_fields_set:
             fields[UNSET] = sorted(unset)
 
 
 def unmarked(dumped: Any) -> Any:
-    """The JSON without the marks, which a model may refuse or keep."""
+    """Returns the JSON without the UNSET keys, which a model might reject or keep as extra fields."""
     if isinstance(dumped, dict):
         return {key: unmarked(each) for key, each in dumped.items() if key != UNSET}
     return [*map(unmarked, dumped)] if isinstance(dumped, list) else dumped
 
 
 def restore(loaded: Any, dumped: Any) -> None:
-    """Takes the marked fields out of the set ones of a loaded value."""
+    """Removes the fields that `dumped` lists under UNSET from the `model_fields_set` of each model in `loaded`."""
     for model, fields in _models(loaded, dumped):
         if isinstance(names := fields.get(UNSET), list):
             model.model_fields_set.difference_update(map(str, names))
@@ -171,9 +173,10 @@ class Converter:
         self._check_numbers(dumped, path)
 
     def _spells(self, given: Any, dumped: Any, loaded: Any) -> bool:
-        """Whether the given value only stands for the loaded one, such as the text of a UUID for the annotation UUID.
+        """Whether the given value is another spelling of the loaded one, such as text for the annotation UUID.
 
-        Pydantic leaves a value alone that already has one of the annotated types, so such a value stands only for itself.
+        Pydantic does not convert a value that already has one of the annotated types. Such a value has to come back
+        unchanged.
         """
         try:
             if loses(given, loaded) or not (given == dumped or _equal(self._flat(given), self._flat(loaded))):
@@ -188,7 +191,10 @@ class Converter:
 
 
 def by_class(value: Any, path: str) -> Any:
-    """Returns the JSON of an object that has no annotation. Raises UsageError if the object's own class could not restore it."""
+    """Returns the JSON of an object that has no annotation.
+
+    Raises UsageError if its own class could not load that JSON.
+    """
     kind: Any = next((each for each in TIMES if isinstance(value, each)), type(value))
     try:
         converter = _of_class(kind)
@@ -211,7 +217,7 @@ def _wants_decimal(found: Fault) -> bool:
 
 
 def _part(value: Any, steps: tuple[str | int, ...]) -> Any:
-    """The part of a value to which the steps in its JSON lead. None if they lead nowhere."""
+    """Returns the part of a value at a JSON path, given as its keys and indexes. None if there is no such part."""
     try:
         for step in steps:
             value = getattr(value, str(step)) if has_fields(value) else value[step]

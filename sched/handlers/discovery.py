@@ -53,7 +53,10 @@ def _below(package: str, folders: Iterable[str]) -> Iterator[str]:
 
 
 def qualified_name(function: Callable[..., Any]) -> str:
-    """The name of a function with its module, as a handler's name. A script has the name by which a worker would import it."""
+    """Returns a handler name from a function's module and name.
+
+    For a script, uses the name by which a worker imports it.
+    """
     module = getattr(innermost(function), "__module__", None) or type(function).__module__
     if module in {"__main__", "__mp_main__"}:
         script = sys.modules[module]

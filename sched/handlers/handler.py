@@ -37,7 +37,7 @@ Isolate = Literal["process"]
 
 
 class Owner(Origin, Protocol):
-    """What a handler and its runs need from their `App`."""
+    """The part of an `App` that its handlers and their runs use."""
 
     inherit_tenant: bool
     dead_handler: Handler[..., Any] | None
@@ -66,7 +66,7 @@ class Handler(Generic[P, R]):
         if isolate is not None and isolate != "process":
             raise UsageError(f'handler {name}: isolate is {quoted(isolate)}: give "process", or leave it out')
         update_wrapper(self, function, updated=())
-        # The function's own attributes come first, and do not hide those of a handler.
+        # Copy the function's attributes first, so that they cannot override the attributes of a handler.
         vars(self).update({k: v for k, v in getattr(function, "__dict__", {}).items() if k not in _RESERVED})
         self.function = function
         self.name = check_name(name, "handler name")
@@ -78,15 +78,18 @@ class Handler(Generic[P, R]):
         self.on_dead = on_dead
         self.app: Owner | None = None
         self.thread_hook: Callable[[], AbstractContextManager[object]] | None = None
-        """A framework's hook for what belongs to a thread. With it, each run has a thread, also that of an async handler."""
+        """A framework's context manager for per-thread state, such as Django's connections.
+
+        If it is set, every run gets a thread, even if the handler is async.
+        """
         self.repeatable = True
-        """An adapter sets this to False if a run has to die instead of starting again, after its worker was lost or stopped."""
+        """An adapter sets this to False if a run must die, and not start again, when its worker is lost or stopped."""
         self.hosted = False
         """An adapter sets this if the worker of its framework runs the handler (`rota.workers.hosted`)."""
         self.gets_arguments = True
         """An adapter sets this to False if the function has its arguments from elsewhere."""
         self.hooks: list[Hook] = []
-        """The hooks of the app around its runs."""
+        """The app's hooks that wrap each run of this handler."""
         self.is_async = inspect.iscoroutinefunction(called(function))
         """Whether a worker calls the function in its event loop, and not in a thread."""
         self._wants_context = wants_context(function)
@@ -105,7 +108,10 @@ class Handler(Generic[P, R]):
         return given({"retry": self.retry.numbers(), "timeout": self.timeout, "limit": limit, "on_dead": on_dead})
 
     def _as_on_dead(self) -> dict[str, str]:
-        """Says how a store makes a job of this handler from a death. Raises UsageError if it does not take a `DeadRun`."""
+        """Returns the data that a store needs to submit this handler for a dead run.
+
+        Raises UsageError if the handler does not take a `DeadRun`.
+        """
         first = next(iter(self._arguments.signature.parameters), "")
         example: dict[str, Any] = {"job_id": "", "handler": "", "queue": "", "tenant": None, "args": {}, "reason": ""}
         example |= dict.fromkeys(("scheduled_for", "died_at"), "2000-01-01T00:00:00Z")
@@ -120,7 +126,10 @@ class Handler(Generic[P, R]):
 
     @property
     def default_key(self) -> str | None:
-        """The key of a run that leaves out the argument by which the handler's limit counts. None if it has no default as JSON."""
+        """The limit key for a run that omits the key argument: that argument's default.
+
+        None if it has no JSON default.
+        """
         parameter = self._arguments.signature.parameters.get((self.limit and self.limit.key) or "")
         if (
             parameter is None

@@ -35,7 +35,7 @@ class Hook:
 
 
 def submit_hook(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Returns a function if it can be a hook at submit. Otherwise raises UsageError."""
+    """Returns `function` if it is valid as an `on_submit` hook. Otherwise raises UsageError."""
     lazy = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
     if not callable(function) or any(kind(called(function)) for kind in lazy):
         raise UsageError(
@@ -54,7 +54,7 @@ def _check_takes(function: Callable[..., Any], where: str, *takes: str) -> None:
 
 
 class Entered:
-    """A context manager that passes on every exception, even if the hook has caught it."""
+    """Wraps a hook's context manager so that it cannot swallow an exception, even if the hook catches it."""
 
     def __init__(self, manager: Any) -> None:
         self._manager = manager

@@ -1,7 +1,8 @@
 """Gives plain JSON values the types of their annotations, without pydantic. Pure.
 
-JSON has one kind of number, so 3 can arrive for a `float`, and 3.0 for an `int`. SQL and calls by name check no types at all. The
-schemas are those that `rota.sched.handlers.signature` derives from annotations, and `{}` accepts anything.
+JSON has one kind of number, so 3 can arrive for a `float`, and 3.0 for an `int`. Jobs that are submitted in SQL or by
+the handler's name can have any types at all. The schemas are those that `rota.sched.handlers.signature` derives from
+annotations, and `{}` accepts anything.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ def _typed(schema: Mapping[str, Any], value: Any, path: str) -> Any:
 
 
 def dump(schema: Mapping[str, Any], value: Any, path: str) -> Any:
-    """Returns a copy of a valid value, which later changes of the value do not affect. Raises UsageError if `load` would differ."""
+    """Returns a deep copy of a valid value. Raises UsageError if `load` would give the handler a different value."""
     if type(value) is _CLASSES.get(schema.get("type", "")) and not isinstance(value, list | dict):
         return value
     _check_classes(schema, value, path)

@@ -24,7 +24,7 @@ PATH = "the result"
 
 
 class MisfitError(UsageError):
-    """A result has JSON, but contradicts the return annotation."""
+    """A result can be written as JSON, but contradicts the return annotation."""
 
     def __init__(self, detail: str) -> None:
         super().__init__(f"it does not fit the return annotation of the handler: {detail}")
@@ -59,7 +59,7 @@ class Returns:
         return self._schema == {"type": "null"} and code is not None and "result" not in code.co_names
 
     def dump(self, value: Any) -> str:
-        """Returns a result as JSON text. Raises UsageError, TypeError or ValueError if it would not come back."""
+        """Returns a result as JSON text. Raises UsageError, TypeError or ValueError if `load` could not restore it."""
         if self._converter is None:
             return self._dump_plain(value)
         try:
@@ -78,7 +78,7 @@ class Returns:
         text = _dumps(value)
         if self._schema != {"type": "null"} and not _allows(
             self._schema or {}, value
-        ):  # `-> None` goes with ctx.result
+        ):  # a `-> None` handler may call ctx.result
             raise MisfitError(f"the result is {quoted(value)}: annotate its type, or convert it")
         return text
 
@@ -99,7 +99,11 @@ class Returns:
         return plain_json.load(self._schema or {}, stored, PATH)
 
     def _comes_back_as_json(self, value: Any) -> bool:
-        """Whether `json` takes a value, and `load` makes no object of it. The annotation does not bind `ctx.result`, and it can be wrong."""
+        """Whether a value is plain JSON, and `load` would return it as plain JSON, too.
+
+        Such a result is stored even if it contradicts the annotation, which can be wrong, and does not apply to
+        `ctx.result`.
+        """
         try:
             return _is_builtin(self.load(loads(_dumps_json(value))))
         except (TypeError, ValueError):
@@ -113,7 +117,7 @@ def _is_builtin(value: Any) -> bool:
 
 
 def _allows(schema: Mapping[str, Any], value: Any) -> bool:
-    """Whether a value has objects, such as a Decimal, only where a plain annotation leaves the type open."""
+    """Whether a value has non-JSON objects, such as a Decimal, only in places where the schema accepts any type."""
     if not schema or value is None or isinstance(value, str | int | float):
         return True
     if "anyOf" in schema:

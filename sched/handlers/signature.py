@@ -104,13 +104,13 @@ def return_hint(function: Callable[..., Any]) -> Any:
 
 
 class Arguments:
-    """The arguments of one handler, on their way from a call to JSON and back to the function.
+    """Converts the arguments of one handler: from a call to JSON, and from JSON back to the annotated types.
 
     Raises UsageError for an annotation that JSON cannot express, unless a call can leave the parameter out.
 
     signature: the parameters that a job can pass.
     schema: their JSON Schema. An argument without an annotation accepts any value.
-    simple: the arguments that take any text, or any whole number, each with its class.
+    simple: the class of each argument that is annotated as plain `str` or `int`, for the fast path.
     """
 
     def __init__(self, function: Callable[..., Any], handler: str) -> None:
@@ -135,7 +135,10 @@ class Arguments:
         self.simple = {name: kind for name in named for kind in (int, str) if self._plain.get(name) == _SIMPLE[kind]}
 
     def _add(self, parameter: inspect.Parameter) -> bool:
-        """Chooses how a parameter's values travel. False if a partial has filled it and no job can pass it, such as a connection."""
+        """Chooses how to convert a parameter's values. Returns False if jobs cannot pass the parameter.
+
+        Jobs cannot pass a parameter that a partial supplies and that JSON cannot express, such as a connection.
+        """
         name, hint = parameter.name, _hint(self._function, parameter)
         if isinstance(hint, typing.ParamSpecKwargs) or "Unpack" in str(typing.get_origin(hint)):
             hint = Any  # `**more: Unpack[...]` and `**more: P.kwargs` do not annotate single values
@@ -254,7 +257,7 @@ def plain_schema(hint: Any) -> dict[str, Any] | None:
 
 
 def check_args(schema: Mapping[str, Any], args: Mapping[str, Any], handler_name: str, *, exact: bool = True) -> None:
-    """Raises UsageError if `args` do not match a handler's schema, as returned by `args_schema`.
+    """Raises UsageError if `args` do not match a handler's schema (`Arguments.schema`).
 
     The store keeps the schema of each handler that a worker has announced. With `exact`, a number that would be rounded
     does not match either.

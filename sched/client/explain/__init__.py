@@ -42,23 +42,23 @@ if TYPE_CHECKING:
 MOST = 5
 """The most live runs that are explained one by one, and the most dead ones."""
 FOLLOWED = 20
-"""An explanation follows this many steps of a chain."""
+"""An explanation follows a chain of jobs that wait for each other for at most this many jobs."""
 SEARCHED = 1000
-"""The most running runs among which an explanation looks for those that keep a slot."""
+"""The most running runs to search for failed runs that still use a slot of a limit."""
 _SHARED = ("paused", "no_scheduler", "no_worker", "queue_full")
 """The causes that several runs of a job can share, so that each is named once."""
 
 _FIRST = ("too_late", "paused", "worker_gone", "no_scheduler", "no_worker", "no_handler", "unknown_argument")
-"""The causes that last, in the order in which to fix them."""
+"""The causes that do not pass by themselves, in the order in which to fix them."""
 
 
 def explain(view: JobView, status: StatusView, target: str, schedule: Row | None = None) -> list[Reason]:
     """Returns the reasons why a job has not run, or what happened to it. The one to fix first comes first.
 
-    If a schedule is overdue, the first one says so, and the others why.
+    If a schedule is overdue, the first reason says so, and the other reasons say why.
 
     target: the text by which the user named the job.
-    schedule: the row of the job, if `view` has only one of its runs.
+    schedule: the row of the job. Pass it if `view` has only one run of the job, and so lacks that row.
     """
     job = view.job
     behind = view.order is not None and any(map(is_behind, (job or {}, *view.runs)))
@@ -90,7 +90,10 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
 
 
 def _needs_others(run: Row, status: StatusView) -> bool:
-    """Whether the trouble of members can hold up a run. A running one waits only if its end cannot be stored."""
+    """Whether a problem of the schedulers or workers can delay a run.
+
+    A running run waits only if its end cannot be stored.
+    """
     return run["state"] != "running" or "unsettled" in status.degraded
 
 
@@ -104,7 +107,8 @@ def _once(reasons: list[Reason]) -> list[Reason]:
 def _urgency(reason: Reason) -> float:
     if reason.code in _FIRST:
         return _FIRST.index(reason.code)
-    return 1.5 if reason.remedy.startswith("rota limits resume") else len(_FIRST)  # it is a pause, too
+    # A paused limit ranks right after a paused job.
+    return 1.5 if reason.remedy.startswith("rota limits resume") else len(_FIRST)
 
 
 def _key_used(view: JobView, target: str) -> Iterator[Reason]:
@@ -125,7 +129,7 @@ def explaining(store: Store, target: str) -> Plan[list[Reason]]:
 
 
 def examining(store: Store, target: str, known: StatusView | None = None) -> Plan[tuple[JobView, list[Reason]]]:
-    """As `explaining`, but also returns the job as it was explained. It reads the status unless that is `known`."""
+    """Like `explaining`, but also returns the view of the job. Pass a status as `known` to avoid reading it again."""
     job, tick = yield from naming(store, target)
     try:
         view = yield from showing(store, job, tick)
@@ -150,7 +154,7 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
 
 
 def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: list[Reason]) -> Plan[list[Reason]]:
-    """If a job waits for its turn, its reason also explains the first job of its line."""
+    """If a job waits behind others with its order key, adds to its reason why the first of these jobs has not ended."""
     if view.order and view.order["ahead"]:
         with suppress(NotFound):
             first = yield from _judged(store, (yield from showing(store, view.order["first"], None, 1)))
@@ -160,7 +164,7 @@ def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: li
 
 
 def _judged(store: Any, view: JobView) -> Plan[JobView]:
-    """Dead runs get their `refusal`. If the job is replaced, its live and dead runs get `replaced_by`."""
+    """Adds `refusal` (why a redrive would fail) to dead runs, and `replaced_by` to live and dead runs."""
     view = replace(view, dead=(yield from judging(store, view.dead)))
     if not (view.runs or view.dead) or not hasattr(store, "replacements"):
         return view
@@ -169,7 +173,10 @@ def _judged(store: Any, view: JobView) -> Plan[JobView]:
 
 
 def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Reason]]:
-    """Explains one member in each open state. For a member that waits itself, it follows one of its members."""
+    """Explains the jobs that this job still waits for (its members), with one example for each state.
+
+    If the example waits for members of its own, the explanation follows one of them.
+    """
     found = []
     for first in view.needs["open"] if view.needs else ():
         with suppress(NotFound):
@@ -181,7 +188,10 @@ def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Re
 
 @transaction(reads=True)
 def _follow(store: Any, member: str) -> Steps[str]:
-    """Goes down from a member while it only waits for others. It counts one level at a time, because a chain can be long."""
+    """Descends from a member to a job that does not merely wait for others, and returns its id.
+
+    It reads one level at a time, because a chain can be long.
+    """
     for _ in range(FOLLOWED):
         jobs = yield from store.rows("job", Filter(job=member))
         if not jobs or not is_waiting(jobs[0]["policy"]) or JobView(member, jobs[0]).state == "paused":

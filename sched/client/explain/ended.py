@@ -23,13 +23,16 @@ if TYPE_CHECKING:
 LATE = 10.0
 """A run was late if it began more than this many seconds after its due time."""
 RECENT = 86_400.0
-"""A skipped tick is explained for this many seconds, even if later ones have run."""
+"""An explanation mentions a skipped tick for this many seconds, even if later ticks have run."""
 _CATCHING_UP = 60.0
 """A scheduler claims the jobs that have waited for it within this many seconds of its start."""
 
 
 def timed_out_wait(run: Row) -> str | None:
-    """The wait whose timeout has killed a run. A plain redrive would find the stored timeout, and die again."""
+    """Returns the name of the wait whose timeout killed a run.
+
+    A plain redrive would replay that timeout, and die again.
+    """
     last = (run.get("errors") or [None])[-1]
     step = last.get("step") if isinstance(last, dict) and last.get("type") == "NoSignal" else None
     return step if isinstance(step, str) else None
@@ -75,7 +78,7 @@ def _without_backfilled(view: JobView) -> list[Row]:
 
 
 def _missed(run: Row, job: Row | None) -> Iterator[Reason]:
-    """Names the backfill for a tick that has not succeeded, or for a series that begins with it, if that backfill would work."""
+    """Suggests the backfill for a missed tick, or for the skipped series that begins there, if it would work."""
     first, reason = run["scheduled_for"], run["reason"] or ""
     if job and is_tick_of(job, first) and times_since(job["changes"]) <= first:
         last = series_end(reason) or first
@@ -122,7 +125,7 @@ def _ended(run: Row, status: StatusView, *, final: bool) -> Reason:
 
 
 def _delay(run: Row, status: StatusView) -> str:
-    """Says what a late run has waited for. History does not record what kept it in the store, so this names what is known."""
+    """Says what a late run waited for. History does not record the cause, so this names the likely ones."""
     if run["errors"]:
         return f"and had to start again: `rota show {run_id(run)}` says why."
     claim, begin = span_text(run["due_at"], run["claimed_at"]), span_text(run["claimed_at"], run["begun_at"])

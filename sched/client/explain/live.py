@@ -38,7 +38,11 @@ LATE_SECONDS = 30.0
 
 
 def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] = ()) -> list[Reason]:
-    """All reasons of a live run. `job` is the row of its schedule, if the caller explains that, too. `steps` are those of the job."""
+    """Returns all reasons that explain a live run.
+
+    job: the row of its schedule, if the caller also explains the schedule.
+    steps: the stored steps of the job.
+    """
     state: State | Literal["sleeping"] = run["state"]
     match state:
         case "sleeping":
@@ -208,14 +212,14 @@ def _works_on(run: Row) -> bool:
 
 
 def full_gates(run: Row) -> list[list[str]]:
-    """The gates at which a held run waits until other runs have ended."""
+    """Returns the full limits that block a held run, each as `[limit, key]` (a gate)."""
     causes = (run["waits"].get("all") or [run["waits"]]) if run["state"] == "held" else []
     full = {cause["limit"] for cause in causes if (cause["why"] or "").endswith("are active")}
     return [gate for gate in (run["limits"] or [])[1:] if gate[0] in full]
 
 
 def stuck_before(gates: list[list[str]], running: list[Row]) -> Iterator[Reason]:
-    """Names the runs that keep a slot at one of these gates although they have failed."""
+    """Reports failed runs whose handlers are still running, and so still use a slot at one of these gates."""
     for run in filter(_works_on, running):
         if name := next((gate[0] for gate in (run["limits"] or [])[1:] if gate in gates), None):
             text = f"Run {run_id(run)} has failed, but {WORKS_ON}. It counts for limit {name} until that ends, or its worker is restarted."
@@ -223,7 +227,7 @@ def stuck_before(gates: list[list[str]], running: list[Row]) -> Iterator[Reason]
 
 
 def _last_error(run: Row) -> Row:
-    """The latest entry of a run. Empty if there is none, or if someone has edited the row."""
+    """The latest entry in a run's errors. Empty if there is none, or if someone has edited it into another form."""
     last = (run["errors"] or [{}])[-1]
     return last if isinstance(last, dict) else {}
 

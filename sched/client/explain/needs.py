@@ -1,4 +1,4 @@
-"""Explains a job that waits for other jobs. Pure."""
+"""Explains a job (the *waiter*) that waits for other jobs (its *members*). Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def _counts(view: JobView) -> tuple[int, int, int]:
-    """The numbers of all members, of those that the job waits for, and of the dead ones among these."""
+    """Counts all members, the members that the job still waits for, and the dead ones among these."""
     assert view.needs is not None
     return view.needs["members"], view.needs["left"], view.needs["blocking"]
 
@@ -44,7 +44,7 @@ def of_waiter(view: JobView, status: StatusView) -> Reason:
 
 
 def of_member(view: JobView, member: str, reason: Reason) -> Reason:
-    """The reason of a member, as one of its waiter."""
+    """Rewords the reason that explains a member, so that it explains why the waiter waits."""
     assert view.needs is not None
     if reason.remedy == f"rota resume {short(member)}" and view.needs["states"].get("paused", 0) > 1:
         reason = reason._replace(remedy=f"rota resume {short(view.id)} --members")
@@ -52,7 +52,7 @@ def of_member(view: JobView, member: str, reason: Reason) -> Reason:
 
 
 def with_dead_member(reason: Reason, member: JobView) -> Reason:
-    """If a plain redrive cannot help a dead member, its own remedy applies."""
+    """If a plain redrive cannot help a dead member, replaces the waiter's remedy with the member's own."""
     refused = next((run for run in member.dead if run["refusal"] or timed_out_wait(run)), None)
     if reason.code != "dead_member" or refused is None or not reason.remedy.startswith("rota redrive"):
         return reason

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def of_turn(order: Row, status: StatusView) -> Reason:
-    """The reason of a job that no scheduler has made due yet."""
+    """Explains a job that waits for its turn among the jobs of its order key."""
     key, ahead = order["order_key"], order["ahead"]
     if ahead:
         jobs = "one job" if ahead == 1 else f"{'about ' * (ahead > COUNTED)}{ahead:,} jobs"
@@ -27,7 +27,7 @@ def of_turn(order: Row, status: StatusView) -> Reason:
 
 
 def with_first(own: Reason, first: JobView, its: Reason) -> Reason:
-    """Adds the first job of the line to the reason of a job behind it. `its` is the main reason of that first job."""
+    """Extends a waiting job's reason, `own`, with `its`, the main reason of the first job of the same order key."""
     text = f"{own.text} The first is job {short(first.id)}: {its.text}"
     if first.dead:
         return Reason("order_blocked", f"{text} {_way_out(first, its)}".rstrip(), its.remedy)
@@ -37,7 +37,7 @@ def with_first(own: Reason, first: JobView, its: Reason) -> Reason:
 
 
 def of_blocker(view: JobView, its: Reason) -> Reason:
-    """The reason of a dead job that blocks its line. `its` is the reason that explains its death."""
+    """Explains a dead job that blocks the later jobs of its order key. `its` is the reason that explains its death."""
     assert view.order is not None
     key = view.order["order_key"]
     text = f"It blocks order key {key!r}, and {behind_text(view.order['behind'])} behind it. {_way_out(view, its)}"

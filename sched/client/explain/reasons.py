@@ -1,4 +1,4 @@
-"""The reasons that `explain` gives, and those that jobs and runs share. Pure."""
+"""Defines `Reason`, the reasons that apply to both jobs and runs, and helpers for their wording. Pure."""
 
 from __future__ import annotations
 
@@ -46,7 +46,10 @@ def pause_text(row: Row, what: str) -> str:
 
 
 def missing_members(due: str, queue: str, status: StatusView) -> Iterator[Reason]:
-    """The members that a due job or run needs to leave the store and start. `due` is a sentence about it."""
+    """Reports a missing scheduler or worker that a due job or run needs.
+
+    `due` is a sentence that says since when it is due.
+    """
     if "no_scheduler" in status.degraded:
         yield Reason("no_scheduler", f"{due} No scheduler is running.", "rota scheduler")
     if unserved(queue, status):
@@ -87,7 +90,7 @@ def run_id(run: Row) -> str:
 
 
 def job_name(job: Row) -> str:
-    """A job as the argument of a command, in which a name with a leading dash would be an option."""
+    """Returns a job's name for a command, or its short id if it has no name or the name would look like an option."""
     return str(job["name"]) if job["name"] and not job["name"].startswith("-") else short(job["id"])
 
 
@@ -96,7 +99,7 @@ def queue_of(name: str, status: StatusView) -> Row:
 
 
 def time_text(at: str | None) -> str:
-    """A time. Someone may have edited the row by hand, and then it may have none."""
+    """Formats a time for people. It can be missing if someone has edited the row by hand."""
     return f"{at[:19].replace('T', ' ')} UTC" if at else "an unknown time"
 
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def blocked(job: Row, status: StatusView) -> list[Reason]:
-    """The reasons why the next run cannot start, although it is due or would be. Empty if it only is not due yet."""
+    """The reasons why the job's next run cannot start. Empty if the only reason is that it is not due yet."""
     name, queue, found = job_name(job), queue_of(job["queue"], status), []
     if job["paused"]:
         broken = not job["paused_by"] and job["schedule"] is not None and stored_schedule(job["schedule"]) is None
@@ -50,7 +50,10 @@ def blocked(job: Row, status: StatusView) -> list[Reason]:
 
 
 def not_due(job: Row, now: str, *, live: bool) -> Reason:
-    """Says when the next run is. `live`: the job has a live run, next to which `overlap` can forbid an extra one."""
+    """Says when the next run is due.
+
+    If the job has a `live` run, `overlap` may forbid a trigger, so none is suggested.
+    """
     at, name = f"{time_text(job['next_run_at'])}, in {span_text(now, job['next_run_at'])}", job_name(job)
     if job["schedule"] is None:
         return Reason("not_due", f"It runs at {at}.", f"rota update {name} --in 0s")
