@@ -20,13 +20,19 @@ ENTRY_POINTS = "rota.stores"
 _NEAR = {"postg": "postgresql", "pgsql": "postgresql", "mysql": "mysql", "mariadb": "mariadb", "sqlite": "sqlite"}
 """Parts of other programs' schemes, such as `jdbc:postgresql` and `mysql2`, each with Rota's scheme."""
 _POSTGRES = dict.fromkeys(("postgresql", "postgres"), "rota.sched.store.postgres.store")
-"""These schemes need no search for an entry point, which reads a file of every installed package."""
+"""The module of each Postgres scheme.
+
+Importing it directly saves the search for an entry point, which reads a file of every installed package.
+"""
 _COMING = {
     **_POSTGRES,
     **dict.fromkeys(("mysql", "mariadb"), "pymysql aiomysql"),
     "sqlite": "aiosqlite",
 }
-"""The modules that a store needs, but may not have imported yet."""
+"""By scheme, the modules that the store will import later.
+
+`open_store` checks the private parts that Rota uses of them.
+"""
 
 
 def open_store(url: str) -> Store:
@@ -40,7 +46,7 @@ def open_store(url: str) -> Store:
         with uncollected():
             postgres = scheme in _POSTGRES
             kind = import_module(_POSTGRES[scheme]).PostgresStore if postgres else find_plugin(ENTRY_POINTS, scheme)
-    finally:  # a missing part may be why the import has failed
+    finally:  # a missing private part may be why the import failed
         private_parts.check(*_COMING.get(scheme, "").split())
     if kind is not None:
         store: Store = kind(url)

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     _Checked = AllStatements
 else:
-    _Checked = object  # the protocols have no code to inherit, and their modules import all rules
+    _Checked = object  # only type checkers need the protocols, and importing them loads all of `common`
 
 T = TypeVar("T")
 
@@ -53,13 +53,16 @@ class BaseStore(Capabilities):
         return answer
 
     def borrowed_change(self: Any, target: str, change: Change[T]) -> Transaction[T]:
-        """The same as `change`, for `run_on`: the caller's transaction may see an old snapshot, and commits later."""
+        """Like `change`, for use in the caller's own transaction (`run_on`), which may see an old snapshot and commits later."""
         txn: Transaction[T] = self.change(target, change)
         return txn
 
     @transaction()
     def retry_now(self, job_id: str, begun: Mapping[str, str | None], *, repeated: bool = False) -> Steps[list[str]]:
-        """Ends the wait of retrying runs, as `hasten` does. If the request is `repeated`, its first try may have started them."""
+        """Makes retrying runs due now, and returns their ticks.
+
+        A `repeated` request returns all ticks in `begun`, because its first try may already have started the runs.
+        """
         ticks = yield from self.hasten(job_id, begun)
         return list(begun) if repeated else ticks
 
@@ -90,7 +93,10 @@ class BaseStore(Capabilities):
         return any(row["state"] == "running" and row["fence"] == fence for row in rows)
 
     def note_replaced(self: Any, job_id: str, replacement: str) -> Steps[None]:
-        """This and the next two serve `take_over` in a store that keeps these facts with `mark` and `marked`."""
+        """Records that a job was replaced (`common/on_conflict.py`).
+
+        This default, and those of `note_runner` and `runner`, are for a store that has the methods `mark` and `marked`.
+        """
         yield from self.mark(REPLACED, job_id, job_id, replacement)
 
     def note_runner(self: Any, job: NewJob, runner: str) -> Steps[None]:
@@ -105,13 +111,16 @@ class BaseStore(Capabilities):
 
     @staticmethod
     def latest_starts(scopes: Collection[str]) -> Steps[dict[str, float]]:  # noqa: ARG004 - for overrides
-        """By default, a rate counts from the publish."""
+        """By default, a store records no start times, so a rate limit counts a run when it is published."""
         yield from ()
         return {}
 
     @staticmethod
     def regating() -> Steps[Progress | None]:
-        """By default, a store makes no pass over its held runs. It renews the gates of a run when that has its turn."""
+        """By default, a change of limits starts no pass over the held runs.
+
+        The store updates a run's limits when the run is next in line.
+        """
         yield from ()
         return None
 
@@ -130,7 +139,10 @@ class BaseStore(Capabilities):
         return set()
 
     def withdraw_groups(self: Statements, name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG002 - for overrides
-        """Makes published runs pass their limits again, because one key is paused. By default, all runs of the limit."""
+        """Takes back published runs after one key of limit `name` was paused, so that their limits are checked again.
+
+        By default, this takes back the runs of all keys of the limit.
+        """
         yield from self.withdraw(name)
 
     @transaction()
@@ -178,7 +190,7 @@ class FullStore(BaseStore, _Checked):
 
     @abstractmethod
     def write_handlers(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
-        """Stores handlers, their queues, and that their apps serve `queues`."""
+        """Stores handlers, creates their queues, and records that the handlers' apps serve `queues`."""
 
     @abstractmethod
     def clashes(self) -> Steps[list[Clash]]:

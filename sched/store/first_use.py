@@ -21,7 +21,10 @@ DEFERRED = (
     *(f"model.{name}" for name in ("backfill", "dead", "edits", "planning")),
     *(f"store.{name}" for name in ("common.on_conflict", "statements", "values", "views")),
 )
-"""With their own imports, these cover the modules that clients and the shared code of stores import inside functions."""
+"""The modules that `load_all` imports.
+
+With their own imports, they cover all that clients and shared store code import inside functions.
+"""
 
 _owners: list[type] = []
 """The classes that have `@with_parts`."""
@@ -46,7 +49,10 @@ class _Attribute:
 
 
 class Part:
-    """Stands for a module in the body of a class that has `@with_parts`. Reading one of its functions there imports nothing."""
+    """A placeholder for a module, in the body of a class that has `@with_parts`.
+
+    `name = part.function` in the class body imports nothing. The module is imported when the attribute is first read.
+    """
 
     def __init__(self, module: str) -> None:
         self._module = module
@@ -58,7 +64,10 @@ class Part:
 
 
 def _is_defined_in(module: str, function: object) -> bool:
-    """False for a mock in the place of a function, which must not stay in the class after its patch has ended."""
+    """Whether `function` comes from `module`.
+
+    A mock does not, so the class does not cache it beyond the end of its patch.
+    """
     return getattr(function, "__module__", None) == module
 
 
@@ -79,7 +88,7 @@ def on_first_use(load: Callable[[], T]) -> T:
 
 
 def load_all() -> None:
-    """Imports now what clients, and the stores that have been opened, would import on first use."""
+    """Imports at once all modules that clients, and the stores opened so far, would import on first use."""
     for name in DEFERRED:
         import_module(f"rota.sched.{name}")
     for owner in {base for each in _owners for base in each.__mro__}:

@@ -1,8 +1,11 @@
-"""Lets the parts of a scheduler or worker share one connection while they have little to do.
+"""Lets the parts of a scheduler or worker (a *member*) share one connection while they have little to do.
 
-Small Postgres servers allow 20 connections, and a member has several parts that use the store: claims, begins, ends, and the broker
-in the store. Under load they have to work side by side. So a part opens a connection of its own when it gets busy, or when another
-part holds it up, and closes it after BUSY_SECONDS without either. If the server refuses that connection, the part keeps sharing.
+Small Postgres servers allow 20 connections, and a member has several parts that use the store: they claim runs, begin
+them, store their ends, and run the Postgres broker. Under load the parts have to work concurrently. So a part opens a
+connection of its own when it gets busy, or when it has to wait for another part. It closes that connection after
+BUSY_SECONDS in which neither happened. If the server refuses the connection, the part keeps sharing.
+
+A *link* is a connection that runs the store's transactions (`protocol.py`).
 """
 
 from __future__ import annotations
@@ -31,14 +34,17 @@ T = TypeVar("T")
 BUSY_RATE = 15
 """A part is busy if it runs this many transactions within a second."""
 TURN_SECONDS = 0.05
-"""A part is held up if it waits this long for the shared connection."""
+"""A part opens its own connection if it has waited this many seconds for the shared one."""
 BUSY_SECONDS = 10.0
 REFUSED_SECONDS = 2.0
 """The pause before a part asks again for a connection that the server has refused."""
 
 
 class MemberLinks:
-    """The links of a member's event loop. `kind` names the shared connection. Creating them imports all parts of the store."""
+    """The links of a member's event loop.
+
+    `kind` names the shared connection. The constructor imports all of the store's modules.
+    """
 
     def __init__(self, store: Store, kind: str) -> None:
         load_all()
@@ -55,12 +61,15 @@ class MemberLinks:
 
     @property
     def most(self) -> int:
-        """The connections of the member if all parts are busy: theirs, the shared one, and that of the heartbeats."""
+        """The connections that the member needs under load: one for each part, the shared one, and one for heartbeats."""
         return len(self.parts) + 2
 
     @asynccontextmanager
     async def tended(self) -> AsyncIterator[None]:
-        """Pings the shared connection and closes idle ones during the block. Closes all at its end."""
+        """During the block, pings the shared connection and closes the parts' idle connections.
+
+        Afterwards, closes all connections.
+        """
         tending = asyncio.create_task(self._tend())
         try:
             yield

@@ -1,6 +1,7 @@
-"""Capabilities that a store need not have. A store says that it lacks one by keeping the defaults here.
+"""Capabilities that a store need not have. A store lacks a capability if it keeps the default methods here.
 
-A default either does the work in a slower way, or refuses with a remedy. A caller that has to know beforehand asks `lacks`.
+A default either does the work in a slower way, or raises an error that suggests a remedy. A caller that has to know
+beforehand calls `lacks`.
 """
 
 # ruff: noqa: ARG002 - stores that have a capability need the arguments
@@ -48,7 +49,10 @@ class Notifications(Protocol):
     """Without notifications, a new job waits for the next claim, and a cancel request for the worker's next heartbeat."""
 
     on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)
-    """A scheduler sets this. `listen` calls it with the ids of jobs that have got members."""
+    """A callback that a scheduler sets.
+
+    `listen` calls it with the ids of jobs that have started to wait for other jobs (`needs`).
+    """
 
     async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
         """Listens for notifications until the task is cancelled. Returns at once if the store has none.
@@ -60,10 +64,16 @@ class Notifications(Protocol):
 
 
 class HeldChanges(Protocol):
-    """Changes to runs that limits hold (`sched/store/common/limits/held.py`). Without them, users can only cancel a held run."""
+    """Statements that pause and update runs which wait for a limit (`sched/store/common/limits/held.py`).
+
+    Such a run is *held*. If a store lacks these statements, users can only cancel a held run.
+    """
 
     def lock_unpublished(self, job_id: str) -> Steps[list[str]]:
-        """Locks the runs of a job that are held or have a `ready_at`, and returns their ticks. Waits for their admission."""
+        """Locks the runs of a job that are held or have a `ready_at`, and returns their ticks.
+
+        Waits for a scheduler that is starting them.
+        """
         yield from ()
         return []
 
@@ -76,9 +86,12 @@ class HeldChanges(Protocol):
         yield from ()
 
     def note_pause(self, job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
-        """Notes who has paused the live runs of a job without a row, when and why. None removes the notes. Returns whether any changed.
+        """Records a pause on the live runs of a job that no longer has a row in `job`. Returns whether any run changed.
 
-        A run keeps its earlier note until a redrive. Its row shows the note, and its next start holds it as paused.
+        who: the user, the time and the reason of the pause. None removes the pause.
+
+        A run that already has a pause keeps it, until a redrive. Lists show the pause in the run's row. When the run
+        would next start, the store holds it as paused instead.
         """
         yield from ()
         return False
@@ -89,7 +102,7 @@ class HeldChanges(Protocol):
 
 
 class EarlyRetries(Protocol):
-    """`Client.retry`. Without it, a run always waits for the time of its retry."""
+    """Supports `Client.retry`. Without this capability, a run always waits for the time of its retry."""
 
     def hasten(self, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
         """Applies `Run.hastened` to retrying runs of a job, wakes a scheduler, and returns their ticks.
@@ -102,38 +115,53 @@ class EarlyRetries(Protocol):
 
 
 class FormerKeys(Protocol):
-    """The keys that `on_conflict="keep"` has taken from dead jobs. Without them, a redriven job can run beside the next one of its key."""
+    """Remembers the idempotency keys that `on_conflict="keep"` has taken from dead jobs.
+
+    Without this capability, a redriven job can run at the same time as the job that has taken its key.
+    """
 
     def note_former(self, job: NewJob, former: str) -> Steps[None]:
-        """If job `former` is dead, stores that it has had the locked key of a new job, for as long as it is there."""
+        """If job `former` is dead, records that the locked key of the new `job` was its key.
+
+        The record lasts while `former` is live or dead.
+        """
         yield from ()
 
     def lock_former_keys(self, ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
-        """Locks the keys that these jobs have lost. Returns for each a value that identifies the key, and the job that has it now."""
+        """Locks the keys that these jobs have lost.
+
+        Returns, by job id, a value that identifies the key, and the key's current job.
+        """
         yield from ()
         return {}
 
     def key_holders(self, ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
-        """As `lock_former_keys`, but it only reads."""
+        """Like `lock_former_keys`, but takes no lock."""
         yield from ()
         return {}
 
     def replacements(self, ids: Iterable[str]) -> Steps[dict[str, str]]:
-        """Those of these jobs that `on_conflict="replace"` has replaced while they ran or were dead, each with its replacement."""
+        """The id of the replacement for each of these jobs that `on_conflict="replace"` replaced while it was running or dead."""
         yield from ()
         return {}
 
     def give_key_back(self, job_id: str) -> Steps[None]:
-        """Gives a job its locked former key. It becomes the former key of the job that has it."""
+        """Gives a job back its former key, which is locked.
+
+        For the job that had the key until now, it becomes a former key.
+        """
         yield from ()
 
 
 class ListHints(Protocol):
-    """Keys and tenants for the console. Without them, a list shows short ids, and its filter offers only the tenants of its page."""
+    """Finds idempotency keys and tenants for the console's lists.
+
+    Without this capability, a list shows short ids, and its filter offers only the tenants on the current page.
+    """
 
     @transaction(reads=True)
     def tenants(self, kind: RowKind, most: int) -> Steps[list[str]]:
-        """Up to `most` tenants that have one of the latest rows of a kind."""
+        """Up to `most` distinct tenants among the latest rows of a kind."""
         yield from ()
         return []
 
@@ -144,7 +172,10 @@ class ListHints(Protocol):
 
 
 class Declarations(Protocol):
-    """The memory of `rota apply` (`sched/store/common/apply.py`). Without it, an apply starts an ended schedule again."""
+    """Stores what `rota apply` remembers about declared schedules (`sched/store/common/apply.py`).
+
+    Without this capability, `rota apply` starts an ended schedule again.
+    """
 
     def lock_declarations(self) -> Steps[None]:
         """Waits for other applies, and keeps them waiting until the end of the transaction."""
@@ -171,10 +202,13 @@ class Declarations(Protocol):
 
 
 class OnDead(Protocol):
-    """Jobs that report deaths (`sched/model/on_dead.py`). Without them, a worker whose app has an `on_dead` does not start."""
+    """Supports `on_dead`: a job that calls the user's code when a run dies (`sched/model/on_dead.py`).
+
+    Without this capability, a worker whose app has an `on_dead` does not start.
+    """
 
     reacts_to_deaths: bool = False
-    """Whether the store adds the job of `job_for` in the transaction of each death."""
+    """Whether the store submits the job that `on_dead.job_for` describes, in the transaction in which a run dies."""
 
 
 class Needs(Protocol):
@@ -185,12 +219,16 @@ class Needs(Protocol):
 
 
 class Backfilling(Protocol):
-    """Backfills (`sched/store/common/backfill.py`). The store's claims also have to let live ticks go first (`planning.Beside`)."""
+    """Supports backfills (`sched/store/common/backfill.py`).
+
+    The store's claims also have to start a schedule's regular ticks before its backfilled ones (`planning.Beside`).
+    """
 
     def recorded(self, job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
-        """The runs of a job from tick `first` to `last`, and the last skipped series that begins earlier, all in one snapshot.
+        """The runs of a job from tick `first` to `last`, all read in one snapshot.
 
-        With `glance`, it may leave out the runs that ended before `first`.
+        The result also has the last series of skipped ticks that begins before `first`, because that series may reach
+        into the range. With `glance`, the store may leave out the runs that ended before `first`.
         """
         raise UsageError(_NO_BACKFILLS)
 
@@ -204,7 +242,10 @@ class Backfilling(Protocol):
 
 
 class DeadFilters(Protocol):
-    """A client refuses any other filter for a redrive or discard, so a store that does not know one never takes too much."""
+    """The filters that the store supports for redrives and discards.
+
+    A client refuses any other filter. Otherwise the store could ignore that filter, and take too many runs.
+    """
 
     dead_filters: frozenset[str] = frozenset({"queue", "handler", "tenant", "error", "cause", "since", "until"})
 
@@ -221,7 +262,10 @@ class KeptTrends(Protocol):
 
 
 class WorkerLimits(Protocol):
-    """The limits of all live workers count, and the stricter number of each. Without this, the last `announce` decides."""
+    """Combines the limits that all live workers declare, and applies the strictest value of each.
+
+    Without this capability, the latest `announce` sets the limits.
+    """
 
     def declare(
         self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
@@ -231,7 +275,7 @@ class WorkerLimits(Protocol):
 
 
 class MemberFigures(Protocol):
-    """What live members report, such as how long runs take. The defaults read the whole `status`."""
+    """The figures that live members report, such as how long runs take. The defaults read the whole `status`."""
 
     @transaction(reads=True)
     def figures(self) -> Steps[list[Mapping[str, Any]]]:
@@ -248,7 +292,8 @@ class MemberFigures(Protocol):
 class Mailboxes(Protocol):
     """Short-lived messages between the processes of another framework, such as Celery's commands, replies and events.
 
-    A mailbox lives until its lease ends, and takes its letters with it. A letter is delivered at most once.
+    A mailbox expires at the end of its lease, together with its messages (*letters*). A letter is delivered at most
+    once.
     """
 
     def keep_mailbox(self, name: str, bindings: Sequence[Binding], seconds: float) -> Transaction[None]:
@@ -260,9 +305,10 @@ class Mailboxes(Protocol):
         raise UsageError(_NO_MAIL)
 
     def post(self, exchange: str, fits: Callable[[str], bool] | str, body: str, seconds: float) -> Transaction[int]:
-        """Puts a letter, which lasts for `seconds`, into live mailboxes. Returns their number.
+        """Puts a letter, which expires after `seconds`, into live mailboxes. Returns the number of these mailboxes.
 
-        fits: says for the key of each binding to `exchange` whether it gets the letter. Without an exchange, it is the name of one mailbox.
+        fits: a function that takes the key of a binding to `exchange`, and says whether its mailbox gets the letter. If
+        `exchange` is empty, `fits` is the name of one mailbox.
         """
         raise UsageError(_NO_MAIL)
 
@@ -280,7 +326,7 @@ class Mailboxes(Protocol):
 
 
 class Starts(Protocol):
-    """Tells the runs whose code has started from those that a worker has only begun ahead of time (`workers/hosted`)."""
+    """Records when the user's code really starts, because a hosted worker begins runs ahead of time (`workers/hosted`)."""
 
     def note_starts(self, starts: Sequence[tuple[RunKey, int]]) -> Transaction[None]:
         """Stores that these attempts have started, each given by its run and its number. The store forgets that after the run's end."""
@@ -304,13 +350,16 @@ class OrderKeys(Protocol):
     """A store that keeps jobs in order also has the statements of `rota.sched.store.common.order.Lines`."""
 
     def places_of(self, ids: Sequence[str]) -> Steps[list[Place]]:
-        """The places of those of these jobs that are in a line."""
+        """The place in its order key's line of each of these jobs. Leaves out jobs that are in no line."""
         yield from ()
         return []
 
 
 class KeyOrder(Protocol):
-    """Without this, two large submits that have the same keys in different orders can deadlock."""
+    """Locks idempotency keys in a fixed order.
+
+    Otherwise two large submits with the same keys in different orders can deadlock.
+    """
 
     def reserve_keys(self, jobs: Sequence[NewJob]) -> Steps[None]:
         """Locks the keys of these jobs, whether they are in use or not, in the order in which every submit locks keys."""
@@ -318,10 +367,13 @@ class KeyOrder(Protocol):
 
 
 class LockWaits(Protocol):
-    """Without this, a client stores each job that has a key in a commit of its own."""
+    """Lets a transaction fail instead of waiting for a lock.
+
+    Otherwise a client commits each job that has a key separately.
+    """
 
     def without_lock_waits(self, txn: Transaction[T]) -> Transaction[T]:
-        """Returns a transaction that soon raises Unreachable where this one would wait for a lock."""
+        """Returns a version of `txn` that raises Unreachable after a short time, instead of waiting for a lock."""
         return txn
 
 
@@ -402,12 +454,16 @@ class SqlConnections(Protocol):
         raise UsageError("this store cannot keep a checkpoint through a redrive: leave out `checkpoint`")
 
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
-        """Settles ends as the first step of the transaction on `connection`, and sets the time limits of the writes that follow."""
+        """Stores the ends of a group of runs, whose `ctx.write` statements commit together.
+
+        This is the first step of the transaction on `connection`. It also sets the time limits of the writes that
+        follow.
+        """
         settle: Transaction[dict[RunKey, Standing]] = cast("Any", self).settle(ends)
         return self.drive(connection, settle)
 
     def between_runs(self, connection: sa.Connection) -> list[Write]:
-        """The statements that undo what the writes of one run in a group have done to the session."""
+        """The statements that reset the session after the writes of one run, before the next run of the group writes."""
         return []
 
     def execute_writes(self, connection: sa.Connection, writes: Sequence[Write]) -> None:

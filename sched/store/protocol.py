@@ -104,7 +104,7 @@ class Requests(Protocol):
     def retry_now(
         self, job_id: str, begun: Mapping[str, str | None], *, repeated: bool = False
     ) -> Transaction[list[str]]:
-        """Ends the wait of retrying runs, and returns their ticks (`EarlyRetries`)."""
+        """Makes retrying runs due now, and returns their ticks (see `EarlyRetries`)."""
 
     def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
         """The same as `change`, for an update or a cancel in the caller's transaction (`run_on`)."""
@@ -133,7 +133,7 @@ class DeadSet(Protocol):
 
 
 class Scheduling(Protocol):
-    """From due to dispatched.
+    """A scheduler's transactions, which turn due jobs into runs to publish.
 
     Both transactions raise Superseded if the member is no longer live. If a response is lost, the scheduler must join again
     under a new id, and a sweep has the runs published.
@@ -150,10 +150,10 @@ class Scheduling(Protocol):
 
 
 class Working(Protocol):
-    """From begin to end. Every write is fenced."""
+    """A worker's transactions, which begin attempts and store their ends. A write needs the attempt's current fence."""
 
     def holds(self, key: RunKey, fence: int) -> Steps[bool]:
-        """Whether the attempt with this fence still has its run."""
+        """Whether the run is still running under this fence."""
 
     def begin(
         self,
@@ -177,7 +177,8 @@ class Working(Protocol):
         """Stores the ends and the progress of attempts. Returns only the refused ones, with the current state of their runs.
 
         An entry is refused if the attempt has lost its fence, if an earlier try has already stored it, or if it would continue
-        a run that should be cancelled. Unless an entry `waits`, the store may also refuse it because its run is `locked`.
+        a run that should be cancelled. The store may also refuse an entry as `locked`, if another transaction has
+        locked its run. An entry that has `waits` waits for that lock instead.
         """
 
     def compare(
@@ -267,7 +268,7 @@ class Reading(Protocol):
         """
 
     def described(self, rows: Sequence[Row]) -> Transaction[list[Row]]:
-        """The rows of a list, with the names or keys of their jobs, and with what holds the held runs."""
+        """Adds to the rows of a list the names or keys of their jobs, and to each held run the limit that it waits for."""
 
     def status(self) -> Transaction[StatusView]:
         """A summary of the whole system. Ended runs, lags and the broker's queues come from the figures that members report."""

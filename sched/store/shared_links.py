@@ -1,7 +1,8 @@
 """Links that users' code can share: between threads or tasks, and across a fork. They work with every store.
 
-Requests take turns on one link. But one of them may wait for a user's lock or key, for as long as that user likes. So if no link has
-become free for SHARE_SECONDS, the next request opens another. Only one link stays open when they are idle.
+A link is a connection to the store. Requests normally take turns on one link. But a request may wait for a row or key
+that a user's transaction has locked, for any length of time. So if no link has become free for SHARE_SECONDS, the next
+request opens another link. Only one idle link stays open.
 
 Each process gets its own links. A child keeps a reference to those of its parent, and neither uses nor closes them.
 """
@@ -47,13 +48,13 @@ class PerProcess(Generic[T]):
 
 
 class _Links(Generic[T]):
-    """The links of a process. Only one caller at a time may use this."""
+    """The pool of links of one process. It is not thread-safe: callers need a lock."""
 
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
         self._idle: list[T] = []
         self._busy: dict[int, float] = {}
-        """Since when each link has had its request."""
+        """The time at which each busy link was taken, by the link's `id()`."""
         self._closing: set[int] = set()
 
     def take(self) -> T | None:
@@ -66,7 +67,10 @@ class _Links(Generic[T]):
         return link
 
     def give_back(self, link: T) -> bool:
-        """Returns False if the caller has to close the link."""
+        """Returns a link to the pool.
+
+        The result is False if the pool does not keep the link, and the caller has to close it.
+        """
         del self._busy[id(link)]
         if kept := not self._idle and id(link) not in self._closing:
             self._idle.append(link)
@@ -74,13 +78,19 @@ class _Links(Generic[T]):
         return kept
 
     def close(self) -> list[T]:
-        """Returns the links that the caller has to close. The busy ones follow when they come back."""
+        """Empties the pool, and returns the idle links for the caller to close.
+
+        `give_back` will reject the links that are busy now.
+        """
         idle, self._idle, self._closing = self._idle, [], set(self._busy)
         return idle
 
 
 class SharedLink:
-    """A link for many threads. The wait for a turn counts towards `seconds`."""
+    """A link that many threads can share.
+
+    The time that a request waits for a free connection counts towards `seconds`.
+    """
 
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
         self.seconds = seconds
@@ -116,14 +126,14 @@ class SharedLink:
 
 
 def _pause(deadline: float) -> float:
-    """The time until the first request in the line looks again. Raises Unreachable after its deadline."""
+    """The seconds until the first waiting request checks again for a free link. Raises Unreachable after `deadline`."""
     if (left := deadline - time.monotonic()) <= 0:
         raise still_waiting()
     return min(left, SHARE_SECONDS / 2)
 
 
 def _since(began: float, seconds: float, txn: Transaction[T]) -> Transaction[T]:
-    """Counts the wait of a transaction towards its time."""
+    """Returns `txn` with a deadline of `seconds` after `began`, so that the wait for a link counts towards its time limit."""
     return txn if time.monotonic() - began < 0.001 else replace(txn, deadline=min(txn.deadline, began + seconds))
 
 
@@ -134,7 +144,10 @@ def still_waiting() -> Unreachable:
 
 
 class ThreadedLink:
-    """Lets the tasks of any number of event loops use a `SharedLink`, through threads. It keeps nothing of a loop that has ended."""
+    """Lets the tasks of any number of event loops use a `SharedLink`, through threads.
+
+    It keeps no reference to any loop.
+    """
 
     def __init__(self, link: SharedLink) -> None:
         self._link = link
@@ -154,7 +167,7 @@ class ThreadedLink:
 
 
 class SharedAsyncLink:
-    """The asyncio twin, for many tasks."""
+    """The asyncio version of `SharedLink`, which many tasks can share."""
 
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
         self._seconds, self._freed = seconds, asyncio.Event()
@@ -163,7 +176,7 @@ class SharedAsyncLink:
 
     async def run(self, txn: Transaction[T]) -> T:
         (links, line), began = self._own.get(), time.monotonic()
-        async with line:  # those in front have earlier deadlines
+        async with line:  # needs no timeout: the requests ahead have earlier deadlines
             while (link := links.take()) is None:
                 self._freed = asyncio.Event()
                 with suppress(TimeoutError):

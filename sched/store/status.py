@@ -243,7 +243,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
 
 
 def _corrected(queue: str, depth: Row, workers: Sequence[Row], *, wanted: bool) -> Row:
-    """Corrects what a scheduler last saw in the broker, with the figures of workers.
+    """Corrects a scheduler's last view of a broker queue (`depth`) with the figures that workers report.
 
     A scheduler sees a new consumer only after seconds, and a new worker has no figures until its first heartbeat. The message of a
     run that has ended or moved stays in its queue until a worker drops it. It counts only if a run or a due job needs the queue.

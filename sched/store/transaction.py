@@ -47,14 +47,15 @@ class Query:
 class Transaction(Generic[T]):
     """A transaction that a link can run.
 
-    pinned: fix the planner's choices, for a hot statement.
+    pinned: turn some planner options off, so that Postgres uses indexes regardless of its statistics.
     single: run without a transaction block, so each statement commits on its own.
     again: running it twice has the same effect as once, so the link may repeat it on a new connection.
     dry: roll back at the end. This returns the result without changing anything.
     deadline: the monotonic time at which the link gives up, if that is before the end of its own time limit.
-    reads: it writes nothing, or seldom. So in SQLite it begins without the lock of the writers.
+    reads: it writes nothing, or seldom. So in SQLite it begins without the write lock.
     generic: one plan suits all values of its parameters, so the database plans each statement only once.
-    last: it ends a handler's transaction, which rolls back after any error. So on a borrowed connection it needs no savepoint.
+    last: it ends a handler's transaction, which rolls back after any error. So on the caller's connection it needs no
+    savepoint.
     """
 
     name: str
@@ -124,14 +125,21 @@ async def run_awaited(work: Work[T]) -> T:
             step = partial(work.throw, error)
 
 
-# Steps of a submit that must not be part of the caller's transaction, which may stay open for long and see an old snapshot.
+# `apart` runs the steps of a submit that must not be part of the caller's transaction. That transaction may stay open
+# for long, and may see an old snapshot.
 
 SECONDS = 2.0
-"""The longest wait. It blocks an event loop, so only rare steps may run apart: those for a new queue, a named schedule or a day of history."""
+"""The time limit of `apart`, in seconds.
+
+The call blocks an event loop, so only rare steps may use it: for a new queue, a named schedule or a day of history.
+"""
 
 
 def apart(store: Any, txn: Transaction[T]) -> T | None:
-    """Runs a transaction on a new link. Returns None if that fails: the caller's connection may be the only one that works."""
+    """Runs and commits a transaction on a new connection.
+
+    Returns None if that fails: the caller's connection may be the only one that works.
+    """
     try:
         with closing(store.link("submit", SECONDS)) as link:
             answer: T = link.run(txn)

@@ -16,9 +16,11 @@ class Write(NamedTuple):
 
     statement: an `SqlText`, or a statement of SQLAlchemy.
     values: a tuple in the order of the text's names, or a dict for SQLAlchemy.
-    variables: those of the run, in which SQLAlchemy calls the functions of the user, such as defaults of columns.
+    variables: the run's context variables, in which SQLAlchemy calls the functions of the user, such as defaults of
+    columns.
     repeatable: one `executemany` for several such writes does the same as a call for each.
-    bulk: it inserts into a class of the ORM, and the values are named after attributes. Only a session knows what that means.
+    bulk: it inserts into a class of the ORM, and the values are named after attributes. Only a `Session` can execute
+    it.
     text: the SQL of a statement of SQLAlchemy.
     """
 
@@ -38,7 +40,7 @@ class WriteFailed(Exception):  # noqa: N818 - describes the event
 
 
 class Patience(NamedTuple):
-    """How long the writes of a group may wait, in seconds.
+    """The longest waits of a group's writes, in seconds. A group is several runs whose writes commit together.
 
     lock: for a lock.
     statement: for each statement, unless the user has set a shorter limit.

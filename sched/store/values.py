@@ -19,7 +19,7 @@ class NewMember:
     """A process that wants to join. `lease` is in seconds.
 
     broker: the name of its broker, if it has one.
-    waited: it has given the silent members of another broker a lease to show that they are alive.
+    waited: the process has already waited one lease for a heartbeat from the silent members that use another broker.
     """
 
     kind: MemberKind
@@ -32,7 +32,10 @@ class NewMember:
 
 
 class OtherBroker(Refused):
-    """Members use another broker than the process that wants to join. `wait`: they are all silent, and this is their lease."""
+    """A process cannot join, because the current members use another broker.
+
+    wait: if these members are all silent, their lease in seconds. The process may try again after that time.
+    """
 
     wait = 0.0
 

@@ -203,7 +203,10 @@ class Filter(Selection):
 
     @property
     def whole(self) -> bool:
-        """Whether the filter asks for one row, which has all its arguments. In other lists, a store may replace large ones by LEFT_OUT."""
+        """Whether the filter asks for a single row, which then has its full arguments.
+
+        In longer lists, a store may replace large arguments by LEFT_OUT.
+        """
         return self.limit == 1 and len(self.jobs or ()) <= 1
 
 
@@ -211,7 +214,8 @@ def causes(deaths: Iterable[Sequence[Any]], *, exact: bool = False) -> list[Row]
     """Groups deaths whose reasons differ only in hosts, addresses, paths and ids. The cause of the latest death comes first.
 
     deaths: the queue, handler, reason and time of each.
-    exact: the store selects with `has_cause`, so a cause gets the ending EXACT if it would select the runs of another row.
+    exact: the store filters with `has_cause`. A cause gets the suffix EXACT if, as a filter, it would also select the
+    runs of another row.
 
     A redrive can select the runs of a cause with `cause`. `reason` is that of the latest death.
     """

@@ -1,7 +1,10 @@
-"""Brings the stored schedules of an app in line with its code, in one transaction. Every store uses this.
+"""`rota apply`: changes the stored schedules of an app to match those that its code declares, in one transaction.
 
-A schedule that has a row is compared with the code. One without a row has ended or was cancelled. It gets a new job if the code
-leaves it a tick: before its `end`, and within `max_runs`, counted over all its jobs (`Memory`).
+A schedule that has a row in `job` is compared with the code. A schedule without a row is new, has ended or was
+cancelled. It gets a new job if its declaration still allows a tick: one before its `end`, and within `max_runs`.
+
+`max_runs` counts the runs of all jobs that the schedule has ever had. The store keeps that count in a record for each
+name and app (`Memory`), which outlasts jobs and history.
 """
 
 from __future__ import annotations
@@ -72,7 +75,8 @@ class _Apply:
     known: the stored memories, by name and app.
     learned: the memories of this app that have changed.
     new: the jobs to store.
-    before: the jobs that new ones with the same times have replaced, by name. The new ones continue with their next ticks.
+    before: by name, the old job of each schedule that gets a new job with the same timing. The new job continues at the
+    old job's next tick.
     """
 
     store: Applying
@@ -101,13 +105,17 @@ class _Apply:
             self.learned[str(job.name)] = memory
 
     def declare(self, job: NewJob, row: Row | None) -> Steps[Applied | None]:
-        """Brings one schedule in line. `row` is the stored schedule with its name."""
+        """Creates, changes or ends one schedule to match its declaration `job`.
+
+        `row` is the stored schedule with that name.
+        """
         if row is None or owner(row["policy"]) != self.app:
             return (yield from self._without_row(job, row))
         step, memory = difference(row, job), self._memory(job) or Memory()
         if step is not None:
             return (yield from self._change(job, row["id"], step))
-        if (memory.job, memory.request) != (row["id"], job.request):  # an earlier release has stored it
+        # An earlier release stored the job without a memory.
+        if (memory.job, memory.request) != (row["id"], job.request):
             cursor = datetime.fromisoformat(row["scheduled_for"])
             self._learn(job, memory.of_job(row["id"], stored_schedule(row["schedule"]), cursor, row["runs_left"]))
         return None
@@ -115,7 +123,7 @@ class _Apply:
     # A schedule that has a row.
 
     def _change(self, job: NewJob, job_id: str, step: Applied) -> Steps[Applied | None]:
-        """Updates a job, or ends it. Another handler or tenant needs another job."""
+        """Updates a stored job, or ends it. A change of the handler or the tenant ends the job and plans a new one."""
         row = yield from self.store.lock_job(job_id, None)
         if row is None:  # it has just ended
             yield from self.recall([step.name])
@@ -132,7 +140,8 @@ class _Apply:
             else:
                 yield from self._count_on(job, job_id, memory)
                 return step if edited.changed else None
-        # Runs go on, unless their handler has left the code, or a pause would keep them for ever.
+        # End only the schedule, and let its live runs finish. But cancel the runs, too, if the handler or tenant has
+        # changed, or if the schedule is paused: no user could resume them.
         if not (same and row.paused_by is None and (yield from self.store.end_schedule(job_id, cancel.why))):
             yield from self.store.change(job_id, cancel).steps()
         if stored_schedule(row.schedule) == schedule:
@@ -147,7 +156,10 @@ class _Apply:
         return Update(self.by, self.reason, when=job.when, args=json.loads(job.args), parts=parts, checked=True)
 
     def _count_on(self, job: NewJob, job_id: str, memory: Memory) -> Steps[None]:
-        """Takes the runs that a stored job does not know of from those that it has left, and gives it the place of the job before it."""
+        """Lowers a job's `runs_left` by the runs that the schedule has already had.
+
+        If the job replaces one with the same timing, it also continues at the old job's next tick.
+        """
         row, schedule = (yield from self.store.lock_job(job_id, None)), _schedule(job)
         assert row is not None
         left, before = row.runs_left, self.before.get(str(job.name))
@@ -170,7 +182,10 @@ class _Apply:
     # A schedule without a row.
 
     def _without_row(self, job: NewJob, other: Row | None) -> Steps[Applied | None]:
-        """`other` is a schedule of someone else that has the name."""
+        """Declares a schedule for which this app has no row.
+
+        `other` is a schedule with the same name from another app or a submit.
+        """
         memory = yield from self._after_end(job)
         if not self._add(job, memory):
             news = memory.request not in {"", job.request} or (memory.job is None and not memory.request)
@@ -210,7 +225,10 @@ class _Apply:
         return True
 
     def finish(self) -> Steps[None]:
-        """Stores the new jobs, with the runs and the pauses of those before them, and the memories."""
+        """Stores the new jobs and the changed memories.
+
+        A new job inherits the run count and the pause of the job that it replaces.
+        """
         answers = (yield from submit_jobs(self.store, [job for job, _ in self.new]).steps()) if self.new else []
         for (job, memory), answer in zip(self.new, answers, strict=True):
             if isinstance(answer, Refused):
@@ -225,7 +243,7 @@ class _Apply:
 
 
 def _pause_of_runs(store: Applying, job_id: str | None) -> Steps[list[Any] | None]:
-    """Who has paused the runs of an ended schedule, and why."""
+    """The user who has paused the runs of an ended schedule, and the reason."""
     runs = (yield from store.rows("run", Filter(job=job_id, limit=None))) if job_id else []
     return next(([run["paused_by"], run["paused_reason"]] for run in runs if run.get("paused_by")), None)
 

@@ -1,8 +1,8 @@
 """Backfills a schedule in batches, the oldest tick first. Every store that can backfill uses this, and provides the statements.
 
 History has no unique key. So each batch locks the schedule, as a claim does, and then reads its live, dead and ended runs in one
-snapshot. A run that moves meanwhile is in exactly one of these places, and nothing adds a run without the lock, except a redrive of
-a run that the snapshot has as dead. A dry run locks nothing.
+snapshot. A run that ends or dies meanwhile appears exactly once in that snapshot. Only a redrive adds a run without the
+lock, and the snapshot already has that run as dead. A dry run locks nothing.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Statements(Backfilling, Changing, Protocol):
-    """All that `next_batch` calls."""
+    """The statements that a store provides for `next_batch`."""
 
 
 @transaction()

@@ -12,11 +12,11 @@ _TOO_MANY = re.compile(
     r"too many (clients|connections)|connection slots are reserved|no more connections allowed|max ?client|max_user_connections",
     re.IGNORECASE,
 )
-"""The words of Postgres, PgBouncer, Supavisor, MariaDB and MySQL. libpq gives a failed login no SQLSTATE."""
+"""Matches the messages of Postgres, PgBouncer, Supavisor, MariaDB and MySQL. libpq gives a failed login no SQLSTATE."""
 
 
 def refusal_in(error: BaseException) -> str | None:
-    """The server's words, if the error of a login says that the server has too many connections."""
+    """The server's message, if a login has failed because the server has too many connections. Otherwise None."""
     if getattr(error, "pgresult", None) is not None:  # the error of a statement, which may quote any text
         return None
     line = next((each for each in str(error).splitlines() if _TOO_MANY.search(each)), None)
@@ -24,7 +24,10 @@ def refusal_in(error: BaseException) -> str | None:
 
 
 def refused(reason: str) -> Unreachable:
-    """Notes the refusal for the status, and returns its error. `reason` has the server's words."""
+    """Reports a refused connection for `rota status`, and returns the error to raise.
+
+    `reason` is the server's message.
+    """
     watchdog.report(CONNECTION_LIMIT, reason)
     error = Unreachable(
         f"the store is out of connections: {reason}; raise its limit of connections, or run fewer processes, or use a pooler"

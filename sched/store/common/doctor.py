@@ -14,7 +14,10 @@ if TYPE_CHECKING:
     from rota.sched.store.values import EventView
 
 NUMBER_MARGIN = 1_000_000_000
-"""A repair continues this far above all known numbers. The lost part of the sequence cannot be longer."""
+"""After a restore from a backup, dispatch numbers continue this far above all known ones.
+
+The restore cannot have lost more numbers than this.
+"""
 READ_ONLY = {"read_only": True}
 """The figures of `read_only_check`."""
 LATE_EVENT = 60.0
@@ -22,7 +25,7 @@ LATE_EVENT = 60.0
 
 
 def read_only_check(text: str, remedy: str) -> Check:
-    """The check of a store that accepts no writes. It is the cause of what goes wrong with the members."""
+    """The failed check for a store that accepts no writes. Any problems of the members then follow from this one."""
     return Check("store", "failed", f"{text}, so no job is stored or run", remedy, READ_ONLY)
 
 

@@ -44,7 +44,8 @@ def find_job(store: Finding, text: str, sender: Sender | None = None) -> Steps[s
     """
     ids = yield from store.jobs_named(text)
     span = id_range(text)
-    # A short key such as `0199` can begin an id by chance. With as many digits as Rota prints, the text is that id.
+    # A short key such as `0199` can be the prefix of an id by chance, so keys are searched first. But a text that has
+    # as many digits as the short ids that Rota prints is taken as an id first.
     printed = span is not None and short(span.low) == short(span.high)
     if not ids and sender is None and not printed:
         ids = yield from store.jobs_with_key(text)
@@ -64,7 +65,10 @@ def find_job(store: Finding, text: str, sender: Sender | None = None) -> Steps[s
 
 
 def describe(store: Any, rows: Sequence[Row]) -> Steps[list[Row]]:
-    """Returns jobs or runs with `label`, the name or key of their job if it is known. Held runs also get `waits`, without `ahead`."""
+    """Adds `label` to jobs or runs: the name or key of the job, if it is known.
+
+    Held runs also get `waits`, which names the limits that they wait for. Unlike in `show`, it has no count `ahead`.
+    """
     ids = sorted({row.get("job_id") or row["id"] for row in rows if not row.get("name")})
     of_runs = sorted({row["job_id"] for row in rows if "job_id" in row})
     jobs = (yield from store.rows("job", Filter(jobs=of_runs, limit=len(of_runs)))) if of_runs else []

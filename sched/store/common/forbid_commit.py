@@ -1,4 +1,7 @@
-"""Shared code for seals, which keep a handler from ending its transaction (`SqlConnections.seal`)."""
+"""Shared code for *seals*.
+
+A seal keeps a handler from committing or rolling back Rota's transaction (`SqlConnections.seal`).
+"""
 
 from __future__ import annotations
 

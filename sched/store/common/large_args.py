@@ -1,4 +1,7 @@
-"""Reads the large arguments that a list has left out (`Filter.whole`)."""
+"""Reads the large arguments of single rows.
+
+Lists replace large arguments by the placeholder LEFT_OUT (`Filter.whole`).
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ def is_brief(row: object) -> bool:
 
 
 def whole(store: Any, kind: RowKind, row: Row) -> Steps[Row | None]:
-    """Returns a row with all its arguments. None if it has left its list meanwhile."""
+    """Returns a row of a list with its full arguments.
+
+    None if the row is no longer of this `kind`, for example because its run has ended.
+    """
     if not is_brief(row):
         return row
     if "id" in row:
@@ -32,7 +38,7 @@ def whole(store: Any, kind: RowKind, row: Row) -> Steps[Row | None]:
 
 
 def first_whole(store: Any, kind: RowKind, which: Filter) -> Steps[list[Row]]:
-    """Lists rows, of which the first has all its arguments."""
+    """Lists rows, and reads the full arguments of the first row only."""
     rows: list[Row] = yield from store.rows(kind, which)
     for n, row in enumerate(rows):
         if first := (yield from whole(store, kind, row)):

@@ -1,4 +1,4 @@
-"""Lends the bare connection of a driver to SQLAlchemy, which compiles statements and runs them in its owner's transaction."""
+"""Wraps a driver's own connection for SQLAlchemy, so that SQLAlchemy statements run in the transaction that is open on it."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class _Lent:
         return getattr(self._connection, name)
 
     def cursor(self) -> Any:
-        """A cursor with rows as tuples, whatever the `row_factory` of SQLite."""
+        """A cursor that returns tuples, even if the SQLite connection has a `row_factory`."""
         connection = self._connection
         return sqlite3.Cursor(connection) if isinstance(connection, sqlite3.Connection) else connection.cursor()
 
@@ -46,7 +46,11 @@ class _Lent:
 
 @cache
 def _engine(kind: type) -> sa.Engine:
-    """One engine serves all connections of a driver, so it compiles each statement once. `create_engine` would set each one up."""
+    """The engine for all connections of a driver. Sharing it means that each statement is compiled once.
+
+    The engine is built by hand, because one from `create_engine` would run its set-up on each of the caller's
+    connections.
+    """
     name = next(filter(None, (_DIALECTS.get(base.__module__.partition(".")[0]) for base in kind.__mro__)), None)
     if name is None:
         raise UsageError(f"SQLAlchemy cannot use a connection of {kind.__module__}: give SQL text")
@@ -61,7 +65,10 @@ def _engine(kind: type) -> sa.Engine:
 
 @contextmanager
 def lent(connection: Any) -> Iterator[sa.Connection]:
-    """The connection as one of SQLAlchemy. Errors of the database leave the block as the driver has raised them."""
+    """Wraps a driver's connection as an SQLAlchemy connection.
+
+    Database errors leave the block as the driver's own exceptions.
+    """
     with ExitStack() as stack:
         stack.callback(_LENT.reset, _LENT.set(connection))
         if isinstance(connection, sqlite3.Connection):

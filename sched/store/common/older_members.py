@@ -1,4 +1,4 @@
-"""Refuses what live members of an older release would get wrong: a new feature, or a migration that needs a stop."""
+"""Refuses a new feature, or a migration that needs a stop, while schedulers or workers of an older release are live."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Feature(NamedTuple):
 
 
 FEATURES = [Feature("order_key", (0, 5), lambda job: isinstance(job, NewJob) and job.order_key is not None)]
-"""The features that are newer than the oldest member that can join. After an upgrade with a stop, there are none."""
+"""The features that some members which can still join do not know. After an upgrade with a stop, the list is empty."""
 
 
 def refuse_new_features(store: MemberFigures, jobs: Sequence[NewJob | Definition]) -> Steps[None]:
@@ -41,7 +41,10 @@ def refuse_new_features(store: MemberFigures, jobs: Sequence[NewJob | Definition
 
 
 def _is_before(version: str, release: tuple[int, int]) -> bool:
-    """The members of a sandbox or a test have no real version. They run the code of their client."""
+    """Whether `version` is older than `release`.
+
+    False for the members of a sandbox or test, which run their client's code and have no real version.
+    """
     numbers = re.match(r"(\d+)\.(\d+)", version)
     return numbers is not None and tuple(map(int, numbers.groups())) < release
 

@@ -1,15 +1,16 @@
 """Submits with `on_conflict`: decides whether a new job takes over a key that another job has. Every store uses this.
 
-The row of the key is locked first, and the job that has it is read afterwards, in a statement of its own. So of several submits at
-the same time, each sees the job of the one before.
+A submit first locks the row of the key. It then reads the job that has the key, in a separate statement. So each of
+several concurrent submits sees the job of the previous one.
 
-A replaced job may be running, or dead. The submit does not write to its run, because a caller's open transaction would then hold up
-the end of that attempt. It stores two facts in tables of their own:
+A replaced job may be running, or dead. The submit does not write to its run, because a caller's open transaction would
+then block the end of the running attempt. Instead, it stores two facts in separate tables:
 
-- The job is replaced. The store begins no further attempt of it, and cancels its run as soon as that waits again.
+- The job is replaced. The store begins no further attempt of it, and cancels its run as soon as the current attempt is
+  over.
 - The job is the *runner* of the key. Each new job of the key is held until that job has ended (`Policy.after`).
 
-With `keep`, a dead job loses its key to the next one. A redrive gives it back (`redrive.py`).
+With `keep`, a dead job loses its key to the next job. A redrive gives the key back (`redrive.py`).
 """
 
 from __future__ import annotations
@@ -33,7 +34,10 @@ class Keys(Changing, Edges, FormerKeys, Protocol):
     """The statements that a store provides for `take_over`."""
 
     def lock_key(self, job: NewJob) -> Steps[str | None]:
-        """Locks the key of a new job. Returns the id of the job that has it, even if it has expired. None if the key is free."""
+        """Locks the key of a new job.
+
+        Returns the id of the job that has the key, even if the key has expired. None if it is free.
+        """
 
     def free_key(self, job: NewJob) -> Steps[None]:
         """Frees the locked key of a new job."""
@@ -45,17 +49,17 @@ class Keys(Changing, Edges, FormerKeys, Protocol):
         """Whether a job has not ended, or has a dead run."""
 
     def note_replaced(self, job_id: str, replacement: str) -> Steps[None]:
-        """Stores that a job is replaced, for as long as it is there."""
+        """Records that a job is replaced. The record lasts while `is_there` is true for the job."""
 
     def note_runner(self, job: NewJob, runner: str) -> Steps[None]:
-        """Stores the runner of a new job's key, for as long as that is there."""
+        """Records the runner of a new job's key. The record lasts while `is_there` is true for the runner."""
 
     def runner(self, job: NewJob) -> Steps[str | None]:
         """The latest runner of a new job's key, if it has one."""
 
 
 MarkedKeys = Keys
-"""The former name, which stores of other people import."""
+"""The former name of `Keys`, which third-party stores import."""
 
 
 def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | NewJob]:
@@ -69,7 +73,7 @@ def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | New
     if isinstance(former, JobRef):
         return former
     if former is not None and (yield from store.is_there(former)):
-        # A pause may just have turned its run into a job.
+        # Cancel again, because a concurrent pause may just have turned the job's held run back into a job.
         yield from store.cancel(former, None, Cancel(*replacing(job.id)))
         yield from store.note_replaced(former, job.id)
         if (yield from store.has_future(former)):
@@ -83,7 +87,10 @@ def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | New
 
 
 def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None]:
-    """The same as `take_over`, for stores of other people that lack the last four statements. Returns None if the job is to be stored."""
+    """Like `take_over`, for third-party stores that lack the last four statements of `Keys`.
+
+    Returns None if the job is to be stored.
+    """
     former = None if job.on_conflict == "refuse" else (yield from _free(store, job, repeated=repeated))
     return former if isinstance(former, JobRef) else None
 

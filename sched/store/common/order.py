@@ -1,7 +1,12 @@
-"""Keeps the lines of order keys (`sched/model/order.py`). Every store uses this, and provides the statements.
+"""Runs the jobs of each order key one at a time (`sched/model/order.py`).
 
-A store does the rest in its own statements: it removes the place of a job that ends, and its claims give the first job of each noted
-line its turn.
+Every store uses this, and provides the statements.
+
+The jobs of a key form a *line*, in which each job has a *place* with a position. A *note* records for the schedulers
+that a line has changed. Only the first job of a line is due.
+
+Two steps are not in this module, but in each store's own statements. The store removes the place of a job that ends,
+and its claims make the first job of each noted line due.
 """
 
 from __future__ import annotations
@@ -42,19 +47,22 @@ class Lines(Protocol):
         """Locks lines in the order of their keys, and adds these numbers to their last positions. Returns the new last positions."""
 
     def add_places(self, places: Sequence[Place], *, redriven: bool = False) -> Steps[None]:
-        """Stores the places of those jobs that have a row and no place yet, and notes their lines.
+        """Stores places, and notes their lines. Skips jobs that have no row in `job`, or that already have a place.
 
-        redriven: the jobs have a run instead, which then waits for its turn.
+        redriven: each job has a run instead of a row in `job`. That run then waits until it is first in its line.
         """
 
     def revive_places(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """Stores that these jobs are dead no more. Returns those that have a place."""
+        """Clears the mark `died` on the places of these jobs. Returns the jobs that have a place."""
 
     def lock_first_waiter(self, key: str) -> Steps[int | None]:
         """Locks the first job of a line that waits for its members, and returns its position. None if there is none."""
 
     def leave_lines(self, ids: Sequence[str], *, dead: bool) -> Steps[None]:
-        """Deletes the places of ended jobs. With `dead`, it only marks the places that do not have `release_on_dead`."""
+        """Deletes the places of ended jobs.
+
+        With `dead`, a place without `release_on_dead` stays, and is marked as `died`.
+        """
 
     def note_lines(self, keys: Collection[str]) -> Steps[None]:
         """Makes a scheduler look at these lines after the commit."""
@@ -63,7 +71,7 @@ class Lines(Protocol):
         """The keys of the next lines, in order."""
 
     def first_jobs(self, keys: Collection[str]) -> Steps[list[First]]:
-        """The first job of each line. One statement reads all places of the job, because it moves between the tables."""
+        """The first job of each line. Its state must be read in one statement, because a job moves between tables."""
 
     def drop_lines(self, lasts: Mapping[str, int]) -> Steps[None]:
         """Deletes the empty lines that still have these last positions. Skips those that a submit has locked."""
@@ -86,7 +94,10 @@ def keeping_order(store: Any) -> Lines:
 
 
 def reserve_places(store: Lines, jobs: Sequence[NewJob]) -> Steps[list[Place]]:
-    """Locks the lines of new jobs until the commit, and returns their places. A duplicate leaves its position unused."""
+    """Locks the lines of new jobs until the commit, and returns the jobs' places.
+
+    If a job turns out to be a duplicate, its position stays unused.
+    """
     ordered = [job for job in _members_first(jobs) if job.order_key is not None]
     places = yield from _at_the_end(
         store, [Place(job.id, str(job.order_key), 0, job.release_on_dead) for job in ordered]
@@ -112,7 +123,10 @@ def _at_the_end(store: Lines, places: Sequence[Place]) -> Steps[list[Place]]:
 
 
 def _members_first(jobs: Sequence[NewJob]) -> list[NewJob]:
-    """The jobs in the order of the calls, each after its new members. So no job ever waits for a later one."""
+    """The jobs in the order of their submit, each after its new members.
+
+    So no job ever needs a job that is behind it in its line.
+    """
     found: dict[str, NewJob] = {}
 
     def visit(job: NewJob) -> None:
@@ -135,7 +149,7 @@ def refuse_later_members(
     Only `ctx.add_members` makes a job wait for a later one, so only it can close a cycle through a line.
 
     waiters: the jobs that are to wait for the added members, at all depths.
-    new, stored: the added members with their own members, and the ids of those that were stored before.
+    new, stored: the added members with their own members, and the ids of the members that existed before.
     """
     if lacks(store, OrderKeys):
         return
@@ -154,16 +168,17 @@ def refuse_later_members(
 
 
 def is_ahead(store: Any, job_id: str, other: str) -> Steps[bool]:
-    """Whether two jobs are in the same line, and the first of them comes earlier."""
+    """Whether both jobs are in the same line, and `job_id` is ahead of `other`."""
     places = {place.job_id: place for place in (yield from store.places_of([job_id, other]))}
     mine, its = places.get(job_id), places.get(other)
     return bool(mine and its and mine.order_key == its.order_key and mine.position < its.position)
 
 
 def after_redrive(store: Any, keys: Mapping[str, str]) -> Steps[None]:
-    """A redriven job keeps its place. One that has left its line at its death goes to the end.
+    """Puts redriven jobs back into their lines.
 
-    If other jobs need it, it goes only as far as the first job of the line that has `needs`. That job might be waiting for it.
+    A job that still has its place keeps it. A job that left its line when it died goes to the end. But if other jobs
+    need it, it goes just ahead of the line's first job that has `needs`, because that job might be waiting for it.
 
     keys: the order key of each redriven job that has one.
     """
@@ -182,9 +197,10 @@ def after_redrive(store: Any, keys: Mapping[str, str]) -> Steps[None]:
 
 
 def sweep_lines(store: Lines) -> Steps[None]:
-    """Deletes empty lines, and mends those for which no note will come.
+    """Deletes empty lines, and restarts lines that are stuck because their note is missing.
 
-    That happens if a worker dies between a handler's transaction and the handler's end, or if an older release ends a job.
+    A note is missing if a worker dies after a handler's transaction but before the handler's end, or if an older
+    release ends a job.
     """
     keys = yield from store.lines_after(store.swept_line, SWEPT)
     store.swept_line = keys[-1] if len(keys) == SWEPT else ""

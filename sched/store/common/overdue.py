@@ -1,4 +1,7 @@
-"""Finds the schedules that are overdue, once a minute. Every store uses this, and provides the statements."""
+"""Finds overdue schedules, once a minute. Every store uses this, and provides the statements.
+
+A schedule is overdue if it has had no successful run for longer than its policy's `expect`.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ if TYPE_CHECKING:
 LISTED = 100
 """`rota status` lists at most this many overdue schedules: those that have been overdue for longest."""
 OVERLAP = 3600.0
-"""A check also searches this many seconds before the last one, because a success from then may have been committed later."""
+"""A check searches for successes from this many seconds before the previous check, because a success may commit late."""
 
 
 class Expecting(NamedTuple):
@@ -42,7 +45,10 @@ class Watching(Protocol):
     """The statements that a store provides for `find_overdue`."""
 
     def lock_expected(self) -> Steps[tuple[str, str]]:
-        """Waits until no other scheduler does this. Returns the store's time, and that of the last round of maintenance."""
+        """Waits until no other scheduler checks for overdue schedules.
+
+        Returns the store's time, and the time of the last housekeeping.
+        """
 
     def expecting(self, after: str, now: str) -> Steps[list[Expecting]]:
         """All schedules that have an `expect`, or had one at the last check. Searches for successes from `after` to `now`."""

@@ -45,8 +45,8 @@ class DeadRow(NamedTuple):
 
     matches: whether its reason or errors contain the text of the filter.
     redrives: how often it was redriven.
-    revived: whether its tick is alive again.
-    spoiled: whether it has failed only after its completion.
+    revived: whether its tick has a live run again.
+    spoiled: whether its handler failed after `ctx.transaction()` had committed, so that the run has taken effect.
     args: its arguments, as JSON text. A store may replace large ones by LEFT_OUT_JSON.
     """
 
@@ -66,13 +66,19 @@ class Burying(Keys, Protocol):
     """The statements that a store provides for redrives and discards."""
 
     def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:
-        """The store's time, and the number of dead runs that the filter selects, without its text for errors."""
+        """The store's time, and the number of dead runs that the filter selects.
+
+        Ignores the filter's search text for errors.
+        """
 
     def next_dead(self, which: DeadFilter) -> Steps[Sequence[DeadRow]]:
-        """The next dead runs that the filter selects, by time of death, without its text for errors."""
+        """The next dead runs that the filter selects, by time of death.
+
+        The search text for errors only sets `DeadRow.matches`.
+        """
 
     def named_dead(self, keys: Sequence[RunKey], which: DeadFilter) -> Steps[Sequence[DeadRow]]:
-        """Those of the named runs that are dead, and that the filter's sender may redrive, by time of death."""
+        """The runs among `keys` that are dead, and that the filter's sender may redrive, by time of death."""
 
     def place_of(self, key: RunKey) -> Steps[str | None]:
         """The state of a live run or the outcome of an ended one. None if there is no such run."""
@@ -97,9 +103,11 @@ def discard(store: Burying, which: DeadFilter, write: Write) -> Steps[DeadResult
 
 
 def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
-    """Gives each dead run a `refusal`: why a redrive of it would fail now, or None. Every offer of a redrive depends on this.
+    """Adds `refusal` to each dead run: why a redrive would fail now, or None.
 
-    It chooses as `_take` does, but locks and writes nothing, so the right to read is enough.
+    Code that offers a redrive checks this first.
+
+    It applies the same rules as `_take`, but locks and writes nothing, so the right to read is enough.
     """
     ids, batch = sorted({run["job_id"] for run in runs}), DeadResult()
     live = {_key(run) for run in (yield from store.rows("run", Filter(jobs=ids, limit=None)))}
@@ -138,7 +146,7 @@ def _take(
     batch = DeadResult()
     keys = yield from _resolved(store, which, batch)
     rows = (yield from store.named_dead(keys, which)) if which.keys else (yield from _next(store, which, batch))
-    if len(few := up_to_few(rows, attrgetter("args"))) < len(rows):  # named runs wait for a later batch, as others do
+    if len(few := up_to_few(rows, attrgetter("args"))) < len(rows):  # large arguments: leave the rest to a later batch
         later = dict.fromkeys(RunKey(*row[:2]) for row in rows[len(few) :])
         rows, keys = few, [key for key in keys if key not in later]
         batch.rest = replace(which, keys=[*later, *which.keys[which.portion :]])
@@ -176,7 +184,10 @@ def _take(
 
 
 def _steps_to_repeat(store: Burying, batch: DeadResult, name: str) -> Steps[dict[RunKey, int]]:
-    """The number of the step with this name in each run. Leaves the runs dead that lack it."""
+    """The number of the step `name` in each run.
+
+    Moves the runs without such a step to `batch.left`, so they stay dead.
+    """
     numbers = {}
     for key in batch.runs:
         for step in (yield from keeping_steps(store).steps_of(key, name)):
@@ -197,7 +208,12 @@ def _with_all_args(store: Burying, rows: Sequence[DeadRow]) -> Steps[list[DeadRo
 
 
 def _one_of_each_key(store: Keys, batch: DeadResult, lost: dict[str, tuple[object, str | None]]) -> Steps[set[RunKey]]:
-    """Leaves the runs dead whose key belongs to another job that is alive, or is about to be. Returns those that get their key back."""
+    """Moves a run to `batch.left` if another job has its idempotency key, and is live or is being redriven.
+
+    lost: the result of `lock_former_keys`.
+
+    Returns the runs whose jobs get their key back.
+    """
     ids = {key.job_id for key in batch.runs}
     for job_id, (_, holder) in list(lost.items()):
         if job_id in ids and holder and (yield from is_ahead(store, job_id, holder)):
@@ -225,7 +241,10 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
     *,
     alive: bool,
 ) -> None:
-    """Sorts a batch into `runs`, and `left` with the reasons. `alive` also takes those that must not run again."""
+    """Puts each row into `batch.runs`, or into `batch.left` with the reason.
+
+    alive: also take runs whose tick is live again or has taken effect, as a discard does.
+    """
     for row in rows:
         key = RunKey(row.job_id, row.scheduled_for)
         if not row.matches:
@@ -261,7 +280,10 @@ def _resolved(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[lis
 
 
 def _next(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[Sequence[DeadRow]]:
-    """The next rows. Skips runs that died after the first batch was read. Otherwise the work might never end."""
+    """The next dead rows.
+
+    Skips runs that died after the first batch was read, or else a redrive of failing runs might never end.
+    """
     if which.after is None:
         if which.job is not None:
             which = replace(which, job=(yield from find_job(store, which.job, which.sender)))
@@ -312,7 +334,7 @@ def _misfits(store: Burying, rows: Sequence[DeadRow], how: Redrive) -> Steps[dic
 
 
 def _where(key: RunKey, place: str | None) -> str:
-    """The reason why a run is not dead."""
+    """The message for a named run that is not dead. `place` is its state or outcome."""
     if place is None:
         return "there is no such run, or its history was dropped: `rota dead` lists dead runs"
     if place in STATES:

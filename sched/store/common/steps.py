@@ -1,9 +1,14 @@
-"""Decides the waits of runs, and sends signals (`sched/model/steps.py`). Every store uses this, and provides the statements.
+"""Begins and ends the waits of runs, and sends signals (`sched/model/steps.py`).
 
-A signal, a wait and a run that falls asleep all lock the row of the run. So the run either sees the signal, or the signal wakes it.
+Every store uses this, and provides the statements.
 
-A run that falls asleep may have open waits which its code no longer has. These become *dormant*: the store sets their `signals` to None,
-so that no signal wakes the run for them. They keep their ends, in case a later deploy brings them back.
+A *wait* is a step that ends at a time or with a signal. While a run waits it *sleeps*, without a worker. Sending a
+signal, beginning a wait and putting a run to sleep all lock the row of the run. So the run either sees the signal, or
+the signal wakes it.
+
+After a deploy, a run may have open waits that its code no longer has. These become *dormant* when the run goes to
+sleep: the store sets their `signals` to None, so that no signal wakes the run for them. They keep their deadlines, in
+case a later deploy brings them back.
 """
 
 from __future__ import annotations
@@ -36,13 +41,20 @@ class Stepping(Finding, KeptSteps, Protocol):
         """Locks a run, and returns the store's time. None if the run is not running under this fence."""
 
     def write_wait(self, key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
-        """Stores a wait, in place of the one with its name. One that has ended renews its run, as the step of a function does."""
+        """Stores a wait, and replaces any wait of the same name.
+
+        If the wait has ended, this resets the run's attempts, losses and expiry, as any finished step does. With
+        `renews`, it also sets the run's due time to now.
+        """
 
     def take_signal(self, key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
-        """Marks the oldest signal for a wait as taken, of those sent before its end. Returns its name and its value."""
+        """Marks the oldest signal that matches a wait, and was sent before its deadline, as taken.
+
+        Returns the signal's name and value.
+        """
 
     def add_signal(self, job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
-        """Stores a signal, and wakes its run by the commit."""
+        """Stores a signal. If a sleeping run waits for it, wakes that run, at the commit at the latest."""
 
     def latest_steps(self, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
         """The latest SHOWN steps of these runs and signals of their job, the oldest first. Large JSON is None, and `bytes` has its size."""
@@ -65,9 +77,10 @@ def stored_steps(store: Stepping, key: RunKey, name: str | None = None) -> Steps
 
 @transaction(pinned=True)
 def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step | None]:
-    """Begins a wait, or ends it if a signal has come or its time is over. None if the run was taken from the attempt.
+    """Begins a wait, or ends it if a signal has come or its time is over. None if the attempt has lost its fence.
 
-    The end of a wait is stored once. Its signals follow the code, which a deploy may have changed.
+    The deadline is stored once, when the wait begins. The signal names are updated on each call, because a deploy may
+    change them.
     """
     if (now := (yield from store.lock_attempt(key, fence))) is None:
         return None
@@ -88,11 +101,11 @@ def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step |
 def send_signal(
     store: Stepping, target: str, tick: str | None, signal: NewSignal, sender: Sender | None = None
 ) -> Transaction[Signalled]:
-    """Raises NotFound, Refused or Conflict unless the job gets the signal."""
+    """Sends a signal to a job. The transaction raises NotFound, Refused or Conflict if the job cannot get it."""
 
     def steps() -> Steps[Signalled]:
         span = id_range(target)
-        by_id = sender is None and span is not None and span.low == target  # that needs no search, unless it fails
+        by_id = sender is None and span is not None and span.low == target  # try a full id without a search
         if by_id and (verdict := (yield from store.add_signal(target, tick, signal))) in {"sent", "duplicate"}:
             return signalled(verdict, target, tick, signal)
         job_id = yield from find_job(store, target, sender)

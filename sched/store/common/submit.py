@@ -26,9 +26,10 @@ BATCH = 1000
 def submit_jobs(
     store: Store, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
 ) -> Transaction[list[JobRef | Refused]]:
-    """`Requests.submit` for any number of any jobs, in one transaction.
+    """Like `Requests.submit`, for any number and any kind of jobs, in one transaction.
 
-    It locks the lines of order keys first. Each statement then locks its keys and names in one order. That order has to hold across the statements, too, or two submits deadlock.
+    It locks the lines of order keys first. Each statement then locks its idempotency keys and names in sorted order.
+    That order has to hold across the statements, too, or two submits could deadlock.
     """
     how, ordered = {"repeated": repeated, "own_transaction": own_transaction}, _names_in_order(jobs)
     if any(job.needs or job.joins for job in jobs):
@@ -63,12 +64,15 @@ def submit_jobs(
 
 
 def _names_in_order(jobs: Sequence[NewJob]) -> Sequence[NewJob]:
-    """Puts the schedules that have names last, sorted by them."""
+    """Puts the named schedules last, sorted by name, so that all submits lock names in the same order."""
     return sorted(jobs, key=lambda job: job.name or "") if any(job.name for job in jobs) else jobs
 
 
 def in_batches(jobs: Sequence[NewJob]) -> list[Sequence[NewJob]]:
-    """Divides jobs among transactions. Members count, but stay with their waiter."""
+    """Divides jobs into batches.
+
+    A job stays in one batch with the members that it needs, and their size counts, too.
+    """
     if not any(job.needs or len(job.args) > LARGE for job in jobs):
         return [jobs[n : n + BATCH] for n in range(0, len(jobs), BATCH)]
     return divided(jobs, BATCH, lambda job: sum(weight(each.args) for each in job.family))
@@ -89,7 +93,10 @@ def all_or_none(submit: Transaction[list[JobRef | Refused]]) -> Transaction[list
 
 
 def undone_if_refused(txn: Transaction[T]) -> Transaction[T]:
-    """For a request within a handler's transaction, which goes on if the handler catches the refusal."""
+    """Wraps a request in a savepoint, which is rolled back on Refused.
+
+    A handler can then catch the error and continue its transaction.
+    """
 
     def steps() -> Steps[T]:
         yield Query("savepoint rota_jobs")

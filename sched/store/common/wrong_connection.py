@@ -61,7 +61,7 @@ def _is_async(connection: object, kind: type) -> bool:
 
 @lru_cache(maxsize=100)
 def warn_of_other_store(database: str, url: str) -> None:
-    """Warns once of a connection to a database of another name than the store's, which has tables of Rota, too.
+    """Warns once that a caller's connection has Rota's tables, but another database name than the store.
 
     That is no error: a pooler can give a database another name, and a program may have one store for each shard.
     """

@@ -64,7 +64,10 @@ def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> S
 
 
 def discard_if_blocking(store: Any, job_id: str, tick: str | None, why: str) -> Steps[bool]:
-    """Discards a dead job that blocks its line, because a cancel has to let the next job go. Returns whether it did."""
+    """Discards a dead job that blocks the later jobs of its order key, so that a cancel lets the next one start.
+
+    Returns whether it did.
+    """
     if not any(place.died for place in (yield from store.places_of([job_id]))):
         return False
     runs = [
@@ -74,16 +77,16 @@ def discard_if_blocking(store: Any, job_id: str, tick: str | None, why: str) -> 
 
 
 def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[Any]:
-    """Changes a job that has no row, through its live runs. `find_job` has checked the sender's rights."""
+    """Changes the live runs of a job that no longer has a row in `job`. `find_job` has checked the sender's rights."""
     taken = not isinstance(change, Resume) and (yield from take_back(store, job_id))
     if taken and isinstance(change, Update) and change.version is not None:
         raise Conflict(
             f"job {job_id} is held, so it has no version to compare with {change.version}: leave the version out"
         )
-    row = yield from store.lock_job(job_id, change.sender)  # another change may have taken the run back
+    row = yield from store.lock_job(job_id, change.sender)  # another change may have turned the run into a job
     if row is not None:
         result = yield from LockedJob.of(store, job_id, row).carry_out(change)
-        if taken:  # claims have passed its due time
+        if taken:  # its due time is past, so claims would not find it
             yield from store.wake(job_id, at_once=True)
         return result
     if isinstance(change, Pause | Resume) and (state := (yield from pause_runs(store, job_id, change))):

@@ -1,7 +1,8 @@
 """Updates, pauses, resumes and triggers a job that has not ended.
 
 Each of these changes locks the job's row, as a claim does, so a change and a claim never overlap. A due tick was
-either claimed before the change, or the change settles it. The job's row keeps a record of its latest changes.
+either claimed before the change, or the change itself turns it into a run or skips it. The job's row keeps a record of
+its latest changes.
 """
 
 from __future__ import annotations
@@ -104,7 +105,7 @@ def _place(row: StoredJob) -> Place:
 
 @dataclass(frozen=True, slots=True)
 class LockedJob:
-    """A job whose row is locked, with its definition and its place in its schedule."""
+    """A job whose row is locked, with its definition and its position in its schedule (`place`)."""
 
     store: Changing
     id: str
@@ -185,7 +186,10 @@ class LockedJob:
     # Updates.
 
     def _update(self, change: Update) -> Steps[Edited]:
-        """Changes a job's definition, settles the ticks that were due under the old one, and computes the next tick."""
+        """Changes a job's definition, and computes its next tick.
+
+        First runs or skips the ticks that were due under the old definition.
+        """
         done = self._done(change, "changed", "triggered")
         if done is not None:
             return self._unchanged(done["version"], run=done.get("run"))
@@ -211,7 +215,7 @@ class LockedJob:
         yield from self.store.redefine(self.id, columns)
         if new.when != old.when:
             timing = {name: columns[name] for name in ("schedule", "scheduled_for", "runs_left")}
-            for row in (self.row, self.row._replace(**timing)):  # the first has the count of a `max_runs` that goes
+            for row in (self.row, self.row._replace(**timing)):  # the old row first: the update may drop `max_runs`
                 yield from note_declared(self.store, self.id, row)
         if revising:
             yield from revise_ticks(self.store, self.id, plan.settled.fire)

@@ -77,8 +77,8 @@ class Changing(Finding, Holding, Declarations, Needs, MemberFigures, Protocol):
     def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
         """Changes the row of a locked job, and creates its queue if necessary.
 
-        The job is no longer paused if a scheduler had paused it. If its queue changes, it is due now at the earliest, because
-        claims may have passed its due time in the new queue.
+        The job is no longer paused if a scheduler had paused it. If its queue changes, its due time becomes now at the
+        earliest. Claims read a queue forward in time, and may already be past an earlier due time.
         """
 
     def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:

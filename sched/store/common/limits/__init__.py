@@ -1,4 +1,4 @@
-"""Changes limits, and notes those that workers announce. Every store uses this, and provides the statements."""
+"""Changes limits, and stores the limits that workers announce. Every store uses this, and provides the statements."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 __all__ = ["COUNTED", "Limiting", "add_waits", "announce_limits", "change_limits", "limits_in_use", "next_turns"]
-"""Stores of other people import all of these from here."""
+"""Third-party stores import all of these names from here."""
 
 
 class Limiting(Admitting, Protocol):

@@ -1,4 +1,9 @@
-"""Decides which held runs start, and says what the others wait for. Every store uses this, and provides the statements."""
+"""Decides which held runs start, and says what the others wait for. Every store uses this, and provides the statements.
+
+A *held* run waits in the store until all of its limits have room. A *gate* is one of these limits, together with the
+run's key in it. A run stores its queue and its gates as JSON text, in the column `limits`. Held runs with equal text
+form a *group*. Runs that must not overlap have their job as a further gate.
+"""
 
 from __future__ import annotations
 
@@ -41,13 +46,22 @@ class Admitting(ChangingLimits, Protocol):
         """The published runs that have limits."""
 
     def latest_starts(self, scopes: Collection[str]) -> Steps[dict[str, float]]:
-        """The Unix times of the latest starts in these scopes of rates (`pace.py`), except any that lie in the future."""
+        """The Unix time of the latest start in each scope: a rate limit, or one key of it (`pace.py`).
+
+        Leaves out future times.
+        """
 
     def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """Locks jobs, so that no new tick of them starts. Returns those without a run that is published or waits for a retry."""
+        """Locks jobs, so that no new tick of them starts.
+
+        Returns the *free* ones, which have no run that is published or waits for a retry.
+        """
 
     def lanes(self, most: int) -> Steps[list[HeldGroup]]:
-        """The held runs, counted up to `most` in each group. Stores of other people implement it under this name."""
+        """All groups of held runs, each counted up to `most`.
+
+        The name stays because third-party stores implement it.
+        """
 
     def ahead(self, limits: str, due_at: str, most: int) -> Steps[int]:
         """The number of held runs with the same limits that were due before this time, up to `most`."""
@@ -56,7 +70,10 @@ class Admitting(ChangingLimits, Protocol):
 def limits_of(
     store: Admitting, gates: Iterable[str], known: Mapping[str, StoredLimit] | None = None
 ) -> Steps[dict[str, StoredLimit]]:
-    """Adds the limits that these gates name to `known`, and the rows of their keys. Slow rates count from their latest starts."""
+    """Returns `known`, plus the limits that these gates name, and the rows of their keys.
+
+    For a slow rate, the limit's state is corrected with the time at which its latest run really started.
+    """
     found, named = dict(known or {}), {gate for each in gates for gate in gates_in(each)}
     if names := {name for name, _ in named if not name.startswith(JOB)} - found.keys():
         found |= yield from store.named_limits(names)
@@ -70,7 +87,10 @@ def limits_of(
 
 
 def may_start(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
-    """The groups whose gates are up to date, and whose jobs are all free. Locks these jobs."""
+    """The groups whose gates are up to date, and whose runs would not overlap another run of their job.
+
+    Locks these jobs.
+    """
     groups = yield from without_outdated(store, groups)
     jobs = sorted({job for group in groups for job in group.jobs})
     free = (yield from store.free_jobs(jobs)) if jobs else set()
@@ -93,7 +113,7 @@ def next_turns(
 
 @transaction(reads=True)
 def keeps_others_out(store: Any, run: RunKey) -> Steps[bool]:
-    """Whether a live run counts for `overlap`, or for the `running` of a limit."""
+    """Whether a live run can make others wait: through its job's `overlap` policy, or through a limit on running runs."""
     rows = yield from store.rows("run", Filter(job=run.job_id, tick=run.scheduled_for))
     texts = [json.dumps(row["limits"]) for row in rows if row["limits"]]
     known = yield from limits_of(store, texts)
@@ -118,7 +138,7 @@ def add_waits(store: Admitting, runs: Iterable[Row]) -> Steps[None]:
 
 
 def add_causes(store: Admitting, held: list[Row]) -> Steps[None]:
-    """Adds `waits` to held runs: the limit that holds them, why, and all limits that do."""
+    """Adds `waits` to each held run: the limit that it waits for, the reason, and a list of all such limits."""
     if not held:
         return
     texts = [json.dumps(run["limits"], ensure_ascii=False) for run in held]
@@ -130,7 +150,7 @@ def add_causes(store: Admitting, held: list[Row]) -> Steps[None]:
 
 
 def _name_replaced(store: Admitting, run: Row) -> Steps[None]:
-    """Corrects the cause `overlap` of a run whose last gate is that of another job, which it replaces."""
+    """Changes the cause `overlap` to `replaced`, if the run waits for the end of another job that it has replaced."""
     other = str(run["limits"][-1][0]).removeprefix(JOB)
     for cause in (run["waits"], *run["waits"].get("all", ())):
         if cause["limit"] == "overlap" and other != run["job_id"]:

@@ -1,4 +1,7 @@
-"""Stores what workers declare, and keeps the limits in line with it. `rota.sched.model.limits.declarations` has the rules."""
+"""Stores the limits that workers declare for their handlers, and updates the limits in force to match.
+
+`rota.sched.model.limits.declarations` has the rules.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,10 @@ def announce_handlers(
     members: list[int] | None,
     write: Callable[[list[HandlerRow]], Steps[None]],
 ) -> Steps[None]:
-    """Adds the declarations of `members` to handlers, has `write` store these, and changes the limits to match."""
+    """Records that the workers `members` declare these handlers, and updates the limits to match.
+
+    `write` stores the handlers.
+    """
     yield from store.lock_turns()
     rows = yield from store.announced(None)
     fleet, before = (yield from _fleet(store, rows)), {(row.app, row.name): row for row in rows}
@@ -55,10 +61,13 @@ def unsettled(store: Declaring, *, left: bool = False) -> Steps[bool]:
 
 
 def settle_limits(store: Declaring, former: Collection[str] = (), *, left: bool = False) -> Steps[bool]:
-    """Drops the declarations that count no more, and stores the limits of the others. Returns whether a limit has changed.
+    """Drops outdated declarations, and stores the limits that follow from the others.
 
-    former: more limits that handlers may have lost.
-    left: a worker has just left, so a recent announcement without a member may have been its own.
+    Returns whether a limit has changed.
+
+    former: the names of further limits to check, which handlers may no longer declare.
+    left: a worker has just left. A recent announcement that names no member may have come from it, and so no longer
+    counts.
     """
     yield from store.lock_turns()
     rows, limits = yield from _changes(store, former, left=left)
@@ -70,7 +79,10 @@ def settle_limits(store: Declaring, former: Collection[str] = (), *, left: bool 
 
 
 def catch_up(store: Declaring) -> Steps[bool]:
-    """A scheduler's share in a change of limits. Returns whether it should continue at once."""
+    """Applies a change of limits to the next batch of held runs (`renew_gates.py`).
+
+    Returns whether the scheduler should continue at once.
+    """
     if (yield from store.regating()) is None:
         return False
     yield from store.lock_turns()
@@ -85,7 +97,7 @@ def catch_up(store: Declaring) -> Steps[bool]:
 def _changes(
     store: Declaring, former: Collection[str], *, left: bool
 ) -> Steps[tuple[list[Announced], dict[str, StoredLimit]]]:
-    """The rows of handlers and the limits that have to change, as they will be."""
+    """The new rows of the handlers, and the new limits, as far as they differ from the stored ones."""
     rows = yield from store.announced(None)
     if not (names := {*former, *_names(rows)}) and not _any_on_dead(rows):
         return [], {}

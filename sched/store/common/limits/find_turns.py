@@ -1,12 +1,19 @@
-"""One look at held runs, whose cost does not depend on the number of keys, tenants or limits.
+"""Finds the held runs that start next, at a cost that does not depend on the number of keys, tenants or limits.
 
-The index of held runs sorts them by their gates, so the groups with the same queue and the same first limit are neighbours: a
-*section*. The first limits of tenants count as one, and so do those of jobs. A look finds the sections, and skips those whose
-queue or limit has no room. The sections of one limit form its line. If a line is long, the look reads only the window after the
-latest turn, whose place all schedulers share in the state of the limit.
+A held run waits until its limits have room. Its *gates* are a JSON text of its queue and its limits, each with the
+run's key. Held runs with equal gates form a *group*. Groups take turns, and one call of `look` decides whose turn it
+is.
 
-If few keys of a window can start, the next look reads the next window, and so scans the line. Meanwhile the room goes to groups that
-have lately arrived or started, so that a healthy key does not wait for a scan over thousands of paused ones.
+The index of held runs is sorted by gates. So the groups with the same queue and the same first limit are neighbours,
+and form a *section*. For this purpose all tenants' limits count as one limit, and so do all gates of jobs. `look` finds
+the sections, and skips those whose queue or limit has no room. All sections of one limit form its *line*.
+
+If a line is long, `look` reads only a *window* of it: the groups that follow the latest turn. The schedulers share that
+position (*place*) in the state of the limit.
+
+If few keys of a window can start, the next call reads the next window, and so scans the line. Meanwhile, free room goes
+to the groups that have recently arrived or started. So a healthy key does not wait for a scan over thousands of paused
+keys.
 """
 
 from __future__ import annotations
@@ -33,13 +40,13 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps
 
 WINDOW = 100
-"""The groups of a line that one look reads."""
+"""The size of a window: the number of groups that `look` reads from a long line."""
 WIDER = 5
-"""While most keys of a window can start, it grows up to this factor, because large batches cost less for each run."""
+"""While most keys of a window can start, the window grows up to this factor, because large batches cost less for each run."""
 SCAN_PAUSE = 0.05
 """The pause before the next window, in seconds, if most keys of a window could not start."""
 BUSY_SCAN_PAUSE = 0.25
-"""The same while the scheduler has a backlog of other jobs, which would otherwise lose a sixth of their rate."""
+"""Replaces SCAN_PAUSE while the scheduler has a backlog of other jobs, whose throughput would otherwise drop by a sixth."""
 _CHUNK = 20
 """The number of groups that a look reads at once while it finds the sections."""
 _RECENT = 50
@@ -58,16 +65,22 @@ class Looking(MemberFigures, Pausing, Protocol):
 
 @dataclass
 class Bookmarks:
-    """What a scheduler remembers between its looks. It only saves time, so it may be lost or outdated."""
+    """The state that a scheduler keeps between its calls of `look`.
+
+    It only saves time, so it may be lost or outdated.
+    """
 
     window: int = WINDOW
     scan_pause: float = SCAN_PAUSE
     any_held: bool = False
     """Whether the last look found held runs."""
     scans: dict[str, tuple[str, str]] = field(default_factory=dict)
-    """For each long line, the place of its latest turn, and how far the looks have come since."""
+    """For each long line: the place of its latest turn, and the place that the scan has reached since then."""
     sizes: dict[str, int] = field(default_factory=dict)
-    """The size of the next window of each long line, by what the last one has started. A rate may have room for only one run."""
+    """The size of the next window of each long line.
+
+    It follows the number of starts in the last window, because a rate may allow only one.
+    """
     arrived: list[str] = field(default_factory=list)
     started: list[str] = field(default_factory=list)
     queues: SharedQueues = field(default_factory=SharedQueues)
@@ -88,7 +101,13 @@ def _latest(old: Sequence[str], new: Iterable[str]) -> list[str]:
 
 
 class _Section(NamedTuple):
-    """name: its line. start: the text with which its gates start. known: its first groups. whole: there are no others."""
+    """The groups with the same queue and the same first limit.
+
+    name: the name of the section's line.
+    start: the common prefix of the gates of its groups.
+    known: the gates of its first groups.
+    whole: `known` has all of its groups.
+    """
 
     name: str
     start: str
@@ -121,7 +140,7 @@ def _sections(store: Looking) -> Steps[list[_Section]]:
 
 
 def _after(store: Looking, sections: Iterable[_Section], place: str, most: int) -> Steps[list[str]]:
-    """The first `most` groups of a line after a place. Its first groups follow its last."""
+    """The first `most` groups of a line after a place. At the end of the line, the search wraps around."""
     found: list[str] = []
     for section in sections:
         if section.whole:
@@ -159,7 +178,7 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
     heads = [section.known[0] for section in sections]
     gauges = measure(limits, slots, [HeldGroup(head, 1, NEVER) for head in heads], now)
     lines: defaultdict[str, list[_Section]] = defaultdict(list)
-    full = []  # one group stands for each section without room, so that the plan knows how long it waits
+    full = []  # the first group of each section without room, from which `plan` computes the time to wait
     for section, head in zip(sections, heads, strict=True):
         if any(gauges[name].wait(queue_in(head), None) for name in shared_in(head)):
             full.append(head)
@@ -204,10 +223,14 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
 
 
 def free_room(store: Looking, names: Collection[str], now: datetime) -> Steps[dict[str, int]]:
-    """For those of these limits that no held run waits for, the number of runs that may start without a turn. Needs the lock."""
+    """The number of runs that each of these limits lets start at once, without being held first.
+
+    Leaves out the limits that a held run waits for. The caller must have called `lock_turns`.
+    """
     heads = [section.known[0] for section in (yield from _sections(store)) if queue_in(section.known[0])]
     awaited = {name for head in heads for name, _ in gates_in(head)}
-    # The head of a section does not show the tenants of its other groups.
+    # Only the first group of each section was read, and the others may have other tenants. So skip all tenants' limits
+    # while any run is held.
     limits = yield from store.named_limits([n for n in {*names} - awaited if not (heads and n.startswith(TENANT))])
     gauges = measure(limits, (yield from store.occupied()), (), now) if limits else {}
     return {name: gauge.room() for name, gauge in gauges.items()}
@@ -222,7 +245,10 @@ def _slots(  # noqa: PLR0913 - a part of a look
     *,
     dry: bool,
 ) -> Steps[list[Slot]]:
-    """The slots that are taken. A queue without workers gives back those for which other queues wait."""
+    """The slots of limits that published runs occupy.
+
+    If a queue has no workers, and other queues wait for its slots, this first takes back the queue's published runs.
+    """
     slots, heads = (yield from store.occupied()), [section.known[0] for section in sections]
     if len({*map(queue_in, heads), *(queue_in(slot.limits) for slot in slots)}) < 2 and not known.yielding:
         return slots
@@ -246,7 +272,7 @@ class _Part(NamedTuple):
 
 
 def _move_on(marks: Bookmarks, long: Mapping[str, _Part], limits: Mapping[str, StoredLimit], turns: Turns) -> Turns:
-    """Notes where each long line continues. Shortens the wait while a line has room, and keys that no look has seen."""
+    """Records where the scan of each long line continues. Shortens the wait while a line has room and unread keys."""
     taken = [group.limits for group in turns.take]
     soonest = turns.soonest
     for name, part in long.items():
@@ -255,7 +281,7 @@ def _move_on(marks: Bookmarks, long: Mapping[str, _Part], limits: Mapping[str, S
         served = len(set(part.gates).intersection(taken))
         size = marks.enough + 2 * served if name in turns.stops else max(marks.window, 2 * served)
         marks.sizes[name] = min(size, WIDER * marks.window)
-        if name not in turns.stops and (served or end > part.place):  # a scan rests once in each round
+        if name not in turns.stops and (served or end > part.place):  # the scan rests after a round with no start
             soonest = min(soonest, 0.0 if served >= marks.enough else marks.scan_pause)
     if long:
         marks.started = _latest(marks.started, taken)

@@ -1,4 +1,6 @@
-"""Lets users' changes reach runs that limits hold. Every store uses this, and provides the statements (`HeldChanges`).
+"""Pauses and updates *held* runs, which wait for a limit.
+
+Every store uses this, and provides the statements (`HeldChanges`).
 
 | the held run | pause | update |
 |---|---|---|
@@ -6,9 +8,10 @@
 | belongs to a schedule | it is paused with the schedule | it gets the new definition, unless it has begun before |
 | is any other run, such as a retry | it records the pause itself | refused |
 
-A run that is not held, and whose job has no row, gets a note of the pause. It is held when its next start comes.
+If a job no longer has a row in `job`, the store records the pause on each of its other runs. It holds such a run when
+the run would next start.
 
-Each function locks the runs first. So admission either has started a run before the change, or sees the change.
+Each function locks the runs first. So a scheduler either has started a run before the change, or sees the change.
 """
 
 from __future__ import annotations
@@ -61,7 +64,10 @@ def take_back(store: Holding, job_id: str) -> Steps[bool]:
 
 
 def _is_tick(store: Holding, run: Row) -> Steps[bool]:
-    """Whether a run shows that it belongs to a schedule. The only run of an ended schedule may not, and is like a one-off job."""
+    """Whether the stored rows show that a run belongs to a schedule.
+
+    They may not show it for the only run of an ended schedule. That run is treated like a one-off job.
+    """
     takes_turns = any(gate[0] == JOB + run["job_id"] for gate in (run["limits"] or [])[1:])
     if (
         takes_turns
@@ -78,9 +84,12 @@ def _is_tick(store: Holding, run: Row) -> Steps[bool]:
 
 
 def pause_runs(store: Holding, job_id: str, change: Pause | Resume) -> Steps[PauseResult | None]:
-    """Pauses or resumes the runs of a job that has no row. None if it is too late for that."""
+    """Pauses or resumes the runs of a job that no longer has a row in `job`.
+
+    None if no run can be paused or resumed any more.
+    """
     if not isinstance(change, Pause):
-        noted = yield from store.note_pause(job_id, None)  # first, so that no start holds a run after this has looked
+        noted = yield from store.note_pause(job_id, None)  # first, so that no run gets paused after the read below
         runs = [run for run in (yield from _unpublished(store, job_id)) if run["state"] == "held"]
         paused = [run for run in runs if held.is_paused(run)]
         yield from store.write_held(job_id, [held.resumed(run) for run in paused])
@@ -100,7 +109,10 @@ def pause_runs(store: Holding, job_id: str, change: Pause | Resume) -> Steps[Pau
 
 
 def pause_ticks(store: Holding, job_id: str) -> Steps[None]:
-    """Pauses the held runs of a locked schedule. Admission pauses those that are held later, when their turn comes."""
+    """Pauses the held runs of a locked schedule.
+
+    A run that becomes held later is paused when a scheduler would start it.
+    """
     runs = yield from _unpublished(store, job_id)
     yield from store.write_held(job_id, [held.paused(run) for run in runs if run["state"] == "held"])
 

@@ -1,4 +1,7 @@
-"""Stores the pauses of single keys, and the faults that workers report. `rota.sched.model.limits.circuit` has the rules."""
+"""Stores the pauses of single keys of a limit, and the outcomes that workers report for circuit breakers.
+
+`rota.sched.model.limits.circuit` has the rules.
+"""
 
 from __future__ import annotations
 
@@ -29,11 +32,14 @@ class Pausing(Limiting, Protocol):
     """The statements that a store provides for pauses."""
 
     def withdraw_groups(self, name: str, gates: Sequence[str]) -> Steps[None]:
-        """Makes the published runs of limit `name` that have these gates pass their limits again, unless they have begun."""
+        """Takes back the published runs of limit `name` that have these gates, so that their limits are checked again.
+
+        Runs that have begun continue.
+        """
 
 
 def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps[None]:
-    """Carries out a report, or the pause or resume of one key."""
+    """Applies a worker's report of outcomes to a circuit breaker, or pauses or resumes one key of a limit."""
     now, name, key = (yield from store.lock_turns()), change.name, change.key
     row_name = name if key is None else key_row(name, key)
     known = yield from store.named_limits({name, row_name})
@@ -68,7 +74,10 @@ def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps
 
 
 def _prune(store: Pausing, limit: StoredLimit, now: datetime) -> Steps[dict[str, StoredLimit]]:
-    """The rows to write, so that the idle keys of a limit are deleted, and looks read the others."""
+    """The rows to write in order to delete the idle keys of a limit.
+
+    They also set SWEPT in the limit's state, so that schedulers read the rows of its other keys.
+    """
     if limit.state.get(SWEPT, "") > rfc3339(now - PRUNE_EVERY):
         return {}
     idle = [

@@ -1,8 +1,10 @@
 """Applies a change of limits to the runs that wait.
 
-A run stores its gates when a scheduler claims it. A change that adds, removes or re-keys a limit makes them out of date. The change
-itself renews the gates of the first portion of runs, and leaves a note in the store. Schedulers then pass over all held runs, one
-portion in each transaction. Their pass begins after the change is committed, so it also finds the runs of claims that raced with it.
+When a scheduler claims a run, it stores the run's *gates*: its limits, each with the run's key. A change that adds,
+removes or re-keys a limit makes these gates out of date. The change itself renews the gates of the first PORTION runs,
+and requests a *pass* in the store. In that pass, schedulers renew the gates of all held runs, one batch in each
+transaction. The pass begins after the change is committed, so it also finds the runs of claims that raced with the
+change.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ PORTION = 1000
 
 
 class Progress(NamedTuple):
-    """How far the pass over the held runs has come.
+    """The position of the pass over the held runs.
 
     after: the job id and tick of the last run that it has seen. None before the first portion.
     again: whether another pass has to follow.
@@ -48,9 +50,10 @@ class ChangingLimits(Protocol):
         """Stores limits. Deletes those that nothing uses any more."""
 
     def withdraw(self, name: str | None) -> Steps[None]:
-        """Makes published runs pass their limits again. Those that a worker has begun continue, and count from now on.
+        """Takes back published runs, so that their limits are checked again.
 
-        These are the runs of the limit `name`, and those that were published before a limit applied to them.
+        This affects the runs of the limit `name`, and the runs that were published before a limit applied to them. A
+        run that a worker has already begun continues, and counts towards its limits from now on.
         """
 
     def named_limits(self, names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
@@ -63,13 +66,18 @@ class ChangingLimits(Protocol):
         """Stores the progress of the pass."""
 
     def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
-        """Renews the gates of the held runs among the next `most`, in the order of their keys. One without gates becomes ready.
+        """Renews the gates of the held runs among the next `most` runs, in key order.
 
-        In the result, `after` is None at the end of the runs, and `again` says that it had to skip a locked run.
+        A run that has no limits left becomes ready.
+
+        In the result, `after` is None at the end of the runs. `again` is True if a locked run was skipped.
         """
 
     def outdated(self, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
-        """The limits of those groups in which one of the next runs has gates that are out of date."""
+        """The gates of each group in which one of the next runs has outdated gates.
+
+        `take` has the number of runs to check.
+        """
 
 
 def store_limits(store: ChangingLimits, old: Mapping[str, StoredLimit], new: Mapping[str, StoredLimit]) -> Steps[None]:
@@ -88,25 +96,31 @@ def store_limits(store: ChangingLimits, old: Mapping[str, StoredLimit], new: Map
 
 
 def _reach(limit: StoredLimit | None) -> object:
-    """All of a limit that the gates of runs depend on."""
+    """The parts of a limit that determine which runs it applies to, and under which key."""
     if limit is None or limit.useless:
         return None
     return list(limit.handlers), limit.key, limit.code.get("except") or {}, limit.code.get("keyed")
 
 
 def _rules(limit: StoredLimit) -> object:
-    """All of a limit that a published run has been checked against."""
+    """The parts of a limit that determine whether a run may start."""
     return {**limit.code, "except": None}, limit.own, limit.state.get("until")
 
 
 def request_pass(store: ChangingLimits) -> Steps[None]:
-    """Has the schedulers pass over all held runs. A pass that has begun ends first, so frequent changes starve no run."""
+    """Asks the schedulers for a pass over all held runs.
+
+    They finish the current pass first, so frequent changes starve no run.
+    """
     progress = (yield from store.regating()) or Progress()
     yield from store.note_regating(progress._replace(again=True))
 
 
 def next_portion(store: ChangingLimits) -> Steps[bool]:
-    """Continues the pass, if there is one. Returns whether it is in the middle of the runs. The caller has locked the turns."""
+    """Does the next batch of the pass, if there is one.
+
+    Returns whether runs are left. The caller must have called `lock_turns`.
+    """
     progress = yield from store.regating()
     if progress is None:
         return False
@@ -119,9 +133,10 @@ def next_portion(store: ChangingLimits) -> Steps[bool]:
 
 
 def without_outdated(store: ChangingLimits, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
-    """Leaves out the groups that the pass has yet to reach, because their runs would use up turns without starting.
+    """Leaves out the groups whose gates are still outdated, because their runs would use up turns without starting.
 
-    A group also waits if such a group has an older run with one of its gates. Of the others, only the runs that were checked count.
+    To keep the order, a group is also left out if an outdated group has an older run with one of the same gates. The
+    remaining groups count only the runs that were checked.
     """
     if not (groups and (yield from store.regating())):
         return list(groups)

@@ -1,4 +1,4 @@
-"""What a look at held runs has to know about queues that share a limit: their weights, and whether they have workers."""
+"""The weights of queues that share a limit, and whether they have workers. `find_turns.look` needs both."""
 
 from __future__ import annotations
 
@@ -21,15 +21,17 @@ if TYPE_CHECKING:
 FRESH = timedelta(seconds=1)
 """A scheduler reads the figures of members at most this often."""
 PATIENCE = timedelta(seconds=3)
-"""A published run keeps its slot for this long, because the figures may not know a new worker yet."""
+"""In a queue without workers, a published run keeps its slot for this long, because the figures may not include a new worker yet.
+"""
 
 
 @dataclass
 class SharedQueues:
-    """What members have reported about queues.
+    """The state of queues, as members have reported it.
 
-    unserved: those for which the broker has no consumer.
-    yielding: those of them whose runs have given their slots to other queues. They get none until they have a worker.
+    unserved: the queues for which the broker has no consumer.
+    yielding: the unserved queues whose runs have given their slots to other queues. They get no slot until they have a
+    worker.
     """
 
     weights: dict[str, int] = field(default_factory=dict)
@@ -50,7 +52,10 @@ class SharedQueues:
     def in_the_way(
         self, slots: Iterable[Slot], held: Collection[str], limits: Mapping[str, StoredLimit], now: datetime
     ) -> list[Slot]:
-        """The slots that no worker will use, of limits for which runs of served queues with the gates `held` wait."""
+        """The slots that queues without workers occupy, in limits that runs of other queues wait for.
+
+        `held` has the gates of the held runs.
+        """
         wanted = {
             name
             for gates in held

@@ -1,4 +1,10 @@
-"""Carries a change through all depths of a graph of jobs (`sched/model/needs.py`). Every store uses this, and provides the statements."""
+"""Follows the graph of `needs` through all its levels, to cancel or reopen jobs (`sched/model/needs.py`).
+
+A *waiter* is a job that waits for other jobs, its *members*. A waiter with its members is a *batch*. An *edge* ties a
+waiter to one member, and is *open* until a scheduler has recorded on it how the member ended.
+
+Every store uses this module, and provides the statements.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +22,10 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps
 
 MOST_REPLACED = 10_000
-"""The most members that a replacement cancels. It does so in the transaction of its submit."""
+"""The most members that `on_conflict="replace"` cancels along with their waiter.
+
+It cancels them in the transaction of the submit.
+"""
 
 
 class Edges(Protocol):
@@ -26,19 +35,25 @@ class Edges(Protocol):
         """The edges of these members, open or not."""
 
     def own_members(self, waiters: Sequence[str], most: int) -> Steps[list[str]]:
-        """The members of these waiters whose edge is `own`, and is open or notes a death. It may stop at `most` of each."""
+        """The members that were stored only for these waiters (`Edge.own`), and whose edge is open or records a death.
+
+        The store may stop at `most` members for each waiter.
+        """
 
     def cancelled_among(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """Those of these jobs that were cancelled."""
+        """The cancelled jobs among `ids`."""
 
     def note_members_paused(self, waiter: str) -> Steps[None]:
         """Notes on a locked, paused waiter that its members are paused with it. `write_pause` removes the note."""
 
     def paused_with_members(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """Those of these jobs that are paused, and have that note."""
+        """The jobs among `ids` that are paused together with their members (`note_members_paused`)."""
 
     def lock_waiters(self, ids: Sequence[str]) -> Steps[dict[str, bool]]:
-        """Locks the jobs that still wait, and says for each job whether it does. Leaves out those that another transaction has locked."""
+        """Locks the jobs that still wait for members. Returns for each job whether it still waits.
+
+        The result leaves out the jobs that another transaction has locked.
+        """
 
     def note_ends(self, edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
         """Copies outcome, reason and result of members to their edges. Returns how many edges it has closed, and the failures.
@@ -47,14 +62,17 @@ class Edges(Protocol):
         """
 
     def reopen(self, waiters: Sequence[str]) -> Steps[set[str]]:
-        """Opens the edges of members that were noted as dead, and are dead no more. Returns their waiters."""
+        """Reopens the edges that record a death, if the member is no longer dead.
+
+        Returns the waiters of these edges.
+        """
 
     def give_up(self, reasons: Mapping[str, str]) -> Steps[None]:
         """Cancels locked waiters."""
 
 
 def above(store: Edges, ids: Iterable[str]) -> Steps[list[Edge]]:
-    """The edges of these jobs to their waiters, those of the waiters to theirs, and so on."""
+    """All edges above these jobs: those to their waiters, to the waiters of these waiters, and so on."""
     found, seen = list["Edge"](), set(ids)
     level = seen
     while level:
@@ -66,18 +84,18 @@ def above(store: Edges, ids: Iterable[str]) -> Steps[list[Edge]]:
 
 
 def top_down(edges: Iterable[tuple[str, str]]) -> list[str]:
-    """The jobs of these pairs of waiter and member, each after all of its waiters."""
+    """Sorts the jobs in these (waiter, member) pairs, so that each job comes after all of its waiters."""
     order, pairs = TopologicalSorter[str](), list(edges)
     for waiter, member in pairs:
         order.add(member, waiter)
     try:
         return list(order.static_order())
-    except CycleError:  # earlier releases could store one, and users have to be able to cancel it
+    except CycleError:  # earlier releases could store a cycle, and users must be able to cancel its jobs
         return list(dict.fromkeys(job for pair in pairs for job in pair))
 
 
 def reached(start: Iterable[str], steps: Iterable[tuple[str, str]]) -> list[str]:
-    """These jobs, and all to which the pairs lead from them, the nearest first."""
+    """The jobs in `start`, and all jobs that the (from, to) pairs in `steps` lead to, in breadth-first order."""
     following, found = defaultdict(list), list(dict.fromkeys(start))
     for here, there in steps:
         following[here].append(there)
@@ -89,7 +107,10 @@ def reached(start: Iterable[str], steps: Iterable[tuple[str, str]]) -> list[str]
 
 
 def abandoned(store: Edges, waiters: Collection[str], edges: Sequence[Edge]) -> Steps[set[str]]:
-    """Those of these waiters that are cancelled, or that are a part only of cancelled batches. `edges` are those `above` them."""
+    """The waiters that are cancelled, or that belong only to cancelled batches.
+
+    `edges` is the result of `above` for them.
+    """
     of_member = defaultdict(list)
     over = yield from store.cancelled_among(sorted({*waiters, *(edge.waiter for edge in edges)}))
     for edge in edges:
@@ -120,9 +141,10 @@ def parts_of(store: Edges, batch: str) -> Steps[list[str]]:
 
 
 def pass_on_end(store: Edges, ids: Collection[str]) -> Steps[None]:
-    """Cancels the jobs that need the success of these cancelled or discarded ones, and those that need them in turn.
+    """Cancels the waiters that need the success of these cancelled or discarded jobs, and then their waiters in turn.
 
-    A scheduler would do the same, but only when its scan comes by. It still has to for a waiter that another transaction has locked.
+    A scheduler would do the same, but only at its next scan of the edges. Waiters that another transaction has locked
+    are left to that scan.
     """
     while ids and (strict := [edge for edge in (yield from store.edges_to(sorted(ids))) if not edge.regardless]):
         waits = yield from store.lock_waiters(sorted({edge.waiter for edge in strict}))
@@ -133,7 +155,10 @@ def pass_on_end(store: Edges, ids: Collection[str]) -> Steps[None]:
 
 
 def after_death(store: Edges, ids: Sequence[str]) -> Steps[None]:
-    """Lets the waiters of these redriven or discarded jobs wait for their last outcome, so that it is noted before its history goes."""
+    """Reopens the edges of redriven or discarded jobs, for waiters that accept any outcome.
+
+    A scheduler then copies the job's final outcome to the edge, before the job's history is dropped.
+    """
     if lenient := sorted({edge.waiter for edge in (yield from store.edges_to(ids)) if edge.regardless}):
         waits = yield from store.lock_waiters(lenient)
         yield from store.reopen([waiter for waiter in lenient if waits.get(waiter)])

@@ -1,10 +1,12 @@
 """Stores jobs together with the jobs that they need (`sched/model/needs.py`). Every store uses this, and provides the statements.
 
-Waiter, members and edges are stored in one transaction, so a batch is never half known. A waiter comes before its members: if it
-is a duplicate, they are not stored again.
+A *waiter* is a job that waits for other jobs, its *members*. An *edge* ties a waiter to one member. All three are
+stored in one transaction, so a scheduler never sees a part of a batch. The waiter is stored first: if it is a
+duplicate, its members are not stored again.
 
-A member adds members in the transaction of its own end, without a lock on the waiter. Its own edge keeps the waiter waiting until
-then, and a scheduler that has seen this end also sees the new edges in its next statement.
+A running member can add further members (`ctx.add_members`). It does so in the transaction that stores its own end,
+without a lock on the waiter. That is safe, because the member's own edge keeps the waiter waiting until then. A
+scheduler that has seen the member's end also sees the new edges in its next statement.
 """
 
 from __future__ import annotations
@@ -53,16 +55,22 @@ class Submitting(Finding, Edges, Protocol):
         """As in `Changing`."""
 
     def with_edges(self, waiters: Sequence[str]) -> Steps[set[str]]:
-        """Those of these jobs that have edges."""
+        """The jobs among `waiters` that already have edges to members."""
 
     def unfit(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
-        """Those of these ids that are not of a job that runs once: each is UNKNOWN or `schedule`."""
+        """The ids that cannot be members, because they name no one-off job.
+
+        The value of each is UNKNOWN or `schedule`.
+        """
 
     def lock_edges(self) -> Steps[None]:
-        """Waits for other transactions that call this. Fails if the snapshot of this one is older than the commit of such another."""
+        """Serializes the transactions that call this method.
+
+        Fails if another of them has committed since this transaction's snapshot.
+        """
 
     def add_edges(self, edges: Sequence[Edge]) -> Steps[None]:
-        """Stores edges, and tells the schedulers of their waiters."""
+        """Stores edges, and notifies the schedulers, with the ids of the waiters."""
 
 
 def with_members(
@@ -85,7 +93,7 @@ class _Submit:
 
     refs: the answer for each new job, by its id.
     stored: the id for each text that names a stored job.
-    apart: the new jobs that were also submitted for their own sake.
+    apart: the ids of the jobs that the caller has submitted directly, and not only as members.
     """
 
     store: Submitting
@@ -131,7 +139,10 @@ class _Submit:
         return [job for job in new if job.needs and self.refs[job.id] == JobRef(job.id, duplicate=False)]
 
     def _find(self, waiters: Iterable[NewJob]) -> Steps[None]:
-        """Finds the members that are given as text. An AMQP user needs the right to change them, because it can cancel them."""
+        """Looks up the members that are given by id, name or key.
+
+        An AMQP user needs the right to change a member, because the user could cancel it through the batch.
+        """
         texts = {(each, job.submitter): None for job in waiters for each in job.needs if isinstance(each, str)}
         for text, user in texts:
             span = id_range(text)
@@ -166,7 +177,10 @@ class _Submit:
         return isinstance(member, NewJob) and not member.needs and self._id(member, None) == member.id
 
     def _added(self, jobs: Sequence[NewJob]) -> Steps[list[Edge]]:
-        """The edges of jobs that a member adds to all of its waiters."""
+        """The edges for jobs from `ctx.add_members`.
+
+        Each such job becomes a member of every waiter of the job that adds it.
+        """
         if not jobs:
             return []
         adders, ids = {str(job.joins) for job in jobs}, [self._id(job, None) for job in jobs]
@@ -196,7 +210,10 @@ class _Submit:
         return [each for each in job.family if self.refs.get(each.id) == JobRef(each.id, duplicate=False)]
 
     def _pause_added(self, jobs: Sequence[NewJob], edges: Sequence[Edge]) -> Steps[None]:
-        """Pauses the new members below a batch that is paused with its members. Its lock makes a resume wait, and then see them."""
+        """Pauses the added members if a batch above them is paused with its members.
+
+        This locks the batch's waiter, so a concurrent resume waits, and then sees the new members.
+        """
         paused = yield from self.store.paused_with_members(sorted({edge.waiter for edge in edges}))
         for adder in sorted({str(job.joins) for job in jobs}) if paused else ():
             for batch in reached([adder], ((edge.member, edge.waiter) for edge in edges)):
@@ -223,6 +240,6 @@ class _Submit:
             if what == UNKNOWN:
                 raise NotFound(f"needs: there is no job {job_id}, or its history is gone: submit it, or leave it out")
             raise Refused(f"needs: job {job_id} is a schedule, which has many runs: give jobs that run once")
-        if joined:  # two batches could add each other's last step
+        if joined:  # two concurrent submits could close a cycle between them
             yield from self.store.lock_edges()
         refuse_cycles([*edges, *(yield from above(self.store, joined))])

@@ -1,7 +1,13 @@
-"""Notes how members have ended, and lets their waiters go (`sched/model/needs.py`). Every store uses this, and provides the statements.
+"""Records how members have ended, and releases their waiters (`sched/model/needs.py`).
 
-A poll only reads. If it finds members that have ended, `settle` locks their waiters, notes the outcomes, and asks in a later
-statement for open edges. So several schedulers can poll the same waiter, and any of them can die at any point.
+A *waiter* is a job that waits for other jobs, its *members*. An *edge* ties a waiter to one member, and is *open* until
+the member's outcome is recorded on it. A waiter without open edges becomes due.
+
+`poll` only reads. If it finds members that have ended, `settle` locks their waiters and records the outcomes. It then
+checks in a separate statement whether open edges are left. So several schedulers can poll the same waiter, and any of
+them can die at any point.
+
+Every store uses this module, and provides the statements.
 """
 
 from __future__ import annotations
@@ -26,14 +32,17 @@ PAGE = 1000
 RESULT_PAGE = 200
 """The most members of a page with results, which have up to 64 kB each."""
 RECHECK_SECONDS = 86_400.0
-"""Housekeeping looks this often whether a waiter is still there, also in history. Otherwise it deletes its edges."""
+"""The interval at which housekeeping checks that a waiter still exists, if only in history.
+
+It deletes the edges of a waiter that is gone.
+"""
 NAMED = 5
-"""The most dead members that the progress names."""
+"""The most dead members whose ids `progress` lists."""
 
 _ALL = 2**31 - 1
 
 Counted = dict[str, tuple[int, list[str]]]
-"""For each state, the number of members, and the ids of the first."""
+"""For each state, the number of members, and the ids of the first few."""
 Place = tuple[str, int, str]
 """The key of an edge: waiter, place and member."""
 START: Place = ("00000000-0000-0000-0000-000000000000", -1, "00000000-0000-0000-0000-000000000000")
@@ -52,13 +61,16 @@ class Waiting(Submitting, Protocol):
         """The open edges that follow a key, in order. With None, the last ones, which are those of the latest waiters."""
 
     def note_first(self, waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
-        """The same for the members that have ended among the first open ones of a waiter. It may leave some to `note_ends`."""
+        """Like `note_ends`, for the ended members among a waiter's first `most` open edges.
+
+        It may leave some to `note_ends`.
+        """
 
     def still_open(self, waiters: Sequence[str]) -> Steps[set[str]]:
-        """Those of these waiters that have an open edge."""
+        """The waiters among these that still have an open edge."""
 
     def note_blocked(self, edges: Sequence[OpenEdge], reason: str) -> Steps[None]:
-        """Notes on open edges that their members count as dead, although they still wait."""
+        """Marks open edges as dead. Their members have not died, but wait for a dead job."""
 
     def release(self, waiters: Sequence[str]) -> Steps[None]:
         """Makes locked waiters ordinary jobs, which are due now or at their own time."""
@@ -67,25 +79,26 @@ class Waiting(Submitting, Protocol):
         """The members of a waiter that follow a key: place, id, state, reason, and the result as JSON text."""
 
     def member_states(self, waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
-        """For each state, the number of a waiter's members, and the ids of the first."""
+        """For each state, the number of a waiter's members, and the ids of the first `named`."""
 
     def states_of_all(self, waiters: Sequence[str], named: int) -> Steps[Counted]:
-        """The same for several waiters. A member that they share counts once."""
+        """Like `member_states`, for several waiters. A member that they share counts once."""
 
     def branches(self, waiter: str) -> Steps[list[Branch]]:
-        """The branches below a waiter, at all depths. It follows only edges that are `own`, were added, are open or note a death.
+        """The edges below a waiter, at all depths, whose members are waiters themselves.
 
-        So the earlier steps of a long chain cost nothing.
+        The search follows only edges that are `own`, were added by a member, are open, or record a death. So the
+        finished steps of a long chain cost nothing.
         """
 
     def await_end(self, job_id: str) -> Steps[None]:
         """Waits for a transaction that is ending a run of this job."""
 
     def unchecked(self, seconds: float, most: int) -> Steps[list[str]]:
-        """Waiters that housekeeping has not looked at for this time."""
+        """Up to `most` waiters that housekeeping has not checked for `seconds`."""
 
     def checked(self, waiters: Sequence[str]) -> Steps[None]:
-        """Notes that housekeeping has looked at these waiters."""
+        """Records that housekeeping has checked these waiters."""
 
     def drop_edges(self, waiters: Sequence[str], most: int) -> Steps[None]:
         """Deletes about `most` edges of these waiters. The first edge of each goes last, because `unchecked` reads it."""
@@ -120,7 +133,10 @@ def scan(store: Waiting, after: Place | None, most: int = PAGE) -> Steps[list[Op
 
 @transaction(pinned=True, generic=True, again=True)
 def settle(store: Waiting, ended: Sequence[OpenEdge]) -> Steps[Settled]:
-    """Notes the outcomes of members that a poll has found ended. Releases or cancels the waiters that this decides."""
+    """Records the outcomes of the ended members that a poll has found.
+
+    Then releases or cancels their waiters, where that is due.
+    """
     ids = sorted({edge.waiter for edge in ended})
     waits = yield from store.lock_waiters(ids)
     noted, failures = yield from store.note_ends([edge for edge in ended if edge.waiter in waits])
@@ -131,7 +147,10 @@ def settle(store: Waiting, ended: Sequence[OpenEdge]) -> Steps[Settled]:
 
 @transaction(pinned=True, generic=True, again=True)
 def advance(store: Waiting, waiter: str) -> Steps[Settled]:
-    """A poll of one large batch and `settle` in one step. Its edges stay in the database, which halves their cost."""
+    """Does `poll` and `settle` for one large batch in one step.
+
+    The edges never leave the database, which halves the cost.
+    """
     waits = yield from store.lock_waiters([waiter])
     if not waits:
         return Settled(locked=[waiter])
@@ -158,7 +177,11 @@ def _decide(
 
 @transaction(pinned=True, again=True)
 def unblock(store: Waiting, dead: Sequence[OpenEdge]) -> Steps[Settled]:
-    """Releases the waiters with `regardless` above these dead members, if nothing but a redrive could move their other members."""
+    """Releases the waiters above these dead members that accept any outcome (`regardless`).
+
+    A waiter is released if each of its remaining members waits for a dead job, so that only a redrive could start the
+    member.
+    """
     edges, released = (yield from above(store, {edge.waiter for edge in dead})), []
     for waiter in sorted({edge.waiter for edge in edges if edge.regardless}):
         # The first edge of each job nearly always shows that the waiter is not blocked.
@@ -174,7 +197,10 @@ def unblock(store: Waiting, dead: Sequence[OpenEdge]) -> Steps[Settled]:
 
 
 def _blocked(store: Waiting, waiter: str, most: int) -> Steps[tuple[list[OpenEdge], str] | None]:
-    """The open edges of a waiter and a dead job below them, if each leads only to dead jobs whose success is needed."""
+    """Checks whether all remaining members of a waiter are stuck, because they need the success of dead jobs.
+
+    If so, returns the waiter's open edges and the id of one of the dead jobs. Reads at most `most` edges of each job.
+    """
     own, dead, todo, seen = list["OpenEdge"](), "", [waiter], {waiter}
     while todo:
         job = todo.pop()
@@ -251,18 +277,21 @@ def members(
 
 
 class Tally:
-    """Counts the members of a job at all depths. A job without branches takes one count, whatever is asked."""
+    """Counts the members of a job at all depths.
+
+    Caches the counts, so a job without nested batches needs only one query.
+    """
 
     def __init__(self, store: Waiting, job: str, branches: Sequence[Branch] = (), named: int = NAMED) -> None:
         self._store, self._job, self._branches, self._named = store, job, branches, named
         self._known: dict[frozenset[str], Counted] = {}
 
     def waiters(self, through: Callable[[Branch], bool] = lambda _: True) -> list[str]:
-        """The job, and the waiters below it to which such branches lead."""
+        """The job, and the waiters below it that are reached through the branches which `through` accepts."""
         return reached([self._job], ((each.waiter, each.member) for each in self._branches if through(each)))
 
     def count(self, through: Callable[[Branch], bool] = lambda _: True) -> Steps[Counted]:
-        """Counts the members of those waiters."""
+        """Counts the members of the jobs that `waiters(through)` returns."""
         if (ids := frozenset(self.waiters(through))) not in self._known:
             self._known[ids] = yield from (
                 self._store.states_of_all(sorted(ids), self._named)
