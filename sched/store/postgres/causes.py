@@ -24,4 +24,4 @@ CAUSE = _cause()
 """The cause of a dead run, as `rota.sched.model.dead.cause_of` returns it."""
 _NUMBERED = f"coalesce(nullif(regexp_replace({_words(dead.KEPT)}, '[^ ]*[0-9][^ ]*', '#', 'g'), ''), '#')"
 HAS_CAUSE = f"({_NUMBERED} = %(cause)s or {CAUSE} = replace(%(cause)s, '{dead.EXACT}', ''))"
-"""The condition of the filter `cause`, as `rota.sched.model.dead.has_cause` has it."""
+"""The condition of the filter `cause`. It mirrors `rota.sched.model.dead.has_cause`."""

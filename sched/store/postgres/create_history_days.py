@@ -21,7 +21,8 @@ AHEAD = 8
 _STORAGE = "autovacuum_freeze_min_age = 0, autovacuum_vacuum_insert_threshold = 10000"
 
 # The lock makes concurrent callers wait. They then find the table.
-# A detached table whose day is needed again gets another name. If it were attached, retention would drop it.
+# If an operator has detached the table of a day that is needed again, the table is renamed. Attaching it again would
+# let retention drop it.
 _MAKE = """
 do $make$ begin
   lock table only rota.history in share update exclusive mode;
@@ -52,7 +53,10 @@ where c.relnamespace = 'rota'::regnamespace and c.relkind = 'r' and c.relname ~ 
 """All daily tables `c`. `i` is null for tables that are detached from history."""
 
 ATTACHED = "i.inhdetachpending is false"
-"""Whether a table is part of history, and nobody has begun to detach it. Rota detaches none, so all others are there to be kept."""
+"""SQL that is true if a table is part of history, and no detach of it has begun.
+
+Rota never detaches a table. So an operator has detached any other table, in order to keep it.
+"""
 
 DAY = "right(c.relname, 8)"
 """The day of a table as YYYYMMDD."""

@@ -1,4 +1,4 @@
-"""The conditions of the one filter (`sched/model/filters.py`), for lists, redrives and discards."""
+"""SQL conditions for the filter that lists, redrives and discards share (`sched/model/filters.py`)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ ERRORS = f"concat(reason, ' ', {ERROR_TEXTS})"
 
 
 def mentions(errors: str = ERRORS) -> str:
-    """The condition of the filter `error`, as `rota.sched.model.dead.mentions` has it. It reads the errors twice only if it must."""
+    """The condition of the filter `error`, which mirrors `rota.sched.model.dead.mentions`.
+
+    It searches a second time only if JSON escapes change the search text.
+    """
     found = f"strpos(lower({errors}), lower(%(error)s)) > 0"
     return f"({found} or %(escaped)s <> %(error)s::text and strpos(lower({errors}), lower(%(escaped)s)) > 0)"
 

@@ -76,7 +76,7 @@ def sparse(values: Sequence[object]) -> list[object] | None:
 REMEMBER = f"""insert into rota.former_name (name, job_id, until)
   select name, id, clock_timestamp() + interval '{FORMER_SECONDS} s' from gone where name is not null
   on conflict (name) do update set job_id = excluded.job_id, until = excluded.until"""
-"""Keeps the names of the deleted jobs in `gone`, so that people can still find them."""
+"""Stores the names of the jobs in the CTE `gone`, which were just deleted, so that people can still find them by name."""
 
 LIVE_MEMBER = """me as materialized (
   select id from rota.member where id = %(member)s and state = 'live' for key share
@@ -99,7 +99,10 @@ JOB_TO_HISTORY = columns(INHERITED_BY_HISTORY)
 
 
 def whole_policy(of: str, *, job: bool = False) -> str:
-    """SQL for `rota.sched.model.policy.from_columns`. A trigger of the table `job` does what `to_columns` does."""
+    """SQL for a row's policy, including the entries that are stored in columns of their own.
+
+    It mirrors `rota.sched.model.policy.from_columns`. A trigger on the table `job` does the reverse, like `to_columns`.
+    """
     ties = {name: f"{of}.{column}" for name, column in TIES.items() if job or column in INHERITED}
     pairs = ", ".join(f"'{name}', {value}" for name, value in ties.items())
     return f"""case when num_nonnulls({", ".join(ties.values())}) = 0 then {of}.policy
@@ -114,7 +117,11 @@ CANCELLED_PAST = columns(
     PAST.split(", "),
     **{at: f"case when claimed_at = retry_at then begun_at else {at} end" for at in ("due_at", "claimed_at")},
 )
-"""Their values for a run that is cancelled. One that is asleep has its wake in these two columns, which will never come."""
+"""The values of PAST for a cancelled run.
+
+A sleeping run has its future wake-up time in `due_at` and `claimed_at`. It will never wake, so history gets `begun_at`
+instead.
+"""
 
 DEAD_COLUMNS = ("job_id", "scheduled_for", *INHERITED, *_ATTEMPTS, "part", "catchup", "missed", "limits")
 DEAD = columns(DEAD_COLUMNS)
@@ -151,13 +158,16 @@ def state_that(belongs: Callable[[State], bool]) -> str:
 IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 
 SHOWN_STATE = f"case when claimed_at = retry_at then '{SLEEPING}' else state end"
-"""SQL for the state of a live run in lists."""
+"""SQL for the state of a live run in lists.
+
+A sleeping run is stored as `retrying`, with `claimed_at` equal to `retry_at`.
+"""
 
 HELD = "timestamptz '9999-12-31 00:00+00'"
 """The `ready_at` of a held run, which waits until its limits have room."""
 
 BEHIND = f"timestamptz '{order.BEHIND}'"
-"""The due time of a job that waits for its turn, and the `ready_at` of a run that does."""
+"""The due time of a job that waits behind others of its order key, and the `ready_at` of a run that does."""
 
 CANCELLED_FOR = (
     "(select c.reason from rota.cancelled_run c where c.job_id = {0}.job_id and c.scheduled_for = {0}.scheduled_for)"
@@ -165,12 +175,15 @@ CANCELLED_FOR = (
 """SQL for the reason of a cancel that has come during an attempt of a run. Null if there was none."""
 
 IS_SPOILED = f"""coalesce(errors @> '[{{"{SPOILED}": true}}]', false)"""
-"""SQL for `Run.spoiled`."""
+"""SQL for `Run.spoiled`: the handler failed after its `ctx.transaction()` had committed."""
 
 DURABLE = (
     "(select current_setting('synchronous_commit') <> 'off' or set_config('synchronous_commit', 'on', true) = 'on')"
 )
-"""A condition that is true, and makes the transaction outlast a crash of Postgres. Handlers end runs with the user's settings."""
+"""A condition that is always true, and turns `synchronous_commit` on if it is off.
+
+A handler's transaction ends its run under the user's settings, and that end has to survive a crash of Postgres.
+"""
 
 NO_OWN_RUN = "not exists (select from rota.run r where r.job_id = j.id and r.backfill is null)"
 """SQL that is true if schedule `j` has no live runs, except backfilled ones."""
@@ -195,7 +208,7 @@ def stored_key(text: str) -> str:
 
 
 def _keyed_by(run: str) -> str:
-    """SQL for the columns of limit `l` that decide about the key of a run or job."""
+    """SQL for the columns of limit `l` that determine the key of a run or job: the name of the argument, and its default."""
     own = f"l.code -> 'keyed' -> {run}.handler"
     return f"l.name, coalesce({own} ->> 'key', l.key) as argument, {own} ->> 'default' as fallback"
 
@@ -233,7 +246,7 @@ def tenant_limit(run: str) -> str:
 
 
 def gates(run: str, job_id: str, alone: str, *, batch: bool = False) -> str:
-    """SQL for the limits that a run has to pass, in the form of `rota.sched.model.limits.gates.gates`.
+    """SQL for the *gates* of a run: its queue, and each of its limits with its key, as in `rota.sched.model.limits.gates.gates`.
 
     alone: whether the runs of its job must not overlap.
     batch: the statement has `kinds`.
@@ -257,7 +270,8 @@ ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"
 def alone(run: str) -> str:
     """SQL that is true if a run must not overlap others of its job. `run` has its job as `id`.
 
-    Once a schedule has ended, only its runs know that they take turns. A dead one keeps its gates for that.
+    Once a schedule has ended, its overlap policy is gone, and only the gates of its runs show it. A dead run keeps its
+    gates for that reason.
     """
     from rota.sched.model.limits.gates import JOB
 
@@ -290,7 +304,7 @@ NEEDS_NOTE = "!needs "
 """The prefix of a notification about new members. The ids of their waiters follow."""
 
 UNFINISHED = f"(h.result = '{NO_RESULT}' or h.goes_on)"
-"""SQL that is true for row `h` of history if a handler's transaction has written it, and the handler's end has not followed."""
+"""SQL that is true if a handler's transaction has written row `h` of history, and the handler's own end is not stored yet."""
 RESULT_MAY_COME = "(select m.state from rota.member m where m.id = owner) = 'live'"
 """SQL that is true for a row of history to which its worker can still add the result."""
 
@@ -307,8 +321,9 @@ def sleeps_past(at: str) -> str:
 def late(at: str, condition: str) -> str:
     """SQL for the payload of a wake-up notification about something that is due `at`.
 
-    If `condition` holds, claims may have passed it already. The payload then has the time, and schedulers read again from
-    there. The time is in whole seconds, because Postgres merges equal notifications of one transaction.
+    Claims read forward in time. If `condition` holds, they may already be past `at`. The payload is then that time, and
+    schedulers read again from there. The time is in whole seconds, because Postgres merges equal notifications of one
+    transaction.
     """
     return f"case when {condition} then floor(extract(epoch from {at}))::bigint::text else '' end"
 
@@ -329,10 +344,13 @@ OF_HANDLER = """(%(handler)s::text is null or handler = %(handler)s or (
 
 ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
     and claimed_at <= (select clock_timestamp()) and ready_at is distinct from {HELD}"""
-"""Selects runs from the low watermark on, below which no run is alive (sched/store/postgres/upkeep/sweep.py). Leaves out held runs,
-and those whose claim lies ahead: they sleep, or a redrive with a rate starts them later.
+"""Selects the live runs that were claimed between the sweep's low watermark and now (sched/store/postgres/upkeep/sweep.py).
 
-A scan along the index run_claimed then skips the entries of ended runs, which an old snapshot keeps from being vacuumed.
+No live run was claimed before that watermark. A scan of the index run_claimed thus skips the entries of ended runs,
+which an old snapshot keeps from being vacuumed.
+
+The condition leaves out held runs, and runs whose `claimed_at` is in the future: they sleep, or a redrive with a rate
+starts them later.
 """
 
 
@@ -358,4 +376,7 @@ the instant between that check and the write does hold up the batch, at most unt
 """
 
 SAME_JOB = "j.id >= x.id and j.id <= x.id"
-"""Matches job `j` with the id in `x`, in the same form. With `=`, a new store claimed its first 20,000 jobs at 350/s."""
+"""Matches job `j` with the id in `x`, in a form that forces a lookup by primary key, as in `same_run`.
+
+With `=`, a new store claimed its first 20,000 jobs at 350/s.
+"""

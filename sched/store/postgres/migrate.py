@@ -23,13 +23,16 @@ TRIES = 30
 """A migration gives up after this many tries to lock its tables."""
 
 PAUSE_SECONDS = 1.5
-"""The time between two tries, in which members catch up."""
+"""The time between two tries, in which schedulers and workers can do the work that the locks have delayed."""
 
 _LIVE = """
 select kind, host, pid, version from rota.member m
 where state = 'live' and beat_at > clock_timestamp() - make_interval(secs => coalesce(to_jsonb(m) ->> 'lease_s', '15')::float8) order by id
 """
-"""The earliest schemas have no column for the lease."""
+"""The members whose lease has not ended.
+
+It reads `lease_s` through JSON, because the earliest schemas lack that column.
+"""
 
 
 def upgrade(url: str) -> str:
@@ -60,10 +63,10 @@ def _upgrade(connection: sa.Connection) -> str:
         begin_lent(connection, driver)
     exists = connection.scalar(sa.text("select to_regclass('rota.migration')"))
     version = connection.scalar(sa.text(versions.VERSION)) if exists else None
-    if version and version > versions.LATEST:  # the deployment went back to this release
+    if version and version > versions.LATEST:  # the deployment was rolled back to this release
         versions.require(version)
         return str(version)
-    if version and version < versions.STOP:  # one that joins after this check is declared dead, and cannot join again
+    if version and version < versions.STOP:  # a member that joins after this check is declared dead, and cannot rejoin
         refuse_if_live(connection.execute(sa.text(_LIVE)).all())
     config = _config()
     config.attributes["connection"] = connection

@@ -2,10 +2,14 @@
 -- migration (docs/contributing/compatibility.md), and then repeat the change here. tests/store/test_schema.py compares the two.
 --
 -- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. A column that they share has its
--- comment only where it first appears. A job id and a `scheduled_for` identify a run. A *block* is a handler's `ctx.transaction()`.
+-- comment only where it first appears. A job id and a `scheduled_for` identify a run.
 --
--- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; the broker; mailboxes and starts;
--- events; on dead; needs; order keys; waiting clients; submits from SQL; older programs; first rows.
+-- A *tick* is one of the times for which a job is scheduled. A *block* is a handler's `ctx.transaction()`. A *member*
+-- is a scheduler or worker, except under NEEDS and in `job`, where it is a job that another job waits for.
+--
+-- Contents: jobs and runs; keys, pauses, limits and rights; what workers announce; members and upkeep; the broker;
+-- mailboxes and starts; events; logs; on dead; needs; order keys; waiting clients; waking the schedulers; submits from
+-- SQL; steps and signals; older programs; first rows.
 
 create schema rota;
 
@@ -18,28 +22,31 @@ create sequence rota.number cache 1;        -- for dispatch numbers, fences and 
 -- are vacuumed early and without pauses.
 create table rota.job (
   id uuid primary key,
-  part smallint not null,                   -- the last byte of id & 63; schedulers share the parts among them
+  part smallint not null,                   -- the partition: the last byte of id & 63; schedulers divide the partitions among them
   name text,
   request text,                             -- a hash of the request, for jobs with a name
   -- What runs.
   queue text not null,
   handler text not null,
   args jsonb not null,
-  policy jsonb,                             -- its own retry, timeout, expires and expect; and the meta and trace of its submit
+  policy jsonb,                             -- the job's own retry, timeout, expires and expect; and the meta and trace of its submit
   tenant text,
   submitter text,                           -- the AMQP user; empty for a message without user_id, null for other submits
-  order_key text,                           -- its line in the table `order_place`
-  -- What it is tied to.
+  order_key text,                           -- jobs with the same order key run one at a time; see the table `order_place`
+  -- Its ties to an app and to other jobs.
   app text,                                 -- the app whose code declares the schedule; `rota apply` changes only these
-  needs text,                               -- success or end, while it waits for that of its members in the table `need`
-  predecessor uuid,                         -- the running job that it has replaced; it does not begin before that has ended
-  reported_death text,                      -- the dead run whose on_dead has caused it; its own death calls on_dead only once that has succeeded
-  reported_handler text,                    -- the handler of that run; a later run of it gives its jobs itself as reported_death
+  needs text,                               -- while it waits for the jobs in the table `need`: whether it needs their `success` or `end`
+  predecessor uuid,                         -- the running job that this job has replaced, and whose end it waits for
+  -- The dead run whose on_dead has caused this job. If this job dies, too, on_dead is called only if that run has
+  -- succeeded since.
+  reported_death text,
+  -- That run's handler. If this job runs it, too, the jobs that it submits get its own run as reported_death.
+  reported_handler text,
   -- When it runs.
   schedule jsonb,                           -- null for one-off jobs
   scheduled_for timestamptz not null,       -- the nominal time of the next run
   next_run_at timestamptz not null,         -- when that run is due (jitter moves it); 9999-12-30 while the job waits for others,
-                                            -- and 9999-12-29 while it waits for its turn
+                                            -- and 9999-12-29 while it waits behind other jobs of its order key
   runs_left integer,                        -- ticks that may still become runs; null for any number
   missed integer default 0,                 -- ticks skipped since the last one that became a run; null if too many to count
   held boolean not null default false,      -- the schedule waits for the end of one of its runs
@@ -51,7 +58,7 @@ create table rota.job (
   changes jsonb,                            -- an array, the latest last: what was done, when, by whom, and why
   paused boolean not null default false,
   paused_by text,                           -- null if a scheduler paused it, and not a user
-  members_paused boolean,                   -- while it is paused: its members are, too, and so are those that are added
+  members_paused boolean,                   -- its members are paused with it, including those that are added during the pause
   paused_reason text,
   paused_at timestamptz,
   -- The checks refuse rows, written by hand, that would make a whole claim fail.
@@ -70,8 +77,10 @@ create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
 create unique index job_name on rota.job (name) where name is not null;
 
--- Clients of every release send these facts as a part of the policy. sched/model/policy.py has the same rule in `to_columns`.
--- An older client's pause turns a held run into a job without them. A stable function still sees that run.
+-- Moves a job's ties, such as `app` and `needs`, from the policy to their own columns. Clients of every release send
+-- them as a part of the policy. sched/model/policy.py has the same rule in `to_columns`.
+-- When an older client pauses a held run, it turns the run into a job without the ties. The function copies them from
+-- the deleted run, which it still sees because it is `stable`.
 create function rota.move_ties() returns trigger language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
 begin
   if tg_op = 'INSERT' and new.changes is not null then
@@ -118,13 +127,13 @@ create table rota.run (
   expires_at timestamptz,                   -- too late to begin from then on; null for no limit
   catchup boolean not null default false,   -- whether it was claimed late
   missed integer default 0,                 -- ticks skipped between the previous run and this one
-  limits text collate "C",                  -- a JSON array: the queue ("" while the run is paused), and each limit with its key; job:ID
-                                            -- is open while that job has no run under way. It is text,
-                                            -- so that an index orders equal ones together, and finds them by their start
-  paced boolean not null default false,     -- one of them had a rate at the admission, so the begin has to count its start
+  limits text collate "C",                  -- the run's gates, as a JSON array: the queue ("" while the run is paused), and each limit
+                                            -- with the run's key. The gate job:ID is open while that job has no run under way.
+                                            -- It is text, so that an index groups equal values, and finds them by prefix
+  paced boolean not null default false,     -- one of its limits had a rate when it was published, so its begin has to record the start
   -- The message.
   ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held;
-                                            -- 9999-12-29 while it waits for its turn after a redrive; null if it needs none
+                                            -- 9999-12-29 while it waits behind its order key after a redrive; null if it needs none
   dispatch bigint not null,                 -- the number in the run's one valid message
   scheduler bigint,                         -- the member that gave this number
   dispatched_at timestamptz,                -- when the run got a later number; the first one dates from claimed_at
@@ -138,7 +147,7 @@ create table rota.run (
   losses smallint not null default 0,       -- workers lost since the claim or redrive
   errors jsonb,                             -- an array, one entry for each failed or interrupted attempt
   retry_at timestamptz,
-  checkpoint jsonb,                         -- the latest one of its attempts; without one, the table `run_checkpoint` counts
+  checkpoint jsonb,                         -- the latest checkpoint of its attempts; if null, the table `run_checkpoint` may have one
   progress jsonb,                           -- unused, but older clients select it; see the table `run_progress`
   -- What users did to it.
   cancel_requested boolean not null default false,
@@ -170,7 +179,7 @@ create index run_slots on rota.run (limits) where limits is not null and ready_a
 create index run_held on rota.run (limits, due_at) where ready_at = '9999-12-31 00:00+00';
 create index run_held_until on rota.run (expires_at) where ready_at = '9999-12-31 00:00+00' and expires_at is not null;
 
--- One partition for each day. Only a handler that ends after its block changes its row.
+-- One partition for each day. A row changes only when a handler ends after its block has completed the run.
 -- create_history_days.py creates the days, and upkeep/drop_old_history.py drops them.
 create table rota.history (
   job_id uuid not null,
@@ -231,7 +240,7 @@ create table rota.dead (
   errors jsonb,
   lineage jsonb,
   backfill text,
-  limits text collate "C",                  -- they say whether it may overlap others, also after its schedule has ended
+  limits text collate "C",                  -- shows whether the run may overlap others, even after its schedule has ended
   primary key (job_id, scheduled_for)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index dead_queue on rota.dead (queue, died_at);
@@ -243,8 +252,8 @@ create table rota.run_checkpoint (          -- the latest checkpoint that a bloc
   primary key (job_id, scheduled_for)
 );
 
--- The latest report of an attempt, until housekeeping finds that it has ended.
--- An update of `run` would make the handler's REPEATABLE READ transaction fail.
+-- The latest progress report of an attempt, until housekeeping finds that the attempt has ended.
+-- It is not in `run`, because an update there would make the handler's REPEATABLE READ transaction fail.
 create table rota.run_progress (
   fence bigint primary key,
   job_id uuid not null,
@@ -252,7 +261,7 @@ create table rota.run_progress (
 );
 
 
--- WHAT DECIDES ABOUT THEM
+-- KEYS, PAUSES, LIMITS AND RIGHTS
 
 create table rota.key (                     -- idempotency keys
   scope text not null,                      -- the AMQP sender whose message id is the key; empty for a key that a user has given
@@ -276,19 +285,19 @@ create table rota.applied_schedule (        -- what `rota apply` remembers of a 
 );
 
 create table rota.replaced_job (            -- jobs that `on_conflict="replace"` has replaced while they ran or were dead
-  job_id uuid primary key,                  -- it gets no further attempt
+  job_id uuid primary key,                  -- this job gets no further attempt
   replacement uuid not null
 );
 
 create table rota.cancelled_run (           -- runs that were cancelled during an attempt; they get no further one
-  job_id uuid not null,                     -- an update of `run` would hold up that attempt, or make its transaction fail
+  job_id uuid not null,                     -- not in `run`: an update there would block that attempt, or make its transaction fail
   scheduled_for timestamptz not null,
   reason text not null,
   primary key (job_id, scheduled_for)
 );
 
-create table rota.paused_run (              -- runs that were paused when their job had no row; their next start holds them
-  job_id uuid not null,                     -- it is apart from `run` for the same reason as `cancelled_run`
+create table rota.paused_run (              -- runs that were paused after their job had left `job`; they are held instead of starting again
+  job_id uuid not null,                     -- not in `run`, for the same reason as `cancelled_run`
   scheduled_for timestamptz not null,
   paused_by text not null,
   paused_at timestamptz not null,
@@ -324,13 +333,13 @@ create table rota.queue (
 create table rota.limits (
   name text primary key,                    -- the name of a limit in the code, queue:NAME or tenant:NAME
   handlers text[] not null default '{}',
-  key text,                                 -- the name of the argument by which it counts, or the word tenant
+  key text,                                 -- the argument whose value is a run's key in this limit, or the word tenant
   code jsonb not null default '{}',         -- the rules from the code
   own jsonb not null default '{}',          -- the rules that users have set, which override them
-  state jsonb not null default '{}'         -- its pause, its breaker, and whose turn is next
+  state jsonb not null default '{}'         -- its pause, its circuit breaker, and which key is served next
 ) with (fillfactor = 50);
 
-create table rota.latest_start (            -- the latest real start under each rate; sched/model/limits/pace.py has the rule
+create table rota.latest_start (            -- when a run last began under each rate limit; sched/model/limits/pace.py has the rule
   scope text primary key,                   -- a hash of the limit's name, with or without a key
   began timestamptz not null,
   matters timestamptz not null              -- housekeeping deletes the row after this time
@@ -340,7 +349,7 @@ create table rota.regating (                -- one row while schedulers apply a 
   only_row boolean primary key default true constraint regating_once check (only_row),
   after_job uuid,                           -- with after_tick, the last run that they have seen
   after_tick timestamptz,
-  again boolean not null                    -- another pass has to follow
+  again boolean not null                    -- another pass over the held runs has to follow
 );
 
 create table rota.access (                  -- the rights of AMQP users
@@ -404,16 +413,17 @@ create table rota.member (                  -- schedulers and workers
 create index member_live on rota.member (id) where state = 'live';
 create index member_ended on rota.member (ended_at) where state <> 'live';
 
-create table rota.duty (                    -- work for one scheduler at a time; the lock on the row is the lease.
-                                            -- Handlers that add stored jobs as members update the row `edges`, one after the other
+create table rota.duty (                    -- work for one scheduler at a time, which locks the row meanwhile.
+                                            -- Handlers that add existing jobs to a batch take turns by updating the row `edges`
   name text primary key,
   ran_at timestamptz not null default to_timestamp(0),
   told jsonb,                               -- the results of its last round
   low timestamptz,                          -- only for recovery: no live run was claimed earlier, so sweeps read from here
-  looked_at timestamptz                     -- how far the next low may move, once
+  looked_at timestamptz                     -- only for recovery: when a sweep last scanned the runs; null makes the next sweep scan
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
 
--- The store's id, in one row. Members compare it with the mark on the broker.
+-- The store's id, in one row. Members compare it with the id that is recorded in the broker, so that two stores cannot
+-- share one.
 create table rota.store (id uuid not null default gen_random_uuid());
 alter table rota.store replica identity full;
 create unique index store_once on rota.store ((true));
@@ -427,7 +437,7 @@ create table rota.migration (version_num varchar(32) not null constraint migrati
 create table rota.broker_in_use (           -- one row: the broker that all members use
   only_row boolean primary key default true constraint broker_once check (only_row),
   name text not null,
-  since bigint not null default 0           -- the message of a lower dispatch number is in a former broker
+  since bigint not null default 0           -- messages with a lower dispatch number were sent to a former broker
 );
 
 -- The other three tables are empty unless that broker is the store itself (sched/broker/postgres).
@@ -435,7 +445,7 @@ create table rota.broker_queue (name text primary key);
 
 create table rota.broker_message (
   id bigint generated always as identity primary key,
-  queue text not null,                      -- the broker's name, such as rota.q.mail
+  queue text not null,                      -- the queue's name in the broker, such as rota.q.mail
   redelivered boolean not null default false,
   visible_at timestamptz not null,          -- no consumer takes it earlier
   holder uuid,                              -- the consumer that has taken it
@@ -451,7 +461,7 @@ create table rota.broker_consumer (
   until timestamptz not null,               -- the end of its lease
   queues text[] not null default '{}',
   room jsonb not null default '{}',         -- its priority in each queue from which it would take a message now
-  spare text[] not null default '{}'        -- the queues in which it has room for several
+  spare text[] not null default '{}'        -- the queues from which it would take several messages now
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
 
 
@@ -459,7 +469,7 @@ create table rota.broker_consumer (
 
 create table rota.mailbox_lease (           -- one row for each mailbox; sched/store/common/mailboxes.py has the rules
   name text primary key,
-  lease uuid not null unique default gen_random_uuid(),  -- changes if the mailbox is kept again after its end
+  lease uuid not null unique default gen_random_uuid(),  -- a random id; changes if the mailbox is created again after it has expired
   until timestamptz not null
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
 
@@ -480,7 +490,7 @@ create table rota.mailbox_letter (
         toast.autovacuum_vacuum_cost_delay = 0);
 
 create table rota.run_start (               -- the latest attempt whose code has started, until housekeeping finds that the run has ended
-  job_id uuid not null,                     -- it is apart from `run` for the same reason as `cancelled_run`
+  job_id uuid not null,                     -- not in `run`, for the same reason as `cancelled_run`
   scheduled_for timestamptz not null,
   attempt integer not null,
   primary key (job_id, scheduled_for)
@@ -548,7 +558,8 @@ create trigger "run.dead" after insert or update of fence on rota.dead for each 
 
 -- LOGS
 
--- Makes room among a run's errors for one that has a log. sched/model/attempts.py has the same rule.
+-- Drops the logs of all errors but the first and the last, before an error with a log is added. sched/model/attempts.py
+-- has the same rule.
 create function rota.with_few_logs(errors jsonb) returns jsonb language plpgsql immutable parallel safe as $$
 begin
   for n in 1 .. coalesce(jsonb_array_length(errors), 0) - 2 loop
@@ -628,8 +639,8 @@ create table rota.need (                    -- one row for each waiting job and 
   outcome text,                             -- null until a scheduler has seen the member end
   reason text,                              -- this and the result are copies, because the waiter can outlast the member's history
   result jsonb,
-  checked_at timestamptz,                   -- only in place 0: when housekeeping last found the waiter
-  own boolean,                              -- the member was stored for this waiter, without a key; a replacement cancels it, too
+  checked_at timestamptz,                   -- only in place 0: when housekeeping last confirmed that the waiter exists
+  own boolean,                              -- the member was stored only for this waiter, so replacing the waiter cancels it
   leaf boolean,                             -- the member is known to have no members, so a count need not look for them
   primary key (waiter, place, member)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
@@ -674,7 +685,7 @@ create table rota.order_place (             -- one row for each job with an orde
 create index order_place_line on rota.order_place (order_key, position, job_id);
 create index order_place_died on rota.order_place (order_key) where died;
 
-create table rota.order_note (              -- the lines that have changed; a scheduler makes their first jobs due
+create table rota.order_note (              -- order keys whose line has changed; a scheduler makes their first jobs due
   order_key text collate "C" not null,
   due_at timestamptz not null default clock_timestamp()
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0, vacuum_truncate = false);
@@ -715,7 +726,7 @@ when (new.order_key is not null and not new.goes_on) execute function rota.end_i
 create trigger leave_line after insert or update of fence on rota.dead for each row
 when (new.order_key is not null) execute function rota.end_in_line('dead');
 
--- Older clients would drop the order key of a dead run, and run it out of turn.
+-- Refuses a redrive by an older client, which would drop the run's order key, and so run it out of order.
 create function rota.check_order() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
   if exists (select from rota.run where job_id = old.job_id and order_key is null) then
@@ -731,7 +742,8 @@ create trigger check_order after delete on rota.dead for each row when (old.orde
 
 -- WAITING CLIENTS
 
--- A client that waits for a job holds a shared advisory lock for it (connections/watch_ends.py). The end of any other job only tests that lock.
+-- Notifies clients that wait for the end of a job. Such a client holds a shared advisory lock for the job
+-- (connections/watch_ends.py). For any other job, the trigger only tests that lock, and sends no NOTIFY.
 create function rota.tell_end() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
   perform pg_notify('rota_' || new.job_id, '');
@@ -752,8 +764,8 @@ execute function rota.tell_end();
 
 -- NOTIFY holds one lock of the server until the commit is durable, and forbids PREPARE TRANSACTION. So statements that may run in a
 -- user's transaction call notify_at_commit, and a deferred trigger decides at the commit (docs/decisions/0018).
-create unlogged table rota.notice (         -- always empty: its rows only start the trigger
-  note text not null,                       -- a notification for the schedulers. A number is the second in which a job is due
+create unlogged table rota.notice (         -- always empty: rows are inserted only to fire the trigger
+  note text not null,                       -- a notification for the schedulers; a number is the Unix time at which a job is due
   delays integer not null                   -- how often SET CONSTRAINTS has fired the trigger too early
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0, vacuum_truncate = false);
 
@@ -949,7 +961,7 @@ create table rota.step (                    -- the stored results of a run's ste
   until timestamptz,                        -- the end of a wait; 9999-12-01 without a timeout
   signals text[],                           -- the signals that end a wait earlier; empty for a sleep
   signal_name text,                         -- the one that has ended it
-  checked_at timestamptz not null default clock_timestamp(),  -- housekeeping looks for its run once this is older than the history
+  checked_at timestamptz not null default clock_timestamp(),  -- once this is older than history is kept, housekeeping checks for the run
   primary key (job_id, scheduled_for, step_name)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index step_checked on rota.step (checked_at);
@@ -957,7 +969,7 @@ create index step_waiting on rota.step (job_id, scheduled_for) where ended_at is
 
 create table rota.signal (
   job_id uuid not null,
-  key text not null,                        -- the sender's, or else a random one
+  key text not null,                        -- an idempotency key from the sender, or else a random one
   scheduled_for timestamptz,                -- the run that gets it; null for the only run of its job
   signal_name text not null,
   value jsonb not null,
@@ -969,8 +981,9 @@ create table rota.signal (
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index signal_checked on rota.signal (checked_at);
 
--- This runs at the commit, so a sender's open transaction holds up no run. It locks the job wherever that is. Otherwise the run could
--- look for the signal and fall asleep before the commit is visible.
+-- Wakes the run that waits for a signal. This runs at the commit, so a sender's open transaction blocks no run. It
+-- locks the job's rows in `job`, `dead` and `run`. Otherwise the run could check for the signal and go to sleep before
+-- the commit is visible.
 create function rota.wake_for_signal() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 declare
   moment timestamptz;
@@ -994,7 +1007,8 @@ revoke execute on function rota.wake_for_signal from public;
 create constraint trigger wake_for_signal after insert on rota.signal deferrable initially deferred
 for each row execute function rota.wake_for_signal();
 
--- Returns a `Verdict` of sched/model/steps.py. One statement reads all places of the job, because it moves between them.
+-- Stores a signal, and returns a `Verdict` of sched/model/steps.py. One statement reads all tables, because a job moves
+-- between them.
 create function rota.add_signal(job uuid, tick timestamptz, name text, given jsonb, own_key text, sender text) returns text
 language plpgsql as $$
 declare
@@ -1063,7 +1077,8 @@ grant execute on function rota.add_signal, rota.signal to public;
 
 -- OLDER PROGRAMS
 
--- These refuse the members, and the requests of clients, that would store a fact in its former place (docs/guides/upgrading.md).
+-- These checks refuse older members and clients, which would store data where an earlier schema kept it
+-- (docs/guides/upgrading.md).
 alter table rota.member add constraint upgrade_this_member check (state <> 'live' or version !~ '^0[.][0-3][.]');
 alter table rota.key add constraint upgrade_this_client check (
   scope not in ('committed checkpoints', 'former names', 'declared schedules', 'replaced jobs', 'pass over held runs')
@@ -1072,7 +1087,8 @@ alter table rota.run add constraint upgrade_this_client check (
   not (errors -> 0 ? 'backfill' or errors -> -1 @> '{"type": "Paused", "interruption": true}')
   and (paused_by is null or starts_with(limits, '["",')));
 
--- Older clients would drop the backfill and the ties of a dead run, and repeat one that has taken effect.
+-- Refuses a redrive by an older client, if it would drop the run's `backfill`, `predecessor` or `reported_death`, or
+-- would repeat a run whose block has committed.
 create function rota.check_redrive() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
   if exists (select from rota.run where job_id = old.job_id and scheduled_for = old.scheduled_for
@@ -1090,7 +1106,8 @@ create trigger check_redrive after delete on rota.dead for each row
 when (num_nonnulls(old.backfill, old.predecessor, old.reported_death) > 0 or old.errors @> '[{"after_commit": true}]')
 execute function rota.check_redrive();
 
--- Only older clients free a key with this time. They would not see its runner, and start the new job beside it.
+-- Refuses a replace by an older client, which is recognized by `until = '-infinity'`. Such a client does not read
+-- `key_runner`, and would start the new job while the replaced one still runs.
 create function rota.keep_runner() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
   if exists (select from rota.key_runner k join rota.run r on r.job_id = k.job_id where k.scope = new.scope and k.key = new.key) then

@@ -306,7 +306,7 @@ class PostgresStore(Base):
         self.schedulers = {}
         scheme, _, rest = url.partition("://")
         try:
-            split_url(url)  # first, so that no message takes a piece of a password for an option
+            split_url(url)  # first, so that no error message quotes part of a password as an option
             self.url = for_libpq(f"postgresql://{rest}")
             self._hosts = _hosts(url, self.url)
         except ValueError as error:
@@ -371,7 +371,11 @@ class PostgresStore(Base):
         return await run_on_async(connection, txn, self.masked_url)
 
     def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
-        """The change commits later, so it creates a new queue apart, and always tells the schedulers from which time to read."""
+        """Like `change`, for a caller's transaction that commits later.
+
+        An update creates a new queue on a separate connection. At the commit, it notifies the schedulers of the due
+        time from which to read.
+        """
         from rota.sched.model.edits import Update  # noqa: PLC0415 - a submit does not need it
         from rota.sched.store.postgres.jobs.changes import wake_at_commit  # noqa: PLC0415 - a submit does not need it
 
@@ -389,7 +393,10 @@ class PostgresStore(Base):
         return txn.with_steps(own_steps)
 
     def _add_day(self, cause: BaseException | None, error: Exception) -> None:
-        """Creates the day of history that a statement on a borrowed connection has missed. Raises `error` if it had another cause."""
+        """Creates today's table of history, if its absence made a statement on a caller's connection fail.
+
+        Otherwise raises `error`.
+        """
         if not day_is_missing(cause):
             raise error
         apart(self, make_history())
@@ -472,10 +479,13 @@ class PostgresStore(Base):
 
 
 def _rows(connection: sa.Connection) -> PlainRows:
-    """Rota's cursor on a connection of an engine. It stays with the connection, because it keeps its converters of values."""
+    """Rota's cursor on a connection of an engine.
+
+    It is cached with the connection, so that it keeps its type converters.
+    """
     pooled_one: Any = connection.connection
     rows: PlainRows | None = pooled_one.info.get(PlainRows)
-    if rows is None or pooled_one.driver_connection.pgconn.pipeline_status:  # a new one refuses that mode
+    if rows is None or pooled_one.driver_connection.pgconn.pipeline_status:  # a new cursor refuses pipeline mode
         rows = pooled_one.info[PlainRows] = PlainRows(pooled_one.driver_connection)
     return rows
 

@@ -17,7 +17,7 @@ REQUIRED = "0505"
 """The last migration without which this code fails."""
 
 STOP = "0403"
-"""The last migration that no earlier member can work with."""
+"""The last migration that needs a stop, because members of earlier releases cannot work with it."""
 
 VERSION = "select version_num from rota.migration"
 

@@ -1,4 +1,4 @@
-"""Access rights of AMQP users: the table `access`, and the condition that statements on jobs and runs share.
+"""Access rights of AMQP users: the table `access`, and the SQL condition that checks a right on a job or run.
 
 The condition is part of each statement that changes a row, so revoking a right takes effect with the next statement. To a
 sender without the right, a row looks missing: the response is the same as for an unknown id.

@@ -1,8 +1,14 @@
-"""Held runs. `rota.sched.model.limits.admission` decides which of them start.
+"""Admission: starts *held* runs, which wait until their limits have room.
 
-A held run has no message and takes no slot. Its row is found by the index run_held, however many others there are. One transaction at
-a time starts held runs or changes limits: it locks the row `turns` of `rota.duty`, and only then reads which slots are free. With the
-older snapshot of a single statement, two schedulers could give away the same slot.
+`rota.sched.model.limits.admission` decides which.
+
+A held run has no message and takes no slot of a limit. Its *gates* are its queue and its limits, each with the run's
+key, as JSON text in the column `limits`. Held runs with equal gates form a *group*. The index run_held finds a group,
+however many other runs are held.
+
+Only one transaction at a time starts held runs or changes limits. It locks the row `turns` of `rota.duty`, and only
+then reads which slots are free. If one statement did both, its snapshot would be older than the lock, and two
+schedulers could give away the same slot.
 """
 
 from __future__ import annotations
@@ -57,7 +63,10 @@ where x.held > 0
 
 
 def _first_group(condition: str) -> str:
-    """SQL for the gates of the first group that meets a condition. For `min`, the planner has read all held runs."""
+    """SQL for the gates of the first group that meets a condition.
+
+    With `min()`, the planner was seen to read all held runs.
+    """
     return f"(select r.limits from rota.run r where r.ready_at = {HELD} and {condition} order by r.limits limit 1)"
 
 
@@ -102,8 +111,8 @@ select count(*) from (
   select from rota.run where ready_at = {HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
 """
 
-# Locks the rows of jobs whose runs must not overlap. Returns them, and the jobs that have ended. Leaves out a schedule whose next
-# tick is about to be claimed, because that tick goes before backfilled runs.
+# Returns the jobs that it could lock, and the jobs that have no row any more. These are jobs whose runs must not
+# overlap. Leaves out a schedule whose next tick is about to be claimed, because that tick goes before backfilled runs.
 LOCK_JOBS = f"""
 with locked as materialized (
   select id from rota.job j where id = any(%(ids)s::uuid[]) and not (held and not paused and {NO_OWN_RUN})
@@ -119,10 +128,13 @@ where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = '
 
 
 def _admit(order: str) -> str:
-    """SQL that starts the first runs of groups.
+    """SQL that starts the first runs of the given groups, in this `order`.
 
-    A sweep reads the runs from a low watermark on, so the claim of a held run counts from here. If the limits of a run have changed, it
-    does not start, but passes them again (READY). A lock would leave an `xmax` in the row, and so slow down its begin and its end.
+    It sets `claimed_at` to now, because sweeps do not read runs with old claims (ALIVE). If the limits of a run have
+    changed, the run does not start. It becomes ready, and READY in claim.py computes its gates again.
+
+    The statement selects the runs without locking them. A lock would leave an `xmax` in the row, which slows down its
+    begin and its end (FREE).
     """
     return f"""
 with {LIVE_MEMBER},
@@ -179,7 +191,7 @@ def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
 def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
     free = {job for (job,) in (yield Query(LOCK_JOBS, {"ids": ids}))}
     busy = {job for (job,) in (yield Query(BUSY_JOBS, {"ids": ids}))}
-    yield from drop_stopped(busy)  # their attempts may have ended before the replacement was committed
+    yield from drop_stopped(busy)  # a replaced job's attempt may have ended before the replace committed
     return free - busy
 
 
@@ -200,6 +212,6 @@ def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
         yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
     me.any_held = me.bookmarks.any_held
     me.turn_at = time.monotonic() + (0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait)
-    if len(given) < len(rows):  # some runs have to pass their limits again
+    if len(given) < len(rows):  # the limits of some runs have changed, so they are ready again
         me.any_ready, me.poll_at = True, 0.0
     return found

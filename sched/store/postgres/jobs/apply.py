@@ -1,4 +1,4 @@
-"""Statements for the memory of `rota apply` (`sched/store/common/apply.py`)."""
+"""Statements that store what `rota apply` remembers about declared schedules (`sched/store/common/apply.py`)."""
 
 from __future__ import annotations
 

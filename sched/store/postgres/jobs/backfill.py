@@ -41,7 +41,8 @@ select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
 
 KEPT = "select (told ->> 'keep_s')::float8 from rota.duty where name = 'retention'"
 
-# The runs have their gates from the start, so they still take turns if their schedule ends before they are ready.
+# The runs get their gates (`limits`) at once. So they still do not overlap if their schedule ends before they are
+# ready.
 ADD = f"""
 with added as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN},

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Base(FullStore):
-    """The Postgres store as its parts see it."""
+    """The base class of `PostgresStore`, with the attributes that the functions in these modules use."""
 
     listener: Listener
     listening = False

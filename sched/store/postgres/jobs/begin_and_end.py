@@ -85,7 +85,8 @@ _PACED = "(r.paced and r.limits is not null)"
 _SUSPECT = f"(r.losses >= {SUSPECT_LOSSES} and not %(suspects)s)"
 _LARGE = f"(not %(few)s and {is_large('r.args')})"
 
-# Leaves out suspects, large arguments unless the runs are few, and the runs that have a rate, unless their starts are counted.
+# Begins runs, except three kinds: suspects, which have lost several workers, unless `suspects` is set; runs with large
+# arguments, unless the batch has only a `few`; and runs with a rate limit, unless their starts are already `counted`.
 BEGIN = f"""
 with {LIVE_MEMBER},
 took as (
@@ -136,7 +137,8 @@ select {PAST}, clock_timestamp(), 'expired', 'expired: it could not begin within
 from gone returning 1
 """
 
-# The first worker without the handler stores the time. The count restarts when any worker announces the handler. A run with limits
+# Handles runs whose handler the worker lacks. The first such worker stores the time in `unknown_since`, and the run
+# dies `after` seconds later. That period restarts when any worker announces the handler. Meanwhile, a run with limits
 # gives up its slot and its message, like a retry.
 UNKNOWN = f"""
 with x as materialized (
@@ -202,7 +204,8 @@ select n, limits from gone where {DURABLE}
 """
 
 
-# A run waits for its next attempt in the store, and its message is no longer valid, if the worker says so or if a limit applies to it.
+# Ends attempts after which the run continues: a retry, a snooze or a release. If the worker sets `redispatch`, or a
+# limit applies, the run's message becomes invalid, and a scheduler publishes a new one at `ready_at`.
 def _return(free: str) -> str:
     return f"""
 update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
@@ -244,7 +247,10 @@ HOLDS = "select 1 from rota.run where job_id = %s and scheduled_for = %s and fen
 
 FINISH, RETURN, KEEP = (statement(f"{FREE} and ") for statement in (_finish, _return, _keep))
 _WAITING = {FINISH: _finish(""), RETURN: _return(""), KEEP: _keep(""), REPORT: REPORT, KEEP_STEP: KEEP_STEP}
-"""The same statements for ends that wait for a lock. A parameter would cost each `ctx.transaction()` the planning of `FREE`."""
+"""The same statements without `FREE`, for ends that wait for a lock.
+
+They are separate texts, because with a parameter each `ctx.transaction()` would pay for the planning of `FREE`.
+"""
 
 COMPLETE = f"""
 with gone as (
@@ -256,7 +262,10 @@ past as (
 )
 select 1, limits from gone where {DURABLE}
 """
-"""FINISH for the one run of a `ctx.transaction()`. With the user's settings, Postgres would plan FINISH anew for each call."""
+"""FINISH for the single run of a `ctx.transaction()`.
+
+With the user's settings, Postgres would plan FINISH again for each call.
+"""
 
 PARDON = f"""
 update rota.run r set losses = r.losses - 1
@@ -268,9 +277,9 @@ _ITS_ROW = "h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick a
 
 
 def _append_to(table: str) -> str:
-    """Adds the ends of handlers to their rows in a table of history. Repeating it adds no second error.
+    """SQL that adds the late ends of handlers to the rows that their transactions have written in a table of history.
 
-    It returns the positions of the ends that have no row there.
+    A repetition adds no second error. The statement returns the positions of the ends that have no row in the table.
     """
     return f"""
 with x as (
@@ -299,7 +308,10 @@ select {PAST}, %(policy)s::jsonb, %(app)s, %(predecessor)s::uuid, %(reported_dea
 from gone, (select %(error)s::jsonb as error) x
 {DIED_AGAIN}
 """
-"""Moves a run from history to the dead ones. A repetition finds no row."""
+"""Moves a run from history to `dead`, because its handler failed after its transaction had committed.
+
+A repetition finds no row.
+"""
 
 
 _STATEMENTS = {
@@ -367,7 +379,10 @@ def _without(refs: Iterable[tuple[RunKey, int]], keys: Collection[RunKey]) -> li
 
 
 def settle(ends: Sequence[End]) -> Transaction[dict[RunKey, Standing]]:
-    """A run that falls asleep needs two statements under one lock."""
+    """Stores ends.
+
+    Uses a transaction block only if a run goes to sleep, because that takes two statements under one lock.
+    """
     single = not any(map(_SLEEPS, ends))
     return Transaction("settle", partial(_settle_any, ends), pinned=True, generic=True, single=single)
 
@@ -386,7 +401,10 @@ def holds(key: RunKey, fence: int) -> Steps[bool]:
 
 @transaction(pinned=True)
 def commit_checkpoint(end: End) -> Steps[dict[RunKey, Standing]]:
-    """Like `settle` for one checkpoint, which also outlasts a redrive. A new one shows that the run is no poison."""
+    """Like `settle` for one checkpoint, but also stores a copy that outlasts a redrive.
+
+    A changed checkpoint shows progress, so it resets the run's count of lost workers.
+    """
     if not (refused := (yield from _settle([end]))):
         yield Query(COPY_CHECKPOINT, (*end.key, end.result))
     return refused
@@ -464,7 +482,8 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
     if pardons := batches.pop(PARDON, None):
         yield Query(PARDON, _ends(pardons))
     missing: dict[RunKey, End] = {}
-    # FINISH comes last. If a deadlock repeats another statement, no run has already ended without the worker's knowledge.
+    # FINISH comes last. Each statement commits on its own, and a deadlock repeats them all. A repeated FINISH would
+    # report the runs that it had ended as refused.
     for statement in sorted(batches, key=lambda each: each is FINISH):
         batch = batches[statement]
         rows = yield Query(_WAITING[statement] if any(end.waits for end in batch) else statement, _ends(batch))
@@ -481,16 +500,19 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
 
 
 def _notify(rows: Iterable[tuple[int, str | None]]) -> Steps[None]:
-    """Tells the schedulers if runs with limits have given up their slots."""
+    """Notifies the schedulers if runs with limits have given up their slots."""
     limits = "".join(each or "" for _, each in rows)
-    if JOB in limits:  # a schedule may wait for this
+    if JOB in limits:  # a schedule may be waiting for the end of this run
         yield Query(f"notify {WAKE_CHANNEL}")
     elif limits:
         yield Query(f"notify {WAKE_CHANNEL}, '{SLOT_NOTE}'")
 
 
 def _append(late: list[End]) -> Steps[None]:
-    """Nearly all rows are in the table of today. Only a handler that works on past midnight costs a search of all days."""
+    """Adds the late ends of handlers to their rows in history.
+
+    Nearly all rows are in today's table. Only a handler that continues past midnight costs a search of all days.
+    """
     if late:
         ((table,),) = yield Query(TODAY_TABLE)
         if table:

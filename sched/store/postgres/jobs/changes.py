@@ -32,8 +32,9 @@ if TYPE_CHECKING:
 
     from rota.sched.model.access import Sender
 
-# A run can begin or stop running after this statement took its snapshot, so only the state in `locked` decides its fate. Without
-# `running`, runs that were already running stay unlocked: the transaction of a caller who replaces a job must not delay their end.
+# A run can begin or stop running after this statement took its snapshot, so only the state in `locked` decides its fate.
+# Unless `running` is set, the statement does not lock runs that were already running. A caller who replaces a job may
+# keep its transaction open, and must not keep these runs from ending.
 CANCEL_RUNS = f"""
 with seen as materialized (
   select scheduled_for, state = 'running' and not %(running)s as spared from rota.run
@@ -89,7 +90,8 @@ STANDING = """
 select clock_timestamp(), count(*)::int from rota.run where job_id = %(id)s
 """
 
-# Claims read a queue from its low watermark on, so a job that changes its queue is due now at the earliest.
+# Claims read a queue forward from its low watermark (lanes.py). So a job that changes its queue is due now at the
+# earliest.
 REDEFINE = """
 update rota.job set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
   request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
@@ -113,7 +115,8 @@ select id, %(at)s, part, 'waiting', 0, {JOB_TO_RUN}, %(at)s, %(at)s, %(at)s,
 from rota.job where id = %(id)s
 """
 
-# This waits for a begin, and then leaves its run out. HASTEN reads the clock after that wait, so no claim has passed its `ready_at`.
+# This waits for a worker that is beginning a run, and then leaves that run out. HASTEN reads the clock after that wait,
+# so claims are not yet past the `ready_at` that it sets.
 LOCK_RETRYING = f"""
 select {tick("scheduled_for")}, {tick("begun_at")} from rota.run
 where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[]) and state = 'retrying' order by scheduled_for for update
@@ -131,7 +134,8 @@ select count(rota.notify_at_commit({late("j.next_run_at", _LATE)})) from rota.jo
 where j.id = %(id)s and (%(at_once)s or {sleeps_past("j.next_run_at")} or (not j.paused and {_LATE}))
 """
 
-# Claims may have passed the job's time, and that of the runs which the change has added, when a caller's transaction commits.
+# When a caller's transaction commits, claims may be past the due time of the job, or of the runs that the change has
+# added. So the notification carries the time from which the schedulers have to read again.
 WAKE_AT_COMMIT = f"""
 select rota.notify_at_commit({late("least(next_run_at, now())", "true")}) from rota.job where id = %(id)s
 """

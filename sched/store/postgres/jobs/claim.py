@@ -2,15 +2,18 @@
 
 `claim` runs up to three statements, each its own transaction. POLL finds out what is due now and when something is due next.
 CLAIM turns due jobs into runs. READY gives new dispatch numbers to redriven runs, retries and runs that lost their worker. Both
-hold runs that have limits. `fire` starts them (admission.py). pacing.py decides when to poll.
-While an order key is in use, GIVE_TURNS comes before these three (order.py).
+*hold* the runs that have limits: these wait until `fire` finds room for them (admission.py). pacing.py decides when to
+poll. Claims read by *lane*, which is one partition of one queue (lanes.py). While an order key is in use, GIVE_TURNS
+comes before these three (order.py).
 
-Holding a run and starting it later doubles its cost. So a busy scheduler first looks whether the limits of its last claim have room for
-a whole claim. It does so under the lock of admission, and CLAIM then starts their runs in the same transaction.
+Holding a run and starting it later doubles its cost. So a busy scheduler first checks whether the limits in its last
+claim have room for a whole claim. It checks under the lock of admission, and CLAIM then starts the runs of these limits
+in the same transaction.
 
 When a scheduler finds nothing, it stores in `member.wakes_at` when it will claim again. Clients send a NOTIFY only for a job
 that is due earlier, because a NOTIFY locks the whole database at commit. A submit may read `wakes_at` just before the scheduler
-updates it. The next poll, at most a second later, finds such a job. After a notification, CLAIM goes first, and POLL follows the publish.
+updates it. The next poll, at most a second later, finds such a job. After a notification, the scheduler claims and
+publishes first, and polls afterwards.
 """
 
 from __future__ import annotations
@@ -73,7 +76,10 @@ def _since(at: str) -> str:
 
 
 _SOON = "(select now() + interval '1 min')"
-"""SQL for the end of the time that a poll reads. Without an end, Postgres compares a whole index page in each lane."""
+"""SQL for the latest due time that a poll reads.
+
+Without this bound, Postgres compares a whole index page in each lane.
+"""
 
 POLL = f"""
 with me as materialized (select id from rota.member where id = %(member)s and state = 'live'),
@@ -124,8 +130,8 @@ _HAS_ROOM = f"""cardinality(%(roomy)s::text[]) > 0 and gone.predecessor is null
     and coalesce({tenant_limit("gone")} = any(%(roomy)s::text[]), true)"""
 """Whether all limits of a claimed job have room for the whole claim."""
 
-# The index job_due serves each lane, and no lane is read beyond its limit. A claim copies the arguments, so it also ends when it has
-# HIGHEST_LIMIT bytes of them. The last column tells that.
+# The index job_due serves each lane, and no lane is read beyond its limit. A claim copies the arguments, so it also
+# stops after HIGHEST_LIMIT bytes of them. The last column says whether it has stopped for that reason.
 CLAIM = f"""
 with {LIVE_MEMBER},
 due as materialized (
@@ -156,7 +162,8 @@ live as (
 select now(), due_at, limits, {DISPATCH}, exists (select from due where total >= {HIGHEST_LIMIT}) from me left join live on true
 """
 
-# An update in a caller's transaction can commit a new run so late that sweeps have passed its `claimed_at` (see ALIVE).
+# This moves an old `claimed_at` forward. An update in a caller's transaction can commit a new run so late that sweeps
+# no longer read its `claimed_at` (see ALIVE).
 READY = f"""
 with {LIVE_MEMBER},
 ready as materialized (
@@ -190,7 +197,10 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Tran
 
 
 def _claim_with_room(store: Base, me: SchedulerState, closed: Collection[str], limit: int) -> Steps[Claimed]:
-    """Does not poll, because a change of limits would wait for the scheduler's row while it has the lock."""
+    """Claims jobs under the lock of admission, and starts at once those whose limits have room.
+
+    It does not poll. A poll updates the scheduler's member row, which a change of limits locks, too.
+    """
     me.set_lanes(closed)
     rooms = yield from free_room(store, me.limits, (yield from store.lock_turns()))
     roomy = {name: room for name, room in rooms.items() if room >= min(limit, 2 * me.claimed)}
@@ -208,7 +218,7 @@ def _claim(store: Base, me: SchedulerState, closed: Collection[str], limit: int)
     if me.any_line:
         yield Query(GIVE_TURNS, [array(me.parts)])
     if told and me.idle and me.next_at and limit:
-        me.next_at = 0.0  # so the next claim polls, however many notifications follow
+        me.next_at = 0.0  # makes the next claim poll, however many notifications follow
         yield from _walk(me, me.due, CLAIM, limit)
         if me.any_asleep and not me.moved:  # a signal may have woken a run
             yield from _walk(me, me.ready, READY, limit)
@@ -252,7 +262,7 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[t
     me.latest, me.any_held, me.any_free = poll.now, poll.any_held, poll.any_free
     pacing.plan_polls(me, poll, began, ended, deaf=deaf, any_closed=bool(closed))
     me.any_line, me.any_asleep = poll.any_line or poll.any_note, poll.any_asleep
-    if poll.any_note:  # the next claim reads the notes, and then polls for the jobs that have got their turn
+    if poll.any_note:  # the next claim reads the notes of order keys, and polls for the jobs that became due
         me.poll_at = me.quiet_at = 0.0
     pacing.move_watermarks(me, poll, names.queues)
     me.queues, me.parts = poll.queues or {}, share(me.member, poll.schedulers)

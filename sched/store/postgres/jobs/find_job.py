@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def _ends(table: str, column: str) -> str:
-    """The first three ids of a range and its last id. That is enough to tell one job from several."""
+    """The first three ids of a range and its last id, which are enough to show whether one job or several match."""
     within = f"select {column} as id from rota.{table} where {column} between %(low)s and %(high)s order by {column}"
     return f"({within} limit 3) union all ({within} desc limit 1)"
 

@@ -1,7 +1,8 @@
 """Due schedules: their ticks become runs or are skipped.
 
-Under some overlap policies, a schedule has to wait until its previous run has ended. It is then `held`, and no claim reads it. When a run
-with limits ends, the schedulers are notified. Polls find anything else within a second.
+Under some overlap policies, a schedule has to wait until its previous run has ended. Its row in `job` is then marked
+`held`, and no claim reads it. When a run with limits ends, the schedulers are notified. Polls find anything else within
+a second.
 
 A job's row stays locked while its ticks are planned, so two schedulers never plan the same tick. ALIVE_JOBS is a separate statement after
 the lock, so that its snapshot includes the work of the previous lock holder.
@@ -85,7 +86,7 @@ OWN_RUNS = (
     f"select {tick('scheduled_for')} from rota.run where job_id = %(id)s and backfill is null order by scheduled_for"
 )
 
-# Lets the held ticks of these schedules go before their backfilled runs (GIVE_WAY).
+# Delays the backfilled runs of these schedules, so that their regular held ticks start first (`backfill.GIVE_WAY`).
 POSTPONE = f"""
 with behind as materialized (
   select job_id as id, scheduled_for as tick, ctid as place from rota.run
@@ -100,7 +101,8 @@ from (
 where r.ctid = x.place
 """
 
-# Applies the plans for due schedules: moves cursors forward, and turns ticks into runs or rows of history.
+# Applies the plans for due schedules: moves each schedule to its next tick, and turns ticks into runs or rows of
+# history.
 ADVANCE = f"""
 with ticks as materialized (
   select j.*, x.at, x.catchup, x.missed as n_missed, x.waits, x.n,
@@ -150,7 +152,8 @@ select {DISPATCH} from fired where state = 'waiting'
 """
 
 
-# Only schedulers publish. They give a run its dispatch number at `ready_at`, if its limits have room then.
+# For the runs that a user's change has created. Only schedulers publish, so these runs get a `ready_at`. A scheduler
+# gives each its dispatch number at that time, if its limits have room.
 READY = f"""
 update rota.run r set state = 'waiting', ready_at = x.at, scheduler = null, claimed_at = greatest(r.claimed_at, x.at)
 from unnest(%(ticks)s::timestamptz[], %(ats)s::timestamptz[]) x(tick, at)
@@ -179,7 +182,7 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
     # Update the state last: after a deadlock, everything above runs again.
     me.schedules.walked(walk, due or [], plan.now, limit, limit)
     me.any_free, me.poll_at = False, 0.0
-    if len(fired) < len(plan.fired):  # the held ticks may have their turn at once
+    if len(fired) < len(plan.fired):  # the held ticks may be able to start at once
         me.any_held, me.turn_at = True, 0.0
     if due is None and me.fire_at <= time.monotonic():  # other sessions have locked all due rows
         me.poll_at = me.fire_at = time.monotonic() + POLL_SECONDS

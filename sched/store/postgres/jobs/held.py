@@ -1,4 +1,4 @@
-"""Statements for users' changes to held runs (`sched/store/common/limits/held.py`)."""
+"""Statements that pause and update runs which wait for a limit (`sched/store/common/limits/held.py`)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import Dispatch
     from rota.sched.model.limits.held import HeldRun
 
-# This waits for an admission that has locked a run, and then leaves the run out. Later admissions skip the runs.
+# This waits for a scheduler that is starting a held run, and then leaves that run out. Later admissions skip the locked
+# runs.
 LOCK_UNPUBLISHED = f"""
 select {tick("scheduled_for")} from rota.run where job_id = %(id)s and ready_at is not null order by scheduled_for for update
 """
@@ -28,7 +29,7 @@ insert into rota.job (id, part, {JOB_TO_RUN}, scheduled_for, next_run_at, create
 select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_at), '[]' from gone
 """
 
-# A sweep reads the runs from a low watermark on, so the claim of a run that is no longer held counts from here.
+# A run that is no longer held gets `claimed_at` set to now, because sweeps do not read runs with old claims (ALIVE).
 WRITE_HELD = f"""
 update rota.run r set limits = x.limits, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
   state = case when x.again then 'waiting' else 'held' end,
@@ -46,12 +47,15 @@ from rota.job j where j.id = %(id)s and r.job_id = %(id)s and r.scheduled_for = 
 """
 
 _ASKED_AT = "least(r.due_at, coalesce((r.lineage -> -1 ->> 'at')::timestamptz, r.scheduled_for))"
-"""As `Run.asked_at`."""
+"""SQL for `Run.asked_at`."""
 _PAUSES = f"j.paused_by is not null and j.paused and ({_ASKED_AT} < j.paused_at or r.backfill is not null)"
-"""Whether the pause of schedule `j` stops its run `r`. Triggers and redrives during the pause go on."""
+"""Whether the pause of schedule `j` stops its run `r`.
+
+A run that was triggered or redriven during the pause is not stopped.
+"""
 IS_PAUSED = f"(select {_PAUSES} from rota.job j where j.id = r.job_id) is true"
 NOTED = "(select p.{1} from rota.paused_run p where p.job_id = {0}.job_id and p.scheduled_for = {0}.scheduled_for)"
-"""SQL for a column of the pause that a run has on its own. Null if it has none."""
+"""SQL for a column of the run's own pause in `paused_run`. Null if the run has none."""
 IS_NOTED = f"{NOTED.format('r', 'paused_by')} is not null"
 
 NOTE_PAUSE = """
@@ -60,8 +64,10 @@ order by scheduled_for on conflict do nothing returning 1
 """
 FORGET_PAUSE = "delete from rota.paused_run where job_id = %(id)s returning 1"
 
-# A change that has locked the schedule or the note may be a resume which has not seen the run. The run then only waits for another turn.
-# A held run needs a gate. One without limits gets that of its job, until it passes its limits again.
+# A paused run is held with NO_QUEUE as the queue in its gates, so that no admission starts it.
+# If another transaction has locked the schedule or the row in `paused_run`, it may be a resume that has not seen this
+# run. The run then keeps its queue, so the next admission checks the pause again.
+# A held run needs at least one gate. A run without limits gets the gate of its job, until its gates are computed again.
 _GATES = f"coalesce(r.limits::jsonb, jsonb_build_array(r.queue, jsonb_build_array('{JOB}' || r.job_id, '')))"
 HOLD_PAUSED = f"""
 with stopped as materialized (

@@ -1,6 +1,7 @@
 """The order in which a scheduler's claims read lanes, and the time from which they read each lane. Pure.
 
-A lane is a partition and a queue. Each walk starts after the lane that was served last, so no lane starves under overload.
+A *lane* is one partition of one queue. A *walk* is one claim's pass over the lanes. Each walk starts after the lane
+that was served last, so no lane starves under overload.
 
 Every lane has a low watermark. All rows that were due before it are gone, and claims do not read their dead index entries,
 which an old snapshot can keep for hours. The watermark trails the claims by TRAIL, because a submit may commit late. Polls

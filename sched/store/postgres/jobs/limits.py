@@ -1,4 +1,7 @@
-"""Reads and writes limits, and applies their changes to live runs."""
+"""Reads and writes limits, and applies their changes to live runs.
+
+A run's *gates* are its queue and its limits, each with the run's key, as JSON text in the column `limits`.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +39,9 @@ on conflict (name) do update set handlers = excluded.handlers, key = excluded.ke
   state = excluded.state
 """
 
-# Claims that do not know a new limit yet have locked their members. They have ended when this returns. Running runs continue, but
-# count from now on. A run that has lost its worker has a `ready_at`, but the broker can still deliver its message.
+# CLAIMS waits for the claims that do not know a new limit yet, because each claim locks its scheduler's row.
+# WITHDRAW then takes back published runs. Running runs continue, but count towards their limits from now on. It also
+# takes back a run that has lost its worker: that run has a `ready_at`, but the broker can still deliver its message.
 CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live' order by id for update"
 WITHDRAW = f"""
 with x as materialized (
@@ -66,8 +70,9 @@ REQUEST_REGATING = "insert into rota.regating (again) values (true) on conflict 
 _RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limits, r.state"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
 
-# A paused run gets its gates when it is resumed. A sweep reads the runs from a low watermark on, so the claim of a run that is held no
-# longer counts from here. With a test of `ready_at` instead of `state`, the planner has read the whole index run_held for each run.
+# Renews the gates of one batch of held runs. It skips paused runs, which get their gates when they are resumed.
+# A run that is no longer held gets `claimed_at` set to now, because sweeps do not read runs with old claims (ALIVE).
+# With a test of `ready_at` instead of `state`, the planner was seen to read the whole index run_held for each run.
 REGATE = f"""
 with portion as materialized (
   select {_RUN} from rota.run r where (r.job_id, r.scheduled_for) > (%(id)s::uuid, %(tick)s::timestamptz)

@@ -1,4 +1,4 @@
-"""Mailboxes (`sched/store/common/mailboxes.py`), the length of a queue, and the notes of starts."""
+"""Statements that Celery support needs: mailboxes (`sched/store/common/mailboxes.py`), queue lengths, and records of starts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rota.sched.store.optional import Binding
 
 AT_ONCE = 1000
-"""The most rows that a transaction forgets in each table."""
+"""The most rows that one transaction deletes from each table."""
 
 _NOW = "now()"
 _UNTIL = f"{_NOW} + make_interval(secs => %(seconds)s)"
@@ -139,7 +139,7 @@ def has_started(key: RunKey, attempt: int) -> Steps[bool]:
 
 @transaction()
 def forget() -> Steps[bool]:
-    """Deletes a portion of the expired mail, and of the notes whose runs have ended. Returns whether more may be left."""
+    """Deletes a batch of expired mail, and of the start records of ended runs. Returns whether more may be left."""
     more = False
     for statement in FORGET.values():
         more |= len((yield Query(statement))) == AT_ONCE

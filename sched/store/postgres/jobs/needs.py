@@ -1,4 +1,8 @@
-"""Statements for jobs that wait for jobs (`sched/store/common/needs`)."""
+"""Statements for jobs that wait for other jobs (`sched/store/common/needs`).
+
+A row of `rota.need` is an *edge* from a waiting job (*waiter*) to a job that it needs (*member*). An edge is *open*
+while its `outcome` is null.
+"""
 
 from __future__ import annotations
 
@@ -39,15 +43,20 @@ _RUN = "left join lateral (select state, retry_at from rota.run r where r.job_id
 _NO_RUN = """(select case when j.paused then 'paused' else 'scheduled' end from rota.job j where j.id = e.member),
     (select 'dead' from rota.dead d where d.job_id = e.member limit 1)"""
 _STATE = f"coalesce((select {SHOWN_STATE} from rota.run r where r.job_id = e.member limit 1), {_NO_RUN})"
-"""The state of the member of edge `e`. Null if it has ended. It is one statement, because a job moves between the tables."""
+"""The state of the member of edge `e`.
+
+Null if it has ended. One statement reads all tables, because a job moves between them.
+"""
 _PAST = "from rota.history h where h.job_id = e.member order by h.ended_at desc limit 1"
 _DEATH = "(select d.reason from rota.dead d where d.job_id = e.member limit 1)"
 _STANDS = """(e.outcome is not null and (e.outcome <> 'dead' or (select true from rota.run w where w.job_id = e.waiter limit 1)
     and (select true from rota.run r where r.job_id = e.member limit 1) or (select j.needs is not null from rota.job j where j.id = e.member)))"""
 _NOTED = f"case when {_STANDS} then e.outcome end"
-"""The outcome on edge `e`. A redrive outdates the note of a death, but a waiter that runs reads it until the member ends again.
+"""The outcome that is recorded on edge `e`, if it is still valid. Otherwise null.
 
-A member that still waits was noted as dead because of a death below it.
+A recorded death may be outdated by a redrive, so it is valid in only two cases. Either the waiter and the redriven
+member are both live: the waiter then sees the death until the member ends again. Or the member itself still waits, and
+was marked as dead because it needs a dead job.
 """
 
 ADD = """
@@ -59,7 +68,7 @@ on conflict do nothing
 """
 TELL = f"select count(rota.notify_at_commit('{NEEDS_NOTE}' || ids)) from unnest(%s::text[]) x(ids)"
 
-# Once a schedule has ended, only the number of its runs tells it from a job that ran once.
+# Finds the ids that name no one-off job. Once a schedule has ended, only its number of runs distinguishes it from one.
 UNFIT = f"""
 select id::text, case when runs = 0 then '{UNKNOWN}' else 'schedule' end from (
   select x.id, coalesce((select 1 + (j.schedule is not null)::int from rota.job j where j.id = x.id), (select count(*) from (
@@ -92,7 +101,8 @@ CANCELLED = f"""
 select x.id::text from {_IDS} where (select true from rota.job j where j.id = x.id) is null
   and (select h.outcome from rota.history h where h.job_id = x.id limit 1) = 'cancelled'
 """
-# A handler's old snapshot would miss the cancel or pause of a batch. This raises a serialization failure then.
+# A handler's old snapshot would miss that a batch was cancelled or paused. This statement then raises a serialization
+# failure.
 UNCHANGED = """
 select from rota.job where id = any(%(ids)s::uuid[]) and current_setting('transaction_isolation') <> 'read committed' order by id for share
 """
@@ -134,7 +144,8 @@ with x as materialized (
 ),
 {_NOTE_X}"""
 
-# This leaves what is rare to a poll: deaths, missing members, and ends in the tables of later days, which a wrong clock has written.
+# This leaves the rare cases to a poll: deaths, missing members, and ends with a future time, which a wrong clock has
+# written.
 NOTE_FIRST = f"""
 with x as materialized (
   select e.at, h.outcome, h.reason, h.result from (
@@ -157,7 +168,7 @@ where e.waiter = any(%(ids)s::uuid[]) and e.outcome = 'dead' and (select true fr
 returning e.waiter::text
 """
 
-# Claims may pass the due time before the commit, so the notification has it.
+# Claims may be past the due time by the commit, so the notification carries that time.
 RELEASE = f"""
 with due as (
   update rota.job j set needs = null,
@@ -185,9 +196,10 @@ left join lateral (select * from (select outcome, reason, result {_PAST}) h wher
 order by e.place, e.member
 """
 
-# Members that were submitted within 16 ms have neighbouring ids. So one scan of each table finds the states of a whole group, for a
-# fraction of the buffers that a search for each member takes. A scan is worth it for 20, and gives up among too many other jobs.
-# Runs lie in the order of their claims. The `or` leads to a bitmap scan, which reads each of their pages once.
+# Members that were submitted within 16 ms have neighbouring ids, and form a group here. One range scan of each table
+# finds the states of a whole group, with a fraction of the buffers that a lookup for each member takes. The scan is
+# used for 20 or more members, and gives up if the range has too many other jobs.
+# Runs are stored in the order of their claims. The `or` leads to a bitmap scan, which reads each of their pages once.
 _SCAN = f"""left join lateral (
   select * from (select jsonb_object_agg(id, state order by rank) as states, count(*) as found from ({{rows}} limit {MOST_MEMBERS}) x) y
   where {{wanted}} >= 20 and found < {MOST_MEMBERS} offset 0)"""
@@ -224,7 +236,7 @@ group by state
 
 
 STATES = _states(f"select {_COUNTED} from rota.need e where e.waiter = %(waiter)s offset 0")
-# Of several edges to a member, one with its last outcome counts, or else an open one.
+# If a member has several edges, prefer one with its final outcome, and otherwise an open one.
 STATES_OF_ALL = _states(f"""
 select distinct on (member) {_COUNTED} from {_of_each("e.waiter = x.id", "offset 0")}
 order by member, coalesce(outcome, 'dead') = 'dead', outcome nulls first, place

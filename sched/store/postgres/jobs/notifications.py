@@ -26,9 +26,12 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 PROBE_SECONDS = 0.12
-"""Behind a pooler, the pause between two looks for commits."""
+"""Behind a pooler, the seconds between two checks for new commits."""
 ECHO_SECONDS = (0.02, 0.08, 0.3)
-"""Of users' transactions that commit at the same time, only one notifies. Schedulers look for the others after these pauses."""
+"""The pauses, in seconds, after which a scheduler repeats a notification to itself.
+
+If users' transactions commit at the same time, only one of them notifies. The repetitions find the jobs of the others.
+"""
 
 
 async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
@@ -59,7 +62,10 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
 
 
 async def _follow_commits(store: Base, link: AsyncLink, wake: Callable[[], None]) -> NoReturn:
-    """Makes schedulers poll after any commit. The snapshot of a statement shows that without reading a table."""
+    """Makes schedulers poll after any commit on the server.
+
+    `pg_current_snapshot()` shows a commit without reading a table.
+    """
     seen = None
     while True:
         await asyncio.sleep(PROBE_SECONDS)

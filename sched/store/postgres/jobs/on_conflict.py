@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
 _OF_KEY = "where scope = %s and key = %s"
-# Under SERIALIZABLE, the search for a missing key would conflict with all who store a key near it. An insert conflicts with none.
+# Under SERIALIZABLE, a search for a missing key would conflict with every transaction that stores a nearby key. So the
+# statement first inserts an expired row, which conflicts with none of them.
 LOCK_KEY = """
 with free as (
   insert into rota.key as k (scope, key, job_id, request, until)
@@ -58,8 +59,8 @@ select exists (select from rota.job where id = %(id)s) or exists (select from ro
     and has_table_privilege('rota.job', 'update') and has_table_privilege('rota.run', 'update')
 """
 
-# In the old snapshot of a caller's transaction, a job that has ended seems alive. This raises a serialization failure then. It needs
-# the grants of a worker.
+# In the old snapshot of a caller's transaction, a job that has ended still seems alive. This statement then raises a
+# serialization failure. It needs the grants of a worker.
 STILL_ALIVE = """
 select (select count(*) from (select from rota.job where id = %(id)s for key share) j),
   (select count(*) from (select from rota.run where job_id = %(id)s for key share) r)
@@ -105,7 +106,10 @@ on conflict (scope, key) do update set job_id = excluded.job_id, request = exclu
 
 
 def drop_stopped(jobs: Collection[str]) -> Steps[list[RunKey]]:
-    """Cancels the runs of these jobs that wait, if they get no further attempt. Returns them."""
+    """Cancels the waiting runs of these jobs, if the job was replaced or the run was cancelled during an attempt.
+
+    Returns their keys.
+    """
     rows = (yield Query(DROP, {"ids": array(sorted({*jobs}))})) if jobs else []
     return [RunKey(job_id, at) for job_id, at, _ in rows]
 

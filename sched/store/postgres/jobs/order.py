@@ -1,4 +1,8 @@
-"""Statements for order keys (`sched/store/common/order.py`). The trigger `leave_line` removes the place of a job that ends."""
+"""Statements for order keys (`sched/store/common/order.py`).
+
+The jobs of a key form a *line*, in which each job has a *place*. A *note* records for the schedulers that a line has
+changed. The trigger `leave_line` removes the place of a job that ends.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,10 @@ order by order_key collate "C" on conflict (order_key) do update set last = l.la
 
 
 def _add_places(stored: str) -> str:
-    """`stored` is a statement that returns the rows of `x` whose jobs get a place."""
+    """SQL that stores places, and notes their lines.
+
+    `stored` is a statement that returns the rows of `x` whose jobs get a place.
+    """
     return f"""
 with x as materialized (
   select * from unnest((select %s::uuid[]), (select %s::text[]), (select %s::bigint[]), (select %s::boolean[]))
@@ -56,7 +63,9 @@ ADD_REDRIVEN = _add_places(
     f"update rota.run r set ready_at = {BEHIND}, expires_at = null from x where r.job_id >= x.id and r.job_id <= x.id returning x.*"
 )
 
-# The times of a redriven run count from its turn. Another scheduler may have the partition of a job, and no claim expects a run.
+# Makes the first job of each noted line due. If that is a redriven run, its due time and expiry count from now.
+# It notifies the schedulers if a job is in another scheduler's partition, or if a run became ready, which only a poll
+# finds.
 GIVE_TURNS = f"""
 with noted as (
   delete from rota.order_note where ctid = any(array(
@@ -115,7 +124,7 @@ DEAD_PLACES = f"""
 select {_PLACE}, (select l.last from rota.order_line l where l.order_key = p.order_key) from rota.order_place p where p.died limit %s
 """
 
-# A redrive may have come since the sweep has read the job.
+# This checks that the job is still dead, because it may have been redriven since the sweep read it.
 LEAVE_LINES = """
 select count(rota.leave_line(id, %(dead)s)) from unnest(%(ids)s::uuid[]) x(id)
 where not %(dead)s or exists (select from rota.dead d where d.job_id = x.id for update skip locked)

@@ -1,6 +1,7 @@
 """When a scheduler polls, how far back the poll reads, and how long the scheduler sleeps.
 
-The functions update a `SchedulerState`. `began` and `ended` are times of the monotonic clock, which claim.py reads.
+A *poll* finds out what is due, and a *claim* takes it (claim.py). lanes.py explains lanes and watermarks. The functions
+update a `SchedulerState`. `began` and `ended` are times of the monotonic clock, which claim.py reads.
 """
 
 from __future__ import annotations
@@ -33,11 +34,14 @@ WHOLE_SECONDS, WHOLE_SHARE = 60.0, 0.001
 DEAF_SECONDS = 5.0
 """Replaces WHOLE_SECONDS while notifications do not arrive."""
 BUSY_SECONDS = 5.0
-"""For this long after a full claim, a scheduler counts as busy. A full queue interrupts the claims of a backlog."""
+"""A scheduler counts as busy for this long after a full claim, because a queue at its cap interrupts the claims of a backlog."""
 HEAD_START = 0.01
-"""After a claim without a poll, that poll waits for this long. It would take a core from the broker or the worker."""
+"""After a claim that skipped its poll, the poll waits this many seconds.
+
+It would compete for CPU with the delivery of the claimed runs.
+"""
 TIGHT_SECONDS = 0.25
-"""If no limit has had room for a whole claim, claims do not look again for this long."""
+"""If no limit had room for a whole claim, claims skip that check for this many seconds."""
 LONG_AGO = 86_400.0
 """If a schedule has been due for longer than this many seconds, schedules are read from the start."""
 
@@ -74,22 +78,25 @@ class SchedulerState:
     any_asleep: bool = False
     """Whether a run may be waiting for a signal."""
     turn_at: float = 0.0
-    """The time when held runs may start next."""
+    """The time of the next check whether held runs can start."""
     bookmarks: Bookmarks = field(default_factory=Bookmarks)
     limits: Collection[str] = ()
     """The limits of the jobs in the last claim."""
     claimed: int = 0
-    """The number of all its jobs."""
+    """The number of jobs in the last claim."""
     tight_until: float = 0.0
     busy_until: float = 0.0
     """The scheduler has a backlog until then, because a claim has published as many runs as it could."""
     poll_at: float = 0.0
     next_at: float = 0.0
-    """The time when something is due, if the last poll has announced a sleep. Otherwise 0."""
+    """The time when something is due next, if the last poll has stored a `wakes_at`. Otherwise 0."""
     admitted: bool = False
-    """Whether the last claim has done nothing but ask for an admission."""
+    """Whether the last claim has only returned `firing`, so that held runs get started, and has run no statement."""
     rested_at: float = 0.0
-    """The earliest time for a poll that is only a guess, so that polls take at most their share of the time."""
+    """The earliest time for a poll that an unrelated commit may have caused (notifications.py).
+
+    It keeps polls within POLL_SHARE.
+    """
     deep_at: float = 0.0
     whole_at: float = 0.0
     quiet_at: float = 0.0
@@ -121,7 +128,10 @@ class SchedulerState:
         return new
 
     def lower(self, at: datetime) -> None:
-        """Makes the next claim poll, because something that was due at `at` has just been committed."""
+        """Moves the watermarks back to `at`, and makes the next claim poll.
+
+        Something that was due at `at` has just been committed.
+        """
         self.poll_at = self.turn_at = 0.0
         for book in (self.due, self.ready, self.schedules):
             book.lower(at)
@@ -191,7 +201,10 @@ class Poll(NamedTuple):
 
 
 def reads_from(me: SchedulerState, began: float) -> datetime | None:
-    """The latest time from which a poll reads its lanes. None if it starts at their watermarks."""
+    """The time from which a poll reads its lanes, unless a lane's watermark is earlier.
+
+    None if it starts at the watermarks.
+    """
     if began >= me.whole_at:
         return START
     return me.latest - DEEP if began >= me.deep_at else None
@@ -243,7 +256,12 @@ def wait_after_poll(me: SchedulerState, poll: Poll, ended: float) -> float:
 
 
 def wait_without_poll(me: SchedulerState) -> float | None:
-    """0 if held runs may start, and then the rest of the sleep that this has interrupted. None if the claim has to poll."""
+    """The seconds to wait, if the claim can skip its poll because only held runs have woken the scheduler.
+
+    Otherwise None.
+
+    The first such call returns 0, so that the held runs start. The next one returns the rest of the interrupted sleep.
+    """
     now, admitted = time.monotonic(), me.admitted
     asleep = me.idle and now < min(me.poll_at, me.next_at)
     me.admitted = asleep and me.any_held and now >= me.turn_at

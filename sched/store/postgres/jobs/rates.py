@@ -1,4 +1,7 @@
-"""Counts the starts of runs that have a rate (`sched/model/limits/pace.py`). Each statement may commit on its own."""
+"""Enforces rate limits when a worker begins runs (`sched/model/limits/pace.py`).
+
+Each statement may commit on its own.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ select extract(epoch from clock_timestamp())::float8,
   (select json_object_agg(scope, extract(epoch from began)) from rota.latest_start where scope = any(%(scopes)s::text[]))
 """
 
-# Writes all rows or none: none if another worker has counted a start in one of them since READ.
+# Writes all rows or none. It writes none if another worker has recorded a start in one of them since READ.
 COUNT = """
 with x as (select * from unnest(%(scopes)s::text[], %(before)s::float8[], %(began)s::float8[], %(matters)s::float8[])
   x(scope, before, began, matters)),
@@ -51,7 +54,10 @@ def latest_starts(scopes: Collection[str]) -> Steps[dict[str, float]]:
 
 
 def count_starts(gates: Mapping[K, str]) -> Steps[dict[K, float]]:
-    """Counts the starts of runs with these gates. Returns those that are too early, with the seconds that they have to wait."""
+    """Records the starts of runs against their rate limits. `gates` has the limits of each run.
+
+    Returns the runs that are too early, with the seconds that they have to wait.
+    """
     limits = yield from named_limits({name for each in gates.values() for name, _ in gates_in(each)})
     runs = {run: rates_of(limits, each) for run, each in gates.items()}
     ((now, latest),) = yield Query(READ, {"scopes": array(sorted({scope for each in runs.values() for scope in each}))})

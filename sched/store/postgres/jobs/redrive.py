@@ -53,7 +53,10 @@ from ({rows}) d order by {_ORDER}
 
 
 def _select_next(which: DeadFilter) -> str:
-    """The index dead_queue serves each queue, and the outer limit merges the queues."""
+    """The statement for the next batch.
+
+    The index dead_queue serves each queue, and the outer limit merges the queues.
+    """
     return _select(f"""select d.* from {_QUEUES} cross join lateral (
     select * from rota.dead d where {_matches(which)} and (%(after_id)s::uuid is null or (
       died_at >= %(after_at)s and ({_ORDER}) > (%(after_at)s, %(after_id)s::uuid, %(after_tick)s::timestamptz)))

@@ -24,7 +24,8 @@ AT_ONCE = 5000
 _OF_RUN = "job_id = %(id)s and scheduled_for = %(tick)s"
 _TIMES = {name: tick(name) for name in ("scheduled_for", "begun_at", "ended_at", "until", "sent_at")}
 
-# A step that is already stored returns no row, so a group whose answer was lost repeats no write. Most steps leave the run's row as it is.
+# Stores finished steps. A step that is already stored returns no row, so a group of writes whose response was lost is
+# not repeated. A step also resets the run's attempts, losses and expiry, but usually these need no update.
 KEEP_STEP = f"""
 with mine as materialized (
   select x.* from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::text[],
@@ -45,7 +46,9 @@ select n, null from mine join kept on (job_id, scheduled_for) = (id, tick) where
 """
 
 _OPEN_SIGNAL = "g.job_id = {0} and g.taken_by is null and coalesce(g.scheduled_for = {1}, true)"
-# This follows the statement that has locked the runs, so it sees each signal that has not woken them. A run keeps only the gate of its job.
+# Puts runs to sleep until the first of their waits ends. It follows the statement that has locked the runs, so it sees
+# every signal that came too early to wake them. A sleeping run drops its `limits`, unless they keep it from overlapping
+# another run.
 FALL_ASLEEP = f"""
 with x as materialized (
   select y.id, y.tick, y.waits, greatest(clock_timestamp(), (
@@ -108,7 +111,7 @@ LATEST_SIGNALS = _latest("signal", SIGNAL_COLUMNS, "value", f"and (scheduled_for
 _KEPT = """coalesce((select true from rota.run r where r.job_id = k.job_id and {0} limit 1),
     (select true from rota.dead r where r.job_id = k.job_id and {0} limit 1),
     (select true from rota.history r where r.job_id = k.job_id and {0} limit 1), {1})"""
-# A row whose run is still there is left alone for a day.
+# If the run of an old step or signal still exists, the row is checked again after a day.
 FORGET = [
     f"""
 with old as materialized (
@@ -137,7 +140,7 @@ def _run(key: RunKey) -> dict[str, str]:
 
 
 def fall_asleep(ends: Sequence[End]) -> Steps[None]:
-    """For runs that the same transaction has just returned."""
+    """Puts runs to sleep. The same transaction must just have ended their attempts (RETURN in begin_and_end.py)."""
     ids, ticks = zip(*(end.key for end in ends), strict=True)
     yield Query(FALL_ASLEEP, [list(ids), list(ticks), [Jsonb(json.loads(str(end.sleeps))) for end in ends]])
 

@@ -1,8 +1,9 @@
-"""Submits.
+"""Statements that store new jobs.
 
 One statement stores a batch of jobs. It contains only the parts that some job of the batch needs. The unused parts would make
-the submit of one plain job 1.5 times as expensive. Most submits have one plain job, or many that differ only in their ids and
-arguments. These have a shorter statement, which takes their common values once.
+the submit of one plain job 1.5 times as expensive. A *plain* job runs once, and has no key, name, needs or order key.
+Most submits have one plain job, or many that differ only in their ids and arguments. These have a shorter statement,
+which takes their common values once.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ _WRITTEN: dict[str, Callable[[Any], object]] = {
     "policy": lambda policies: quoted_or_null([_dumps(each.to_json()) if each else None for each in policies]),
     **dict.fromkeys(("key", "order_key"), quoted_or_null),
 }
-"""Faster ways to write arrays."""
+"""For some columns, functions that format an array parameter faster than the driver does."""
 INSERT = f"insert into rota.job (id, part, next_run_at, scheduled_for, {columns(SUBMITTED)}, created_at"
 """The beginning of each insert of a submit. Schedules have further columns."""
 _PART = f"get_byte(uuid_send({{}}), 15) %% {PARTITIONS}"
@@ -100,8 +101,10 @@ def _given(*, keyed: bool, recurring: bool) -> dict[str, str]:
 def _wake(at: str, *, always: bool) -> str:
     """SQL that notifies the schedulers of a job that is due `at`.
 
-    With `always`, the caller commits, and `rota.send_notice` decides then. Otherwise it notifies only if they would sleep past that
-    time, because NOTIFY locks the whole database at commit.
+    With `always`, the job is in the caller's transaction, and the trigger `rota.send_notice` decides at its commit.
+    Otherwise the SQL notifies only if a scheduler would sleep past that time, because NOTIFY locks the whole database
+    at commit.
+
     `always` is no parameter of the statement: a plan for its value would look cheaper, so Postgres would plan every submit again.
     """
     if always:
@@ -147,10 +150,12 @@ def _stored(*, always_wake: bool) -> str:
 
 @cache
 def submit_text(*, keyed: bool, recurring: bool, new_queues: bool | None, always_wake: bool = False) -> str:
-    """The statement that stores jobs. Without `new_queues`, it stores nothing if any job's queue is unknown. None ignores queues.
+    """The statement that stores jobs.
 
-    `offset 0` hides the lengths of the arrays from the planner. With a known length a new plan looks cheaper than the prepared
-    one, so the planner would plan every submit again.
+    new_queues: True creates missing queues. False stores nothing if any job's queue is unknown. None ignores queues.
+
+    `offset 0` hides the lengths of the arrays from the planner. With a known length a new plan looks cheaper than the
+    prepared one, so the planner would plan every submit again.
     """
     given = _given(keyed=keyed, recurring=recurring)
     own = "schedule, name, zone_data, request, runs_left"
@@ -206,7 +211,7 @@ where j.id = x.id and j.schedule is null and (
 def submit(
     store: Base, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
 ) -> Transaction[list[JobRef | Refused]]:
-    """If the caller commits later, that commit wakes the schedulers, and reports the due time from which to read."""
+    """Stores jobs. In a caller's transaction, the commit notifies the schedulers of the due time from which to read."""
     # A single job, and jobs that nothing can conflict with, need only one statement, so they need no transaction block.
     alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse"
     single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
@@ -262,7 +267,10 @@ def reserve_keys(jobs: Sequence[NewJob]) -> Steps[None]:
 
 
 def add_queues_apart(store: Base, queues: Iterable[str]) -> Steps[bool]:
-    """Returns whether all queues exist. A new row in the caller's transaction would hold up the workers of its queue."""
+    """Creates missing queues on a separate connection. Returns whether all queues exist now.
+
+    An uncommitted queue row in the caller's transaction would block the queue's workers.
+    """
     names = [name for (name,) in (yield Query(MISSING_QUEUES, [sorted(queues)]))]
     return not names or bool(apart(store, _add_queues(names)))
 
@@ -289,7 +297,7 @@ def _alike(jobs: Sequence[NewJob]) -> bool:
 
 
 def _store_alike(jobs: Sequence[NewJob], *, always_wake: bool) -> Steps[list[str]]:
-    """Stores jobs that are alike. Returns the ids of those that it has stored."""
+    """Stores jobs that are alike, and returns the ids of the stored ones."""
     job, many = jobs[0], len(jobs) > 1
     params = {name: value for name in SUBMITTED if (value := getattr(job, name)) is not None}
     params["id"] = text_array([each.id for each in jobs]) if many else job.id
@@ -314,7 +322,7 @@ def _store(
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
     parts["recurring"] |= any(
         job.policy.needs or job.order_key for job in jobs
-    )  # these have a due time of their own, too
+    )  # these also need the column `due`, as schedules do
     text = submit_text(**parts, new_queues=new_queues, always_wake=always_wake)
     rows = yield Query(text, _arrays(jobs, _given(**parts), now))
     answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id in _ids(rows)}

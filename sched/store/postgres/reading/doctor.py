@@ -69,8 +69,8 @@ from pg_stat_user_tables s join pg_class c on c.oid = s.relid
 where s.schemaname = 'rota' and s.relname = any(%s) order by s.n_dead_tup desc, c.relname
 """
 
-# Sessions, prepared transactions and replication slots that keep dead rows. Postgres may hide the start and name of another
-# user's session, and its type. A standby's session has no database.
+# Sessions, prepared transactions and replication slots whose old snapshots keep vacuum from removing dead rows.
+# Postgres may hide the start and name of another user's session, and its type. A standby's session has no database.
 HOLDERS = f"""
 select jsonb_build_object('what', what, 'since', {tick("since")},
   'age_s', extract(epoch from clock_timestamp() - since)::float8, 'transactions', transactions)
@@ -121,7 +121,8 @@ order by 1
 OWN_TABLES = "|".join([*table_names.POSTGRES, r"history_(\d{8}|rest)"])
 """A pattern for the names of Rota's own tables."""
 
-# This session, or else a role named rota that nobody has given a path of its own.
+# The role whose search_path begins with the schema `rota`: that of this session, or a role named rota with the default
+# path.
 _AFFECTED = """
 select quote_ident(current_database()), quote_ident(session_user) where (current_schemas(false))[1] = 'rota'
 union all
@@ -188,7 +189,7 @@ def _history() -> Steps[list[Check]]:
     remedy = "run a scheduler that may create tables: it creates them a week ahead"
     text = f"tables exist up to day {last}, and the tables of {count_text(len(days), 'day')} up to today take {size}"
     checks = [Check("history", "ok" if ahead else "failed", text, remedy)]
-    if late := late_days(days):  # the later ones wait for the oldest
+    if late := late_days(days):  # report the oldest day: the later ones wait for it
         more = f", and {len(late) - 1} more" if len(late) > 1 else ""
         why = late[0]["why"] or "no scheduler has reported why: is one running, and may it drop tables?"
         text = f"day {late[0]['day']} should have been dropped at {late[0]['since']}{more}: {why}"
@@ -198,7 +199,10 @@ def _history() -> Steps[list[Check]]:
 
 
 def _publications() -> Steps[list[Check]]:
-    """Logical replication does not create tables, so a subscriber stops at the first run of a day that it lacks."""
+    """Checks publications for logical replication.
+
+    Replication does not create tables, so a subscriber stops at the first run of a day whose table it lacks.
+    """
     checks = []
     for name, by_day in (yield Query(PUBLICATIONS)):
         if not by_day:

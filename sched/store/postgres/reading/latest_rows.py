@@ -1,7 +1,7 @@
 """Bounds searches: reads the latest rows of a table from an index, however large the table is.
 
-Ended runs have only a coarse index by time, because each of them would have to pay for a better one. So a search first finds a window
-of time that contains enough runs.
+History has only a coarse (BRIN) index by time, because a better one would slow down the end of every run. So a search
+of history first finds a window of time that contains enough runs.
 """
 
 from __future__ import annotations
@@ -83,16 +83,17 @@ def searched_since(until: datetime | None) -> Steps[datetime | None]:
     return found
 
 
-# Finds the keys and the tenants for the console's lists. Neither has an index, because every submit would pay for it.
-# A key expires KEY_SECONDS after its submit, and the id of its job has about the time of that submit. So the index by expiry leads to
-# the few keys among which it is.
+# The rest of this module finds the keys and the tenants for the console's lists. No index serves either search, because
+# it would slow down every submit.
+# A key expires KEY_SECONDS after its submit, and its job's id contains the approximate submit time. So the index by
+# expiry narrows the search for a job's key to a few rows.
 
 READ = 5_000
 """The most keys that one search reads."""
 BEFORE, AFTER = 1, 3
 """The search covers the keys that were stored from this many seconds before the time in an id, until this many after it."""
 JOBS = 1_000
-"""The search for tenants reads only this many jobs, because each can have a page of its own."""
+"""The search for tenants reads only this many jobs, because each job may be on a different page of the table."""
 
 KEYS = """
 select k.job_id::text, k.key from unnest(%(starts)s::float8[], %(ends)s::float8[]) w(since, upto) cross join lateral (

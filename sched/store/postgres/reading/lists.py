@@ -188,7 +188,7 @@ QUEUES = """rota.queue q left join lateral (
 
 _DAY = {
     "day": "to_char(day, 'YYYY-MM-DD')",
-    # The planner's estimate replaces the server's count, which is lost in a crash.
+    # Use the planner's estimate if the server's row count is 0. A crash resets that count.
     "rows": "coalesce(nullif(pg_stat_get_live_tuples(oid), 0), greatest(reltuples, 0))::bigint",
     "open": "day = today",
     "goes_at": tick("goes_at"),
@@ -241,7 +241,10 @@ def trends(part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]
 
 @transaction(pinned=True)
 def status(store: Base) -> Steps[StatusView]:
-    """Reads live rows from the low watermarks of sweeps and schedulers on, and so skips deleted rows that an old snapshot keeps."""
+    """The status.
+
+    Reads jobs and runs only from their low watermarks on, and so skips deleted rows that an old snapshot keeps.
+    """
     ((now, keep, broker),) = yield Query(NOW)
     members = yield from _read(_MEMBER, MEMBERS)
     for each in members:
@@ -375,7 +378,8 @@ def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
 def _page(day: str, after: str) -> Steps[Page]:
     """A page of a day's table. The rows come in storage order, from the block `after` on.
 
-    The late result of a handler moves its row. So while a worker of that day is alive, the rows come in the order of their keys.
+    A handler that ends after its transaction updates its row, which moves the row in storage. So while a worker of that
+    day is alive, the rows come in the order of their keys.
     """
     table = f"rota.history_{date.fromisoformat(day):%Y%m%d}"
     ((there, moving, blocks),) = yield Query(EXTENT, {"table": table, "day": day})
@@ -428,7 +432,9 @@ def _count_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[tuple[dict[str, int
 
 
 class _Walk(NamedTuple):
-    """Lanes and their low watermarks, below which no job is left.
+    """The low watermarks of lanes.
+
+    A lane is one partition of one queue, and has no job that is due before its watermark.
 
     owners: the scheduler of each partition.
     seen: each scheduler's low watermarks by queue. Lanes without one are read from the start.

@@ -24,7 +24,8 @@ USUAL_NEED = 8
 """The connections of a member that has not reported its need."""
 _NEED = f"select count(*), coalesce(sum(coalesce((stats ->> 'connections')::int, {USUAL_NEED})), 0) {_LIVE}"
 
-# Each limit, with the connections that count for it: all, and those of schedulers and workers. A superuser has no limit but the server's.
+# Each limit on connections, with the number of connections that count towards it: in total, and those of schedulers and
+# workers. A superuser has no limit but the server's.
 _LIMITS = """
 with open as (
   select datname, usename, datname = current_database() and application_name ~ '^rota (?!client|wait|doctor)' as of_member
@@ -57,7 +58,7 @@ def unwritable(store: str) -> Steps[Check | None]:
     text = f"{store}, is read-only, because default_transaction_read_only is on"
     if source in _OF_ROLE:
         remedy = f"for schedulers, workers and submits, use another role, or run `alter role {role} reset default_transaction_read_only`"
-        if working:  # a role for reading may run the doctor
+        if working:  # members are live, so only the doctor's own role is read-only
             return Check("store", "warning", f"{text} for this role", remedy)
         return read_only_check(f"{text} for this role", remedy)
     where = f"database {database}" if source == "database" else "system"
@@ -67,7 +68,7 @@ def unwritable(store: str) -> Steps[Check | None]:
 
 
 def connection_check(*, pooled: bool) -> Steps[Check]:
-    """Compares what the live members need under load with the limit that leaves them the least."""
+    """Compares the connections that the live members need under load with the tightest limit on connections."""
     ((members, need),) = yield Query(_NEED)
     text = f"{count_text(members, 'live member needs', 'live members need')} up to {need} under load"
     if pooled:

@@ -36,7 +36,8 @@ select {_COLUMNS} from rota.job j where {OLD_RULES}
 order by coalesce(j.zone_data, '') limit {PORTION} for update skip locked
 """
 
-# Schedules, and one-off jobs that were due at once. Any other one-off job may be meant for exactly its time.
+# The jobs whose due time may come from a clock that was ahead: schedules, and one-off jobs that were to run at once.
+# Any other one-off job may be meant for exactly its time.
 AHEAD = f"""
 select {_COLUMNS} from rota.job j
 where j.id > %(after)s::uuid and j.next_run_at > clock_timestamp() and (j.schedule is not null
@@ -66,8 +67,8 @@ BROKEN = """
 update rota.job set paused = true, paused_reason = coalesce(paused_reason, %(reason)s), zone_data = %(release)s where id = %(id)s
 """
 
-# Retries keep their backoff, counted from now. The message may be deferred until the wrong time, so the run gets a new one.
-# A sleep keeps its end.
+# Corrects the times of live runs after the clock was set back. A retry keeps its backoff, counted from now. Its message
+# may be deferred until the wrong time, so the run gets a new one. A sleeping run keeps its wake-up time.
 RUNS = f"""
 with x as materialized (
   select job_id as id, scheduled_for as tick, clock_timestamp() as now,
@@ -130,7 +131,7 @@ async def _recompute_all(link: AsyncLink, which: str) -> list[str]:
 @transaction(pinned=True)
 def _set_back_runs() -> Steps[None]:
     yield Query(RUNS)
-    # A worker defers a message that comes too early.
+    # Show all deferred messages now. If one comes too early, its worker defers it again.
     yield Query("update rota.broker_message set visible_at = clock_timestamp() where visible_at > clock_timestamp()")
 
 

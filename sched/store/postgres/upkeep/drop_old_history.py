@@ -44,7 +44,9 @@ select 1 from old
 """
 
 _SAME_TICK = "job_id = k.job_id and scheduled_for = k.scheduled_for"
-# A schedule may backfill a tick that has not succeeded. Older successes would take long to find, and only leave a row behind.
+# Keeps the checkpoint of a tick that has not succeeded while its schedule exists, because a backfill may run the tick
+# again. Only successes of the last hour are searched. Older ones would take long to find, and a missed one only leaves
+# a row behind.
 FORGET_CHECKPOINTS = f"""
 delete from rota.run_checkpoint k
 where not exists (select from rota.run where {_SAME_TICK}) and not exists (select from rota.dead where {_SAME_TICK})
@@ -112,7 +114,7 @@ def _drop_unread(day: str) -> Steps[str | None]:
     if readers := (yield Query(READER, [day])):
         return str(readers[0][0])
     yield Query("set local lock_timeout = '100ms'")
-    yield Query("lock table only rota.history in share update exclusive mode")  # a detach needs it, too
+    yield Query("lock table only rota.history in share update exclusive mode")  # keeps out a concurrent detach
     if (yield Query(DETACHED, [day])):
         return "it was detached just now"
     yield Query(f"drop table if exists rota.history_{day}")
@@ -121,7 +123,10 @@ def _drop_unread(day: str) -> Steps[str | None]:
 
 @transaction()
 def _forget() -> Steps[int]:
-    """Deletes old members, what belongs to jobs that are gone, and a batch of expired keys. Returns the number of keys that it has looked at."""
+    """Deletes old members, rows that belong to jobs which are gone, and a batch of expired keys.
+
+    Returns the number of keys that it has checked.
+    """
     for statement in (FORGET_CHECKPOINTS, FORGET_PROGRESS, *FORGET_WITH_JOBS, FORGET_MEMBERS):
         yield Query(statement)
     return len((yield Query(FORGET_KEYS, [KEYS_AT_ONCE])))

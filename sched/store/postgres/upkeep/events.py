@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 BATCH = 500
 """The most events that a scheduler publishes at a time."""
 MOST = 1_000_000
-"""The most events that wait for long, about 200 MB. Housekeeping deletes the oldest ones above this number."""
+"""The most unpublished events that the store keeps, about 200 MB.
+
+Housekeeping deletes the oldest ones above this number.
+"""
 
 _PAUSED, _RESUMED = "new.paused and not old.paused", "old.paused and not new.paused"
 TRIGGERS = {
@@ -28,7 +31,7 @@ TRIGGERS = {
     "job.resumed": ("update", "job", _RESUMED),
     "job.cancelled": ("insert", "history", "new.outcome = 'cancelled' and new.claimed_at is null"),
     "run.started": ("update", "run", "new.state = 'running' and old.state <> 'running'"),
-    # A snooze, a release and the loss of a worker give the attempt back.
+    # A snooze, a release and the loss of a worker lower `attempt`, so they do not count as failures.
     "run.failed": ("update", "run", "old.state = 'running' and new.state = 'retrying' and new.attempt = old.attempt"),
     "run.succeeded": ("insert", "history", "new.outcome = 'succeeded'"),
     "run.cancelled": ("insert", "history", "new.outcome = 'cancelled' and new.claimed_at is not null"),
@@ -39,7 +42,7 @@ TRIGGERS = {
     "queue.paused": ("update", "queue", _PAUSED),
     "queue.resumed": ("update", "queue", _RESUMED),
 }
-"""The events that can be switched on. A change to a row of this table causes the event if the condition holds."""
+"""The events that can be switched on, each with its operation, its table and the condition of its trigger."""
 
 # A trigger needs a lock that conflicts with all writes to its table. While this waits for the lock, writes wait behind it, so it
 # gives up soon and lets them pass before the next try.
@@ -63,7 +66,7 @@ where c.relnamespace = 'rota'::regnamespace and not t.tgisinternal
 """
 WAITING = "select count(*)::int, extract(epoch from clock_timestamp() - min(at))::float8 from rota.event"
 
-# A scheduler without a connection to the broker leaves this to the others.
+# Only the live scheduler with the lowest id gets events. Schedulers that cannot use the broker are passed over.
 NEXT = f"""
 select number, type, {tick("at")}, job_id::text, {tick("scheduled_for")}, name, queue, handler, tenant, attempts, reason
 from rota.event

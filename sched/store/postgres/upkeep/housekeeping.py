@@ -88,9 +88,11 @@ from rota.duty where name = 'retention' or name = 'recovery' and ran_at > clock_
 
 
 async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
-    """Every scheduler corrects times, because only a host with the newest zone rules can apply them.
+    """Does one round of housekeeping, and returns lines for the log.
 
-    If a scheduler dies halfway, the next round of any scheduler does the rest.
+    Every scheduler corrects stored times, because only a host with the newest zone rules can apply them. The rest is
+    skipped if another scheduler has just done it. If a scheduler dies halfway, the next round of any scheduler does the
+    rest.
     """
     old_rules, expecting, since = await link.run(_last_round())
     lines = await apply_zone_rules(link) if old_rules else []

@@ -31,7 +31,8 @@ select concat(kind, ' ', id, ' on ', host), lease_s, beat_at < clock_timestamp()
 from rota.member where state = 'live' order by id for update
 """
 
-# Parked messages are no copies, so they stay.
+# Deletes the Postgres broker's messages, because sweeps publish their runs again. Parked messages stay: they have no
+# run from which to restore them.
 CHANGE_BROKER = """
 with dead as (update rota.member set state = 'dead', ended_at = clock_timestamp() where state = 'live'),
 copies as (delete from rota.broker_message where queue <> 'rota.parked'),
@@ -51,7 +52,7 @@ def live_members() -> Steps[list[Any]]:
 
 @transaction()
 def join(new: NewMember) -> Steps[int]:
-    """Notifies the schedulers, which then divide the partitions again. Raises OtherBroker."""
+    """Adds a member, and notifies the schedulers, which then divide the partitions again. Raises OtherBroker."""
     if new.broker is not None:
         yield from _use_broker(new, new.broker)
     rows = yield Query(
@@ -92,7 +93,9 @@ def beat(store: Base, member: int, stats: Mapping[str, Any], watermark: int | No
 def leave(
     store: Base, member: int, stats: Mapping[str, Any] | None = None, watermark: int | None = None
 ) -> Steps[None]:
-    """Ends a membership. Other schedulers take over its partitions at once, and the limits of other workers count alone.
+    """Ends a membership.
+
+    Other schedulers take over its partitions at once, and the limits that a worker has declared stop counting.
 
     This waits for a claim or begin of the member that is still open, so nothing commits after it.
     """

@@ -1,4 +1,4 @@
-"""Sweeps: schedulers find dead members, and the runs that need help.
+"""Sweeps: schedulers find dead members, and recover the runs that are stuck.
 
 Every scheduler sweeps with each heartbeat. A sweep declares silent members dead, returns the runs of dead workers to the queue,
 publishes runs again if their message is lost, and ends runs that are too late to begin.
@@ -50,11 +50,12 @@ if TYPE_CHECKING:
 PORTION = 5000
 """The most runs that one sweep moves."""
 
-# Rota's own transactions are shorter, because the server limits their statements and the pauses in between.
+# Every claim before this time has committed, because the server limits Rota's statements and the pauses between them.
 _SETTLED = "turn.at - interval '5 min'"
 
-# This is one statement, so that no time passes between the check of the last sweep and the verdict. FOR UPDATE conflicts with
-# the lock that a claim or begin holds on its member. Such a member is skipped, and the next sweep checks it.
+# This is one statement, so that no time passes between checking the last sweep and declaring members dead. FOR UPDATE
+# conflicts with the lock that a claim or begin holds on its member. Such a member is skipped, and the next sweep checks
+# it.
 TURN = f"""
 with turn as materialized (
   select d.low, d.ran_at, now.at, abs(extract(epoch from now.at - d.ran_at)) > %(lease)s as paused,
@@ -96,14 +97,16 @@ running this statement.
 
 - If the last sweep was more than a lease ago, members may have been unable to send heartbeats. All members whose last heartbeat
   is old, or in the future, get a new lease.
-- If the last sweep is in the future, the clock was set back. Housekeeping gets that time, because it may not have seen it.
+- If the last sweep is in the future, the clock was set back. That time is copied to the row `retention`, so that
+  housekeeping notices the change.
 - A scan of the runs is due after a member has ended, and every `after / 4` seconds.
 - Each scan moves `low` up to the first run that is alive (see ALIVE).
 """
 
 # The message of a run is `missing` if a worker should have received it long ago: its queue is empty, or a worker began a run
 # that was published `after` seconds later, or the time of a retry has passed. Runs that a live scheduler may still be
-# publishing are skipped. By rule 7 the wait doubles each time, or a run could overtake its own slow message again and again.
+# publishing are skipped. The wait doubles each time (rule 7 in docs/explanation/protocol.md). Otherwise sweeps could
+# replace a slow message again and again, each time before it arrives.
 #
 # This statement only reads. If it also changed the runs, it could combine an old view of the members with a new version of a
 # run, and take the run from its new owner.
@@ -196,8 +199,10 @@ died as (
 select {DEATH} from died
 """
 
-# A retry keeps its time. Runs with another dispatch number have another message, and running ones need none. A run with limits gives up
-# its slot, so its message must not begin it any more. Nor must one that waits in a former broker, to which the store may return.
+# Has runs published again. A retry keeps its time. Skips runs with another dispatch number, which have another message,
+# and running runs, which need none.
+# The old message becomes invalid in two cases: if the run has limits, because it gives up its slot, and if the message
+# is in a former broker, because the store may return to that broker.
 _MESSAGE_LOST = "jsonb_build_object('attempt', r.attempt + 1, 'type', 'MessageLost', 'message', %(lost_message)s::text, 'interruption', true)"
 READY = f"""{_locked(_WAITING)}
 update rota.run r set ready_at = least(r.ready_at, greatest(clock_timestamp(), r.retry_at)),
@@ -218,7 +223,7 @@ _MOVES = {
 
 @transaction(pinned=True, single=True, again=True)
 def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
-    """Nothing else declares members dead. If there is nothing to do, a sweep is a single statement."""
+    """Runs one sweep. If there is nothing to do, a sweep is a single statement."""
     turn = yield Query(TURN, {"lease": lease, "after": after})
     scan, dead, any_line = turn[0] if turn else (False, [], False)
     if any_line:
@@ -235,7 +240,7 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
     yield from drop_stopped([job_id for job_id, *_ in moves.get("lose", ())])
     if len(found) == PORTION or sum(map(len, done.values())) < len(found):
         yield Query(AGAIN)  # the next sweep takes the rest
-    if limits := (yield from unsettled(store)):  # that takes a transaction, so `fire` does it
+    if limits := (yield from unsettled(store)):  # updating limits needs a transaction block, so `fire` does it
         yield Query(REQUEST_REGATING)
     if dead or limits or any(done.values()):  # other schedulers have new partitions, or runs to publish
         yield Query(f"notify {WAKE_CHANNEL}")
@@ -251,7 +256,8 @@ def redispatch(refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
 def _named(refs: Rows, event: str) -> dict[str, object]:
     """Returns the parameters of a statement in `_MOVES`. `refs` are rows of job, tick, dispatch number and fence.
 
-    If messages seem to be lost, each doubt doubles the time until the next one.
+    Each time that a run's message seems `missing`, `doubts` raises its `audits`, which doubles the wait until the next
+    time.
     """
     ids, ticks, dispatches, fences = ([row[n] for row in refs] for n in range(4))
     return {
