@@ -1,4 +1,8 @@
-"""Admits held runs of the SQL store when their limits have room. `rota.sched.model.limits.admission` decides which of them start."""
+"""Starts held runs in the SQL store when their limits have room. `rota.sched.model.limits.admission` decides which.
+
+A held run's *gates* are its queue and its limits, each with the run's key, as JSON text in the column `limits`. Held
+runs with equal gates form a *group*.
+"""
 
 from __future__ import annotations
 
@@ -108,7 +112,10 @@ def next_starts(store: Base, now: datetime, most: int, *, dry: bool = True) -> S
 
 
 def admit(store: Base, member: int, most: int) -> Steps[list[Run]]:
-    """Starts held runs whose limits have room. If the limits of a run have changed, it has to pass them again."""
+    """Starts held runs whose limits have room.
+
+    A run whose limits have changed becomes ready instead, and is checked again.
+    """
     at = yield from store.lock_turns()
     turns, runs = (yield from next_starts(store, at, most, dry=False)), []
     for group, number in turns.take.items():

@@ -1,4 +1,4 @@
-"""Statements for the memory of `rota apply` in the SQL store (`sched/store/common/apply.py`)."""
+"""Statements that store what `rota apply` remembers, in the SQL store (`sched/store/common/apply.py`)."""
 
 from __future__ import annotations
 

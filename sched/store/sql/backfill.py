@@ -31,7 +31,7 @@ _RECORDED = sa.select(_r.scheduled_for, _STATE, _r.reason, sa.func.coalesce(_r.e
 def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:  # noqa: ARG001 - ticks have an index
     mine = _RECORDED.where(_r.job_id == job_id)
     earlier = mine.where(_r.scheduled_for < first, _r.state == "skipped", _r.reason.contains(SERIES))
-    rows = yield Query(earlier.order_by(_r.scheduled_for.desc()).limit(1))  # only the holder of the lock moves it
+    rows = yield Query(earlier.order_by(_r.scheduled_for.desc()).limit(1))  # the schedule's lock keeps it in place
     rows += yield Query(mine.where(_r.scheduled_for.between(first, last)))
     return [Recorded(*row) for row in rows]
 
@@ -48,7 +48,8 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
         )
         for fill in fills
     ]
-    # The runs have their gates from the start, so they still take turns if their schedule ends before they are ready.
+    # The runs get their gates (`limits`) at once. So they still do not overlap if their schedule ends before they are
+    # ready.
     mine = gates((yield from limits_of(store, [job]))(job), runs[0], alone=takes_turns(job.schedule))
     replaced = yield from store.runs_of([run.key for run in runs])
     yield from store.replace_rows([run._replace(limits=mine) for run in runs])
@@ -60,7 +61,10 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
 
 
 def _move_series(store: Base, schedule: Schedule, old: Run) -> Steps[None]:
-    """Stores a replaced series of skipped ticks again, under the first of them that has no row."""
+    """Keeps the record of a series of skipped ticks, after a backfilled run has replaced its row.
+
+    One row stands for the whole series. This stores the rest of the series under its first tick that has no row.
+    """
     last = series_end(str(old.reason)) if old.state == "skipped" else None
     if last is None:
         return

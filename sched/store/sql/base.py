@@ -1,4 +1,4 @@
-"""What all parts of the SQL store share: its time, its numbers, and writes of runs."""
+"""The state and methods that all parts of the SQL store share: its clock, its numbers, and writes of runs."""
 
 from __future__ import annotations
 
@@ -38,7 +38,8 @@ _CHECK_LIVE = _ALIVE.with_for_update(read=True)
 _COUNT_ON = sa.update(t.number).values(last=t.number.c.last + sa.bindparam("count"))
 _LAST = sa.select(t.number.c.last)
 _RUNS = sa.select(*t.RUN).order_by(t.run.c.job_id, t.run.c.scheduled_for)
-# With the last condition alone, SQLite and MariaDB read the whole table.
+# The first two conditions let the database use the primary key. With only the last, SQLite and MariaDB read the whole
+# table.
 _IN_KEYS = sa.and_(
     t.run.c.job_id.in_(sa.bindparam("jobs", expanding=True)),
     t.run.c.scheduled_for.between(sa.bindparam("first"), sa.bindparam("last")),
@@ -58,13 +59,16 @@ _ADD_EVENTS = sa.insert(t.event)
 
 
 class Base(FullStore):
-    """The SQL store as its parts see it."""
+    """The base class of `SqlStore`, with the attributes and methods that the functions in these modules use."""
 
     dialect: str
     closed: Collection[str] = ()
     """The queues that the latest claim skipped."""
     paces = True
-    """Whether `begin` checks rates. In a sandbox, each run begins at the instant of its admission."""
+    """Whether `begin` checks rate limits.
+
+    A sandbox need not, because there each run begins as soon as it is admitted.
+    """
     latest_turn: str | None = None
     """When a claim of this process last made a job with an order key due."""
     adjust: Callable[[datetime], datetime] = staticmethod(lambda now: now)
@@ -72,7 +76,7 @@ class Base(FullStore):
 
     @cached_property
     def bookmarks(self) -> Bookmarks:
-        """What the scheduler of this process remembers between its looks at held runs."""
+        """The state that this process's scheduler keeps between its searches for held runs (`find_turns.look`)."""
         return Bookmarks()
 
     def now(self) -> Steps[str]:
@@ -148,7 +152,7 @@ class Base(FullStore):
     @staticmethod
     @abstractmethod
     def after_ends(runs: Sequence[Run]) -> Steps[None]:
-        """Takes those of these runs out of the lines of their order keys that have ended."""
+        """Removes the ended runs among these from the lines of their order keys."""
 
     def dispatch(self, runs: Sequence[Run], member: int, now: str) -> Steps[list[Run]]:
         """Gives each run a new dispatch number."""

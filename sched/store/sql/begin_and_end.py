@@ -86,17 +86,23 @@ def begin(  # noqa: PLR0913 - as the protocol says
 
 
 def _may_be_paused(run: Run) -> bool:
-    """A redrive removes the pause that a run has on its own, so a redriven run that has one was paused later."""
+    """Whether `begin` has to check the run for a pause.
+
+    A redrive clears a run's own pause. So if a redriven run has one, it was paused after the redrive.
+    """
     return any(getattr(run, name) for name in _MAY_BE_PAUSED) or bool(run.lineage and run.paused_by)
 
 
 def _count_starts(store: Base, runs: Iterable[Run]) -> Steps[tuple[Collection[RunKey], dict[RunKey, float]]]:
-    """Returns the runs that have a rate, and the seconds that those have to wait which are too early."""
+    """Records starts against rate limits.
+
+    Returns the runs that have a rate, and the seconds to wait for each run that is too early.
+    """
     gates = {run.key: run.limits for run in sorted(runs, key=attrgetter("due_at")) if run.limits and store.paces}
     limits = yield from store.named_limits({name for each in gates.values() for name, _ in gates_in(each)})
     if not (paced := {key: rates for key, each in gates.items() if (rates := rates_of(limits, each))}):
         return (), {}
-    yield from store.numbers(0)  # one begin at a time
+    yield from store.numbers(0)  # locks the counter, so that begins run one at a time
     s, latest = t.latest_start.c, (yield from latest_starts(store, set().union(*paced.values())))
     early, starts = pace(paced, latest, (yield from store.clock()).timestamp())
     if starts:
@@ -113,7 +119,10 @@ def latest_starts(store: Base, scopes: Collection[str]) -> Steps[dict[str, float
 
 
 def _lack(runs: Iterable[Run], now: str, after: float) -> Steps[list[Run]]:
-    """Notes that a worker lacks the handlers of these runs."""
+    """Returns these runs as they are after a worker has lacked their handlers.
+
+    A run dies once that has lasted for `after` seconds.
+    """
     runs, h = list(runs), t.handler.c
     if not runs:
         return []
@@ -129,7 +138,10 @@ def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
 
 @transaction()
 def commit_checkpoint(store: Base, end: End) -> Steps[dict[RunKey, Standing]]:
-    """Like `settle` for one checkpoint, which also outlasts a redrive. A new one shows that the run is no poison."""
+    """Like `settle` for one checkpoint, but also stores a copy that outlasts a redrive.
+
+    A changed checkpoint shows progress, so it resets the run's count of lost workers.
+    """
     refused = yield from _settle(store, [end])
     if not refused and (yield from _keep_checkpoint(end.key, str(end.result))):
         runs = yield from store.runs_of([end.key])
@@ -197,7 +209,7 @@ def _keep_checkpoint(key: RunKey, text: str) -> Steps[bool]:
 
 
 def _with_checkpoint(run: Run) -> Steps[Run]:
-    """A redriven or backfilled run with the latest committed checkpoint of its tick, unless it has a later one."""
+    """Gives a redriven or backfilled run the checkpoint that was last committed for its tick, unless the run has its own."""
     if run.checkpoint is not None or not (run.lineage or run.backfill):
         return run
     rows = yield Query(sa.select(t.run_checkpoint.c.value).where(*_checkpoint_of(run.key)))

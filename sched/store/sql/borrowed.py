@@ -30,7 +30,10 @@ _SAVE, _UNDO, _KEEP = "savepoint rota_step", "rollback to savepoint rota_step", 
 _NO_SAVEPOINT = 1305
 """MySQL's error for a savepoint that does not exist."""
 _LOCK_FILE = "update rota_queue set name = name where 0"
-"""Makes a transaction the writer of an SQLite file. It waits for another writer, which a transaction that has read cannot do."""
+"""Takes SQLite's write lock, and changes nothing.
+
+It waits for another writer, unless the transaction has already read.
+"""
 _READ_FIRST = (
     "In SQLite, a transaction that has read cannot wait for another writer, such as `rota dev`. "
     'Begin it with BEGIN IMMEDIATE. In Django, set "OPTIONS": {"transaction_mode": "IMMEDIATE"} for the database.'
@@ -97,7 +100,7 @@ def _lock_file(connection: sa.Connection) -> None:
 
 
 def _other_file(connection: sa.Connection, url: str) -> str:
-    """The SQLite file of a connection, unless that is the store."""
+    """The SQLite file of a connection. Empty if that is the store's file, or if there is none."""
     if connection.dialect.name != "sqlite":
         return ""
     file: str = connection.exec_driver_sql("pragma database_list").all()[0][2]
@@ -105,13 +108,16 @@ def _other_file(connection: sa.Connection, url: str) -> str:
 
 
 def _other_name(connection: sa.Connection, url: str) -> str:
-    """The database of a connection to a server, unless that has the name of the store's."""
+    """The database name of a connection to a server. Empty if it is the name of the store's database."""
     name = connection.engine.url.database
     return name if name and connection.dialect.name != "sqlite" and name != sa.make_url(url).database else ""
 
 
 def _save(connection: sa.Connection) -> None:
-    """Sets a savepoint inside a transaction of the database. Without one, its writes would commit at once."""
+    """Sets a savepoint, and makes sure that the database has a transaction open.
+
+    Raises UsageError in autocommit mode.
+    """
     if not connection.in_transaction():
         connection.begin()
     if connection.dialect.name == "sqlite":
@@ -127,7 +133,7 @@ def _save(connection: sa.Connection) -> None:
 
 
 def _begin_in_sqlite(connection: sa.Connection) -> None:
-    """Python's driver begins a transaction only before the first INSERT, UPDATE or DELETE."""
+    """Begins a transaction, because Python's driver does so only before the first INSERT, UPDATE or DELETE."""
     driver: Any = connection.connection.driver_connection
     if not driver.in_transaction:
         if driver.isolation_level is None or getattr(getattr(driver, "_conn", driver), "autocommit", None) is True:

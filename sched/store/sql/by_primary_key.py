@@ -27,13 +27,13 @@ _HINT = "FORCE INDEX (PRIMARY)"
 
 
 def portions(keys: Iterable[Any]) -> list[list[Any]]:
-    """Keys in order, as many for each statement as it can take."""
+    """Sorts keys, and splits them into lists of at most MOST_KEYS."""
     every = sorted(keys)
     return [every[n : n + MOST_KEYS] for n in range(0, len(every), MOST_KEYS)]
 
 
 def locking(select: S, table: sa.Table, *, skip_locked: bool = False) -> S:
-    """The select with FOR UPDATE."""
+    """Adds FOR UPDATE to a select, and makes MariaDB and MySQL use the primary key."""
     return (
         select.with_hint(table, _HINT, "mysql")
         .with_hint(table, _HINT, "mariadb")
@@ -49,7 +49,10 @@ class Delete(sa.Delete):
 
 @compiles(Delete, "mysql", "mariadb")
 def _delete(element: Delete, compiler: SQLCompiler, **options: Any) -> str:
-    """DELETE takes no FORCE INDEX. MariaDB prefers any index to a scan if updates have to be safe, and MySQL has a hint."""
+    """Makes a DELETE use the primary key, although DELETE takes no FORCE INDEX.
+
+    With `sql_safe_updates`, MariaDB prefers any index to a scan. MySQL has an optimizer hint.
+    """
     text: str = compiler.visit_delete(element, **options)  # type: ignore[no-untyped-call]
     if getattr(compiler.dialect, "is_mariadb", False):
         return f"SET STATEMENT sql_safe_updates = 1 FOR {text}"

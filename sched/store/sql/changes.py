@@ -37,7 +37,7 @@ def cancel(store: Base, job_id: str, tick: str | None, change: Cancel) -> Steps[
 
 
 def cancel_job(store: Base, job_id: str, why: str, now: str) -> Steps[bool]:
-    """Cancels the future of a job. Returns whether it had one."""
+    """Deletes a job's row, so that it gets no further runs. Returns whether the row existed."""
     rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
     yield from end_jobs([job_id], now)
     for row in rows:

@@ -122,7 +122,7 @@ def _claim_runs(queue: str, now: str, limit: int) -> Steps[list[Run]]:
 
 
 def _few_whole(rows: Sequence[Any], make: Callable[[Any], Run], *, job: bool = False) -> Steps[list[Run]]:
-    """The runs of the first rows, with all their arguments."""
+    """Makes runs from the first rows, and reads their full arguments. Stops after a few rows with large arguments."""
     runs = list(map(make, up_to_few(rows, attrgetter("args"))))
     for n in [n for n, run in enumerate(runs) if run.args == LEFT_OUT_JSON]:
         runs[n] = runs[n]._replace(args=(yield from args_of(rows[n], job=job)))

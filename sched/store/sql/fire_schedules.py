@@ -37,7 +37,10 @@ _ANY_BACKFILLED = sa.select(_r.job_id).where(*_LIVE, t.BACKFILLED).limit(1)
 
 
 def _alive(job_id: str) -> Steps[tuple[int, Beside | None]]:
-    """The arguments `live` and `beside` of `TickPlan.add`."""
+    """The arguments `live` and `beside` of `TickPlan.add`.
+
+    `live` counts the schedule's live runs, without backfilled ones. `beside` is None unless it has backfilled ones.
+    """
     own = yield Query(_OWN, {"job": job_id})
     if not (yield Query(_ANY_BACKFILLED, {"job": job_id})):
         return len(own), None
@@ -79,7 +82,8 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
         run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for else tick, now)
         run = run._replace(catchup=fire.catchup, missed=fire.missed)
         mine = gates(limits(job), run, alone=takes_turns(job.schedule))
-        # Unless it waits, its job has no other live run, so only other limits can hold it. A change lets it pass them later.
+        # Unless the tick `waits`, its job has no other live run, so only other limits can hold it. If a user's change
+        # has created the run (`member` is None), a scheduler checks its limits later.
         if mine is None or member is None or (only_alone(mine) and not fire.waits):
             new.append(run._replace(limits=mine))
         else:
@@ -108,7 +112,7 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
 
 
 def _give_way(store: Base, jobs: Collection[str], now: str) -> Steps[None]:
-    """Lets the held ticks of these schedules go before their backfilled runs (GIVE_WAY)."""
+    """Delays the backfilled runs of these schedules, so that their regular held ticks start first (`backfill.GIVE_WAY`)."""
     if not jobs:
         return
     unpublished = sa.or_(_r.state == "held", _r.ready_at.is_not(None))

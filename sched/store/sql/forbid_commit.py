@@ -1,4 +1,4 @@
-"""Seals the transaction of a handler, so that only Rota can end it. The database itself refuses everything else."""
+"""*Seals* a handler's transaction: the database refuses any statement of the handler that would end it, so only Rota can."""
 
 from __future__ import annotations
 
@@ -35,9 +35,12 @@ def seal(connection: sa.Connection) -> AbstractContextManager[None]:
 
 @contextmanager
 def _authorizer(connection: sa.Connection) -> Iterator[None]:
-    """SQLite asks before it prepares a statement, so the engine must not cache them.
+    """Seals an SQLite transaction with an authorizer.
 
-    Some errors roll back the transaction, for example that of `insert or rollback`. Each later statement would commit by itself.
+    SQLite calls it only to prepare a statement, so the engine must not cache statements.
+
+    Some errors roll back the transaction, for example that of `insert or rollback`. The authorizer then refuses all
+    later statements, because each would commit by itself.
     """
     driver: Any = connection.connection.driver_connection
 
@@ -46,7 +49,7 @@ def _authorizer(connection: sa.Connection) -> Iterator[None]:
     def decide(action: int, _: object, value: object, schema: object, *__: object) -> int:
         temporary = (
             schema == "temp" and action == sqlite3.SQLITE_INSERT
-        )  # each new object there adds a row to its catalog
+        )  # each new temporary object adds a row to the catalog of `temp`
         if temporary or action == sqlite3.SQLITE_ATTACH or (action == sqlite3.SQLITE_PRAGMA and value is not None):
             changed.append(action)
         allowed = action != sqlite3.SQLITE_TRANSACTION and driver.in_transaction
@@ -78,7 +81,10 @@ def _open(connection: sa.Connection) -> bool:
 
 @contextmanager
 def _in_own_session(connection: sa.Connection) -> Iterator[None]:
-    """Resets the session after the transaction, whatever has run in it. Otherwise no other run gets the connection."""
+    """Seals a transaction in MariaDB or MySQL, and resets the session afterwards.
+
+    If it is not reset, no other run gets the connection.
+    """
     connection.info[CHANGED] = True
     if _RESET_CONNECTION not in connection.info:
         connection.info[_RESET_CONNECTION] = _set_up(connection)
@@ -90,7 +96,7 @@ def _in_own_session(connection: sa.Connection) -> Iterator[None]:
 
 
 def _set_up(connection: sa.Connection) -> list[str]:
-    """The statements that give a session what its driver and SQLAlchemy have set when they connected."""
+    """The statements that restore, after a reset, the settings that the driver and SQLAlchemy made when they connected."""
     driver: Any = connection.connection.driver_connection
     dialect: Any = connection.dialect
     *names, database = connection.exec_driver_sql(
@@ -151,7 +157,7 @@ def _start(connection: sa.Connection, name: str) -> bool:
 
 
 def _allow_isolation_level(connection: sa.Connection, name: str) -> None:
-    """If the handler's first statement chooses an isolation level, the transaction has to start again after it."""
+    """Lets the handler's first statement set the isolation level, by starting the XA transaction again after that statement."""
     first = [True]
 
     def before(_: sa.Connection, cursor: Any, statement: str, parameters: Any, *__: object) -> tuple[str, Any]:

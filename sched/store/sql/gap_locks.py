@@ -1,8 +1,9 @@
 """Submits and changes in a caller's transaction in MariaDB or MySQL, whose default isolation is REPEATABLE READ.
 
-There, a plain read sees an old snapshot, and a locking read of a missing row or a range also locks the gaps around it. Those locks would
-stall other jobs, and make callers deadlock who have nothing in common. So these steps insert placeholders first: a locking read then
-finds a row, or stays between two. No other transaction ever sees a placeholder of a job or run.
+At that level, a plain read sees an old snapshot, and a locking read of a missing row or a range also locks the gaps
+around it. Those locks would stall other jobs, and cause deadlocks between unrelated callers. So these functions insert
+placeholder rows first. A locking read then finds a row, or covers only the range between two placeholders. No other
+transaction ever sees a placeholder of a job or run.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ def reserve_keys(ids: Collection[str]) -> Steps[None]:
 
 
 def latest(store: Base) -> Base:
-    """The store with statements that see the latest state of a job, which stays locked until the commit."""
+    """Wraps the store, so that its statements read the latest state of a job, and keep the job locked until the commit."""
     return cast("Base", _Latest(store))
 
 
@@ -75,7 +76,7 @@ class _Latest:
 
     @staticmethod
     def is_there(job_id: str) -> Steps[bool]:
-        """Only a cancel asks this. It has locked the job's row, and deleted it."""
+        """Whether the job has a live or dead run. Only a cancel calls this, which has already deleted the job's row."""
         return any(ended_at is None or state == "dead" for _, ended_at, state in (yield from _lock_runs(job_id)))
 
     @staticmethod

@@ -42,7 +42,10 @@ def add_queues(store: Base, names: Collection[str]) -> Steps[bool]:
 
 
 def add_queues_apart(store: Base, names: Collection[str]) -> Steps[bool]:
-    """Returns whether all queues exist. A new row in the caller's transaction would hold up the workers of its queue."""
+    """Creates missing queues on a separate connection. Returns whether all queues exist now.
+
+    An uncommitted queue row in the caller's transaction would block the queue's workers.
+    """
     missing = yield from missing_queues(names)
     return not missing or bool(apart(store, transaction()(add_queues)(store, missing)))
 

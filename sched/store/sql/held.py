@@ -1,4 +1,4 @@
-"""Statements for users' changes to held runs in the SQL store (`sched/store/common/limits/held.py`)."""
+"""Statements that pause and update runs which wait for a limit, in the SQL store (`sched/store/common/limits/held.py`)."""
 
 from __future__ import annotations
 
@@ -78,8 +78,9 @@ def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
 def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
     """Holds those of these locked runs that the pause of their job stops, and returns them.
 
-    Triggers and redrives during the pause go on. A change that has locked the schedule may be a resume which
-    has not seen the run. The run then only waits for another turn.
+    A run that was triggered or redriven during the pause is not stopped. If another transaction has locked the
+    schedule, it may be a resume that has not seen the run. The run is then held without the mark of a pause, so the
+    next admission checks it again.
     """
     since = dict((yield from in_portions(_PAUSED, {run.job_id for run in runs})))
     stopped = [
@@ -89,7 +90,8 @@ def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
         return {}
     locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"keys": sorted(since)})))
     held = {}
-    # A held run needs a gate. One without limits gets that of its job, until it passes its limits again.
+    # A held run needs at least one gate. A run without limits gets the gate of its job, until its gates are computed
+    # again.
     for run in stopped:
         limits = json.loads(str(run.limits or gates((), run, alone=True)))
         held[run.key] = run.held(with_queue(limits, NO_QUEUE if run.paused_by or run.job_id in locked else run.queue))

@@ -41,7 +41,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
     if gone:
         lines.append(f"deleted queues without jobs or workers: {', '.join(gone)}")
     ended, before = 0, await link.run(_old_before(store, keep))
-    if before and (await settle_all(store, link)).locked:  # a waiter may need an outcome from these days
+    if before and (await settle_all(store, link)).locked:  # a locked waiter may need an outcome from these days
         before = ""
     while gone_now := await link.run(_forget(store, keep, before)):
         ended += gone_now
@@ -54,7 +54,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
 
 @transaction(reads=True)
 def _old_before(store: Base, keep: float) -> Steps[str]:
-    """The first day that ended less than `keep` seconds ago. Empty if history has no earlier one."""
+    """The oldest day of history to keep, as YYYY-MM-DD. Empty if history has no run from before that day."""
     before = shifted((yield from store.now()), -keep)[:10]
     return before if (yield Query(_ended_before(before).limit(1))) else ""
 

@@ -1,4 +1,7 @@
-"""Large arguments in the SQL store. A statement for many rows leaves them out, and such a row must not be written back."""
+"""Large arguments in the SQL store.
+
+Statements that read many rows leave them out, and such a row must not be written back.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,10 @@ def args_of(row: Any, *, job: bool = False) -> Steps[str]:
 
 
 def check_packet(dialect: str, texts: Iterable[str]) -> Steps[None]:
-    """Raises Refused for arguments that do not fit into every statement that will carry them. A claim would fail for all its jobs."""
+    """Raises Refused for arguments that may exceed `max_allowed_packet` in a later statement.
+
+    They would make a whole claim fail.
+    """
     if dialect in MYSQL and (large := [text for text in texts if len(text) > LARGE]):
         need = _REST + max(len(text.encode()) + sum(map(text.count, "\"'\\")) for text in large)
         ((allowed,),) = yield Query(sa.text("select @@max_allowed_packet"))

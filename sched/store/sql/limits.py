@@ -1,4 +1,4 @@
-"""Limits in the SQL store, and the limits that each run has to pass."""
+"""Limits in the SQL store, and the *gates* of each run: the limits that it has to pass, each with the run's key."""
 
 from __future__ import annotations
 
@@ -34,10 +34,16 @@ _OPTIONS = sa.select(t.handler.c.name, t.handler.c.options, t.handler.c.declarat
 _OPTIONS = _OPTIONS.where(t.handler.c.name.in_(KEYS))
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
 _HAS_MESSAGE = sa.or_(_r.ready_at.is_(None), _r.dispatch != 0)
-"""A run that has lost its worker waits for a scheduler, but the broker can still deliver its message."""
+"""Selects runs that may have a valid message.
+
+A run that has lost its worker has a `ready_at`, but its message can still arrive.
+"""
 _ALONE = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.ended_at.is_(None))
 _ALONE = _ALONE.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
-"""Once a schedule has ended, only its runs know that they take turns. A dead one keeps its gates for that."""
+"""The jobs whose runs must not overlap. Once a schedule has ended, only the gates of its runs show that.
+
+A dead run keeps its gates for this reason.
+"""
 _HELD = sa.select(*t.RUN).where(_r.state == "held")
 
 
@@ -128,7 +134,10 @@ def outdated(store: Base, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
 
 
 def _new_gates(store: Base, runs: Sequence[Run]) -> Steps[dict[RunKey, str | None]]:
-    """The gates of those held runs whose own are out of date. A paused run gets its gates when it is resumed."""
+    """The new gates of the held runs whose stored gates are out of date.
+
+    Skips paused runs, which get theirs when they are resumed.
+    """
     held = [run for run in runs if run.state == "held" and not str(run.limits).startswith(PAUSED_PREFIX)]
     new = yield from gates_of(store, held)
     return {run.key: new[run.key] for run in held if new[run.key] != run.limits}
@@ -143,7 +152,10 @@ def hold(store: Base, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[lis
 
 
 def gates_of(store: Base, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Steps[dict[RunKey, str | None]]:
-    """The limits that each run has to pass. `new` has the runs that one-off jobs have just become."""
+    """The gates of each run.
+
+    `new` has the runs that were just claimed from one-off jobs, which need no check for overlap.
+    """
     if not runs:
         return {}
     limits = yield from limits_of(store, runs)

@@ -37,7 +37,10 @@ T = TypeVar("T")
 
 CONNECT_SECONDS = 10
 _LEAST = 0.1
-"""The seconds that a statement gets even after the deadline, so that a long transaction can end if the server answers."""
+"""The least time that a statement gets, in seconds, even after the deadline.
+
+A long transaction can thus finish while the server answers.
+"""
 
 _DEADLINE: ContextVar[float] = ContextVar("deadline")
 """The deadline of the link that is connecting."""
@@ -67,7 +70,10 @@ def connect(engine: sa.Engine, deadline: float) -> sa.Connection:
 
 
 def limited(connection: sa.Connection, steps: Steps[T], deadline: float) -> Steps[T]:
-    """The same steps. With PyMySQL, each of them and the commit fail if the server has not answered by `deadline`."""
+    """Adds a deadline to steps.
+
+    With PyMySQL, each statement and the commit fail if the server has not answered by `deadline`.
+    """
     if connection.dialect.driver != "pymysql":
         return steps
     return _limited(connection.connection.dbapi_connection, steps, deadline)
@@ -110,11 +116,14 @@ _FORBIDDEN = 1290
 
 
 _WRITERS: set[tuple[str | None, int]] = set()
-"""The SQLite files in which a handler or caller has a transaction open, with its thread."""
+"""The SQLite file and the thread id of each transaction that a handler or caller has open."""
 
 
 def note_writers(engine: sa.Engine) -> None:
-    """Makes links refuse to wait for a transaction that their own thread has open on this engine."""
+    """Tracks the transactions on this engine.
+
+    A link then raises an error, instead of waiting for a transaction of its own thread.
+    """
 
     def begin(_: sa.Connection) -> None:
         _WRITERS.add((engine.url.database, threading.get_ident()))
@@ -250,7 +259,7 @@ def _late(message: str) -> Unreachable:
 
 
 class AsyncLink:
-    """The asyncio twin. Tasks can share it: their transactions run one after the other."""
+    """The asyncio version of `Link`. Tasks can share it: their transactions run one after the other."""
 
     def __init__(self, link: Link) -> None:
         self._link = link
@@ -328,7 +337,7 @@ def translate(error: exc.DBAPIError) -> RotaError:
 
 
 def is_outage(error: exc.DBAPIError) -> bool:
-    """Whether an error of a handler's transaction was caused by an outage. A locked SQLite file is a store that is away."""
+    """Whether an error of a handler's transaction was caused by an outage. A locked SQLite file counts as an outage."""
     unconnected = error.statement is None and (_code(error) in _NO_CONNECTION or refusal_in(error.orig or error))
     return error.connection_invalidated or _locked(error) or bool(unconnected)
 

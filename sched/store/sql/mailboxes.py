@@ -1,6 +1,7 @@
-"""Mailboxes (`sched/store/common/mailboxes.py`), the length of a queue, and the notes of starts in the SQL store.
+"""Mailboxes (`sched/store/common/mailboxes.py`), queue lengths and records of starts in the SQL store, for Celery support.
 
-A post and a take begin as readers, because most of them write nothing. If SQLite refuses a later write, the link repeats them.
+`post` and `take_letters` begin as readers, because most calls write nothing. If SQLite refuses a later write, the link
+repeats the transaction.
 """
 
 from __future__ import annotations
@@ -117,7 +118,7 @@ def has_started(key: RunKey, attempt: int) -> Steps[bool]:
 
 @transaction()
 def forget(store: Base) -> Steps[bool]:
-    """Deletes a portion of the expired mail, and of the notes whose runs have ended. Returns whether more may be left."""
+    """Deletes a batch of expired mail, and of the start records of ended runs. Returns whether more may be left."""
     now, r, more = (yield from store.now()), t.run.c, False
     live = sa.exists().where(r.job_id == _s.job_id, r.scheduled_for == _s.scheduled_for, r.state.in_(STATES))
     for table, over in (
@@ -138,7 +139,10 @@ def _forget(table: sa.Table, over: sa.ColumnElement[bool]) -> Steps[int]:
 
 
 def _delete(table: sa.Table, keys: Iterable[tuple[Any, ...]]) -> Steps[None]:
-    """With the last condition alone, SQLite and MariaDB read the whole table."""
+    """Deletes rows by primary key.
+
+    Without the extra condition on the first column, SQLite and MariaDB read the whole table.
+    """
     for some in portions(keys):
         first = table.c[0].in_([key[0] for key in some])
         yield Query(Delete(table).where(first, sa.tuple_(*table.primary_key).in_(some)))

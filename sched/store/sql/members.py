@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @transaction()
 def join(store: Base, new: NewMember) -> Steps[int]:
-    yield Query(sa.select(t.store.c.id).with_for_update())  # one after the other, so that each reads its own id
+    yield Query(sa.select(t.store.c.id).with_for_update())  # serializes joins, so that each reads its own id
     now, m = (yield from store.now()), t.member.c
     values = {"kind": new.kind, "host": new.host, "pid": new.pid, "version": new.version, "lease_s": new.lease}
     times = {"started_at": now, "beat_at": now}

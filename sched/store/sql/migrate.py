@@ -27,7 +27,7 @@ LATEST = "0010"
 """The last migration in this package. `tables.py` describes its result."""
 
 TRIES = 4
-"""The most tries of a migration. It can collide with that of a host which takes no lock."""
+"""The most tries of a migration. It can collide with the migration of another host, if that host takes no lock."""
 
 LOCK_SECONDS = 30
 """The longest wait for the migration of another host on MariaDB or MySQL. It is shorter than the driver's timeout."""
@@ -94,7 +94,7 @@ def _value(connection: sa.Connection, column: sa.Column[Any]) -> Any:
 
 
 def missing_migrations(dialect: str) -> Steps[list[str]]:
-    """The numbers of the migrations that the store has not had. None are reported if Rota does not know the database's catalog."""
+    """The numbers of the migrations that the store lacks. Empty for a database whose catalog Rota cannot query."""
     if dialect not in _HAS_TABLE:
         return []
     done = ""
@@ -131,7 +131,10 @@ def creation_sql(engine: sa.Engine) -> str:
 
 
 def _first_rows() -> list[sa.Insert]:
-    """The rows of a new store. The counter comes first, because its key stops a second host that takes no lock."""
+    """The rows of a new store.
+
+    The counter comes first: its primary key stops a second host that migrates without the lock.
+    """
     return [
         sa.insert(t.number).values(name="number", last=0),
         sa.insert(t.access).values(t.right_row(Right("*", "submit", tenant=""))),

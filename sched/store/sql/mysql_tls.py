@@ -60,7 +60,7 @@ _MODES: dict[str, dict[str, Mode | None]] = {
     "sslverifyidentity": _switch(Mode.VERIFY_IDENTITY, Mode.REQUIRED),
     "sslcheckhostname": _switch(Mode.VERIFY_IDENTITY, Mode.REQUIRED),
 }
-"""The mode that each value of an option asks for. Names and values are folded."""
+"""The mode that each value of an option asks for. Names and values are in the form that `_folded` returns."""
 _FILES = {
     **{f"ssl{name}": name for name in ("ca", "capath", "cert", "key", "cipher")},
     "sslrootcert": "ca",
@@ -79,7 +79,7 @@ def is_option(name: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """The TLS of a URL. `files` has the keys of PyMySQL's `ssl`."""
+    """The TLS settings of a URL. `files` has the keys of PyMySQL's `ssl`."""
 
     mode: Mode
     files: Mapping[str, str] = field(repr=False)
@@ -104,7 +104,7 @@ class Tls:
             return cls(mode, {})
         if "key" in files and "cert" not in files:
             raise ValueError("it has ssl-key without ssl-cert: give both")
-        if files.keys() & {"ca", "capath"}:  # nobody names an authority that should be ignored
+        if files.keys() & {"ca", "capath"}:  # naming a CA implies that it is checked
             mode = max(mode, Mode.VERIFY_CA) if asked else Mode.VERIFY_IDENTITY
         return cls(max(mode, Mode.REQUIRED) if files else mode, files)
 
@@ -132,7 +132,7 @@ class Tls:
         return {} if self.mode is Mode.PREFERRED else {"ssl": self._context()}
 
     def _context(self) -> ssl.SSLContext:
-        """Each connection reads the files again, so a renewed certificate needs no restart."""
+        """A new SSL context. Each connection reads the files again, so a renewed certificate needs no restart."""
         context, files = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), self.files
         context.check_hostname = self.mode is Mode.VERIFY_IDENTITY
         try:
@@ -166,7 +166,10 @@ def _check(connection: Any, _record: object) -> None:
 
 @cache
 def _aiomysql(*, required: bool) -> Any:
-    """Returns a function that connects. aiomysql announces TLS even to a server without it, and sends its login in plain text."""
+    """Returns a replacement for `aiomysql.connect`.
+
+    The original announces TLS even to a server without it, and sends its login in plain text.
+    """
     import aiomysql  # type: ignore[import-untyped]  # noqa: PLC0415 - an extra
     from pymysql.constants import CLIENT, CR  # type: ignore[import-untyped]  # noqa: PLC0415
 

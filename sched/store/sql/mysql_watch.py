@@ -1,6 +1,9 @@
-"""Puts the connections to MariaDB and MySQL under the watchdog (`rota.sched.watchdog`). It knows PyMySQL and aiomysql.
+"""Lets the watchdog (`rota.sched.watchdog`) detect silent connections to MariaDB and MySQL.
 
-A user may see and kill its own sessions in the process list, so this needs no right.
+Supports PyMySQL and aiomysql.
+
+The watchdog reads the server's process list. A user may see and kill its own sessions there, so this needs no
+privilege.
 """
 
 from __future__ import annotations
@@ -33,7 +36,10 @@ class Session(NamedTuple):
 
 
 _POOLED = Session(0, "")
-"""Stands for the sessions that a proxy such as ProxySQL lends to a connection. Nobody can tell what they do."""
+"""Stands for the session of a connection through a proxy such as ProxySQL.
+
+The proxy shares sessions, so their state is unknown.
+"""
 
 
 class ProcessList:
@@ -64,7 +70,7 @@ class ProcessList:
 
 
 def watch(engine: sa.Engine, purpose: str, server: ProcessList) -> None:
-    """Watches the connections of an engine. The watchdog cannot see a login, so that gets a time limit."""
+    """Watches the connections of an engine. The watchdog cannot watch a login, so logins get a timeout instead."""
     if engine.driver not in {"pymysql", "aiomysql"}:
         return
     limits = (
@@ -97,7 +103,10 @@ def watch(engine: sa.Engine, purpose: str, server: ProcessList) -> None:
 
 
 def _shut_down(sock: socket.socket) -> None:
-    """Wakes the thread that waits. An SSLSocket would also drop the TLS state that this thread uses."""
+    """Shuts a socket down, which wakes the thread that waits on it.
+
+    `SSLSocket.shutdown` would also drop the TLS state that the thread uses.
+    """
     with suppress(OSError):
         socket.socket.shutdown(sock, socket.SHUT_RDWR)
 

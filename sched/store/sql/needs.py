@@ -1,4 +1,8 @@
-"""Statements for jobs that wait for jobs in the SQL store (`sched/store/common/needs`)."""
+"""Statements for jobs that wait for other jobs, in the SQL store (`sched/store/common/needs`).
+
+A row of `need` is an *edge* from a waiting job (*waiter*) to a job that it needs (*member*). An edge is *open* while
+its `outcome` is null.
+"""
 
 from __future__ import annotations
 
@@ -35,12 +39,16 @@ def _of_run(column: Any) -> Any:
 
 _SCHEDULED = sa.select(sa.case((_j.paused, "paused"), else_="scheduled")).where(_j.id == _e.member).scalar_subquery()
 _STATE = sa.func.coalesce(_SCHEDULED, _of_run(_r.state), UNKNOWN)
-"""The state or outcome of an edge's member. It is one statement, because a job moves between the tables."""
+"""The state or outcome of an edge's member. One statement reads both tables, because a job moves between them."""
 _BOTH_RUN = sa.and_(*(sa.exists().where(_r.job_id == each, _r.ended_at.is_(None)) for each in (_e.waiter, _e.member)))
 _WAITS = sa.exists().where(_j.id == _e.member, _j.needs.is_not(None))
-"""Such a member was noted as dead because of a death below it."""
+"""Whether the member itself still waits. If its edge says `dead`, that is because the member needs a dead job."""
 _UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~_BOTH_RUN, ~_WAITS))
-"""A redrive outdates the note of a death, but a waiter that runs reads it until the member ends again."""
+"""Whether to show the member's current state instead of the outcome on its edge.
+
+A recorded death may be outdated by a redrive. But a live waiter keeps seeing the death until the redriven member ends
+again.
+"""
 _SHOWN = sa.case((_UNDECIDED, sa.func.coalesce(_SCHEDULED, _of_run(t.shown_state(_r)), UNKNOWN)), else_=_e.outcome)
 _OPEN = sa.select(*_KEY, _e.regardless, _STATE, _of_run(_r.retry_at)).where(_IS_OPEN).limit(sa.bindparam("most"))
 _FIRST_OPEN = _OPEN.where(_e.waiter == sa.bindparam("waiter")).order_by(*_KEY)
@@ -79,7 +87,10 @@ def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
 
 
 def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
-    """Once a schedule has ended, only the number of its runs tells it from a job that ran once."""
+    """The ids that name no one-off job.
+
+    Once a schedule has ended, only its number of runs distinguishes it from one.
+    """
 
     def counts(some: list[str]) -> Any:
         jobs = sa.select(_j.id, sa.case((_j.recurring, 2), else_=1)).where(_j.id.in_(some))
@@ -238,7 +249,8 @@ def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[st
 def states_of_all(waiters: Sequence[str], named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
     found, states = defaultdict(list), dict[str, str]()
     for member, state, noted in (yield from in_portions(_STATES, waiters)):
-        if member not in states or noted not in {None, "dead"}:  # the note outlasts the history
+        # Prefer a final outcome on an edge, which outlasts history.
+        if member not in states or noted not in {None, "dead"}:
             states[member] = state
     for member, state in states.items():
         found[state].append(member)
@@ -246,7 +258,10 @@ def states_of_all(waiters: Sequence[str], named: int) -> Steps[dict[str, tuple[i
 
 
 def branches(waiter: str) -> Steps[list[Branch]]:
-    """Reads level by level, because MariaDB and MySQL end a recursive statement at a depth of 1,000."""
+    """The branches below a waiter.
+
+    Reads level by level, because MariaDB and MySQL end a recursive statement at a depth of 1,000.
+    """
     found, level, seen = list[Branch](), {waiter}, {waiter}
     while level:
         new = [Branch(*row) for row in (yield from in_portions(_BRANCHES, level)) if row[-1] is not None]

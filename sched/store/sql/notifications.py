@@ -22,7 +22,10 @@ _ASKED = sa.select(t.run.c.job_id).where(t.run.c.state == "running", t.run.c.can
 
 
 async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
-    """With other databases, schedulers look for due jobs once a second, and workers for cancel requests at each heartbeat."""
+    """Polls an SQLite file for changes. Returns at once for other databases.
+
+    With those, schedulers look for due jobs once a second, and workers look for cancel requests at each heartbeat.
+    """
     if store.dialect != "sqlite":
         return
     link, version, known = store.async_link("listen"), 0, set[str]()

@@ -28,12 +28,15 @@ _MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(KEYS))
 
 
 def replacements(ids: Iterable[str]) -> Steps[dict[str, str]]:
-    """Those of these jobs that are replaced, each with its replacement."""
+    """The id of the replacement for each of these jobs that was replaced."""
     return dict((yield from in_portions(_MARKS, set(ids))))
 
 
 def without_stopped(runs: Iterable[Run], now: str) -> Steps[dict[RunKey, Run]]:
-    """Those of these runs that wait for another attempt after a cancel or a replacement, as cancelled runs. The caller writes them."""
+    """Finds the runs that wait for another attempt although they were cancelled or replaced.
+
+    Returns them in the state `cancelled`. The caller writes them.
+    """
     again = [run for run in runs if is_pending(run.live_state) and (run.begun_at or run.lineage)]
     by = yield from replacements(run.job_id for run in again)
     whys = {job_id: Cancel(*replacing(replacement)).why for job_id, replacement in by.items()}

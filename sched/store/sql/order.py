@@ -1,4 +1,8 @@
-"""Order keys in the SQL store (`sched/store/common/order.py`)."""
+"""Order keys in the SQL store (`sched/store/common/order.py`).
+
+The jobs of a key form a *line*, in which each job has a *place*. A *note* records for the schedulers that a line has
+changed.
+"""
 
 from __future__ import annotations
 
@@ -106,14 +110,17 @@ def lock_first_waiter(key: str) -> Steps[int | None]:
 
 
 def after_ends(runs: Sequence[Run]) -> Steps[None]:
-    """Takes the runs out of their lines that have ended, together with their handlers. The trigger `leave_line` does this in Postgres."""
+    """Removes runs from their lines, if both the run and its handler have ended.
+
+    In Postgres, the trigger `leave_line` does this.
+    """
     for dead in (False, True):
         if ids := [run.job_id for run in runs if not (run.live or run.goes_on) and (run.state == "dead") is dead]:
             yield from _leave(ids, dead=dead)
 
 
 def leave_lines(ids: Sequence[str], *, dead: bool) -> Steps[None]:
-    if dead:  # a redrive may have come since the sweep has read the job
+    if dead:  # the job may have been redriven since the sweep read it
         still = locking(sa.select(_r.job_id).where(_r.job_id.in_(KEYS), _r.state == "dead"), t.run, skip_locked=True)
         ids = [job_id for (job_id,) in (yield from in_portions(still, ids))]
     yield from _leave(ids, dead=dead)
@@ -136,7 +143,8 @@ def note_lines(keys: Collection[str]) -> Steps[None]:
 def give_turns(store: Base, now: str) -> Steps[float]:
     """Makes the first job of each noted line due. Returns the seconds after which the scheduler should look for notes again.
 
-    MariaDB and MySQL cannot notify a scheduler of the next end. So it looks often after a turn, and then less and less.
+    MariaDB and MySQL cannot notify a scheduler when that job ends. So the scheduler checks often at first, and then
+    less and less often.
     """
     notes = yield Query(_NOTES)
     if notes:
@@ -160,12 +168,15 @@ def give_turns(store: Base, now: str) -> Steps[float]:
 
 
 def _with_turn(run: Run, at: str) -> Run:
-    """The times of a redriven run count from its turn."""
+    """Makes a redriven run due `at`, now that it is first in its line. Its expiry counts from then."""
     return run._replace(ready_at=at, due_at=at, claimed_at=at, expires_at=expiry(at, run.policy))
 
 
 def without_early(jobs: Sequence[Any]) -> Steps[list[Any]]:
-    """Puts the due jobs back that are not first in their lines, and returns the others. An older client's update can make one due."""
+    """Returns the due jobs that may be claimed. A job that is not first in its line is made to wait again.
+
+    An update by an older client can make such a job due.
+    """
     keys = {job.order_key for job in jobs if job.order_key is not None}
     firsts = {first.job_id for first in (yield from first_jobs(keys))}
     early = {job.id: job.order_key for job in jobs if job.order_key is not None and job.id not in firsts}

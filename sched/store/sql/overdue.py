@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 EXPECTING = sa.select(t.job.c.id).where(t.job.c.recurring, t.job.c.policy.like('%"expect"%'))
-"""The schedules that have an `expect`. It can find too many."""
+"""The schedules that have an `expect`. It matches the text of the policy, so it can also find others."""
 
 
 @transaction()

@@ -114,7 +114,8 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
     order = [c.next_run_at] if jobs else [*[t.asleep(c)] * (kind == "run"), at.desc(), c.scheduled_for.desc()]
     if jobs and which.order_key is not None:
         order = [sa.select(t.order_place.c.position).where(t.order_place.c.job_id == c.id).scalar_subquery()]
-    if which.error is not None and which.error.isascii() and kind != "dead":  # all databases agree about this case
+    # All databases agree on the lower case of ASCII.
+    if which.error is not None and which.error.isascii() and kind != "dead":
         text = sa.func.lower(
             sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.backfill, "") + sa.func.coalesce(c.errors, "")
         )
@@ -122,7 +123,7 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
         where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
     limit = (
         which.limit if which.error is None and which.args is None and which.cause is None else None
-    )  # or Python decides
+    )  # Python applies these filters, and then the limit
     keys = [c[name] for name in _PAGED[kind]]
     if which.page is not None:
         order, limit = [key.desc() for key in keys], which.page

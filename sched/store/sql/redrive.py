@@ -122,9 +122,11 @@ def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = Non
 
 
 def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
-    """The conditions of a filter, with `at` as its time. They find too much: `passes` decides about the rest.
+    """SQL conditions for a filter, with `at` as the time column.
 
-    A handler APP.NAME stands for those in the app's queues.
+    They can select too many rows, so `passes` checks each row again.
+
+    A handler APP.NAME selects the handler NAME in the queues that the app serves.
     """
     where = [columns.queue == which.queue] if which.queue is not None else []
     where += [columns.tenant == which.tenant] if which.tenant is not None else []

@@ -1,7 +1,9 @@
 """The store of a sandbox. Code under test may pass it a connection to any database, or a mock.
 
-A request on a connection to the sandbox's own file joins that transaction. On another connection or session of SQLAlchemy, it gets its
-answer from a dry run, and takes effect at the commit. Other objects report no commit, so their requests take effect at once.
+- A request on a connection to the sandbox's own file joins that connection's transaction.
+- A request on another connection or session of SQLAlchemy gets its answer from a dry run, and takes effect at the
+  commit.
+- A request on any other object takes effect at once, because such an object reports no commit.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ class SandboxStore(SqlStore):
 
     durable = paces = False
     committed: Callable[[], None] | None = None
-    """An eager sandbox sets this. It is called after the commit of a connection that a request has used."""
+    """A callback for the commit of a connection that a request has used. An eager sandbox sets it."""
 
     def __init__(self, file: Path) -> None:
         super().__init__(f"sqlite:///{file}")
@@ -46,7 +48,10 @@ class SandboxStore(SqlStore):
         self._watched: WeakSet[Session | sa.Connection] = WeakSet()
 
     def run_on(self, connection: object, txn: Transaction[T]) -> T:
-        """Raises UsageError for an engine and for an async connection of SQLAlchemy, as every store does."""
+        """Runs or defers a request.
+
+        Raises UsageError for an engine and for an async connection of SQLAlchemy, as every store does.
+        """
         connection = connection() if _is(connection, scoped_session) else connection  # type: ignore[operator]
         if _is(connection, sa.Engine, *_AWAITED) or _is_none(connection) or self._is_own(connection):
             self._watch(connection)
@@ -76,7 +81,10 @@ class SandboxStore(SqlStore):
         return answer
 
     def _watch(self, connection: Any) -> None:
-        """Reports the commits of a connection. SQLAlchemy has no event after those of a `Connection`."""
+        """Arranges for `committed` to be called after each commit.
+
+        It patches a `Connection`, for which SQLAlchemy has no such event.
+        """
         if self.committed and _is(connection, sqlite3.Connection):
             raise UsageError("an eager sandbox cannot see the commit of a bare connection: use one of SQLAlchemy")
         if not (self.committed and _is(connection, Session, sa.Connection)) or connection in self._watched:
@@ -123,7 +131,7 @@ class SandboxStore(SqlStore):
             return link.run(replace(txns[-1].with_steps(steps), reads=False))
 
     def close(self) -> None:
-        """Also drops the requests of transactions that are still open."""
+        """Closes the store, and drops the requests of transactions that are still open."""
         self.committed = None
         for pending in self._pending.values():
             pending.rollback()
@@ -168,7 +176,7 @@ class _Pending:
             sa.event.listen(owner, event, listener)
 
     def add(self, txn: Transaction[T]) -> T:
-        """Returns the answer that a request gets after the earlier ones."""
+        """Keeps a request for the commit. Returns its answer, from a dry run that follows the earlier requests."""
         answer: T = self._store.run_together([*self._txns, replace(txn, dry=True)])
         if not (txn.dry or txn.reads):
             self._txns.append(txn)

@@ -59,7 +59,7 @@ def keep_step(end: End, now: str) -> Steps[bool]:
 
 
 def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
-    """A locked run that has just been returned sleeps until the first of its waits ends."""
+    """Returns a locked run, whose attempt has just ended, as sleeping until the first of its waits ends."""
     times, names = [], json.loads(str(end.sleeps))
     for wait in map(_step, (yield Query(sa.select(t.step).where(*_of(run.key), _s.ended_at.is_(None))))):
         if wait.step_name in names:
@@ -148,7 +148,10 @@ def forget_steps_from(key: RunKey, number: int) -> Steps[None]:
 
 
 def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:
-    """The condition of the filter `awaits`. In JSON text, only a whole name begins after a bracket or a space, and a quote."""
+    """The condition of the filter `awaits`, which searches the JSON list `signals` as text.
+
+    It matches the quoted name only after `[` or `, `, so it cannot match a part of another name.
+    """
     text = str(t.json_text(name))
     named = sa.or_(*(sa.func.replace(_s.signals, before + text, "") != _s.signals for before in ("[", ", ")))
     return sa.exists().where(

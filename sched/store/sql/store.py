@@ -335,7 +335,7 @@ class SqlStore(Base):
 
     def _pool(self, size: int) -> dict[str, Any]:
         options = self.engine_options(size)
-        if self.dialect == "sqlite":  # the seal sees a statement only when SQLite prepares it
+        if self.dialect == "sqlite":  # the authorizer in forbid_commit.py does not see cached statements
             options["connect_args"] = {**options.get("connect_args", {}), "cached_statements": 0}
         return options
 
@@ -434,7 +434,7 @@ class SqlStore(Base):
     def outages(
         connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None
     ) -> Iterator[None]:
-        lost = connection is not None and connection.invalidated  # or `error` comes from another database
+        lost = connection is not None and connection.invalidated  # otherwise `error` is from another database
         try:
             yield
         except exc.DBAPIError as raised:

@@ -49,7 +49,12 @@ def submit(
 
 
 def reserve_keys(store: Base, jobs: Sequence[NewJob]) -> Steps[None]:
-    """A name gets such a lock, too, so that the second of two callers finds the job of the first. SQLite has only one writer."""
+    """Locks the idempotency keys of jobs, and the names of schedules.
+
+    SQLite needs no locks, because it has only one writer.
+
+    The lock on a name makes the second of two concurrent callers find the job of the first.
+    """
     if store.dialect in MYSQL:
         names = {t.key_id(job.name, "names of schedules") for job in jobs if job.name}
         yield from gap_locks.reserve_keys(names | {key for job in jobs if (key := key_of(job))})
@@ -70,7 +75,7 @@ def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> St
 
 
 def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bool) -> Steps[list[JobRef | Refused]]:
-    """`borrowed`: the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
+    """Stores jobs. `borrowed` means that the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
     yield from check_packet(store.dialect, (job.args for job in jobs))
     now = yield from store.now()
     described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
@@ -80,7 +85,8 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
     keys, named = (yield from _known_keys(jobs, now)), (yield from _named(jobs).steps())
     if borrowed and any(job.name and job.name not in named for job in jobs):
         named |= apart(store, _named(jobs)) or {}
-    # A caller submits each id only once. Under SERIALIZABLE, the search would lock the gap in which all new jobs arrive.
+    # In a caller's transaction, skip the search for ids that are already stored: a caller submits each id only once.
+    # Under SERIALIZABLE, the search would lock the gap in which all new jobs arrive.
     ids = set() if borrowed else (yield from _stored(jobs, repeated=repeated))
     new: list[dict[str, Any]] = []
     for n, job in enumerate(jobs):

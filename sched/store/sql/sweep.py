@@ -30,12 +30,13 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
     now, m = (yield from store.now()), t.member.c
     gap = abs(seconds_between(swept, now)) if swept else lease + 1
     paused = gap > lease
-    # Sweeps are less than half a lease apart. What is beyond that was a pause of the store, so heartbeats had to wait, too.
+    # Sweeps are normally less than half a lease apart. A longer gap means that the store has stalled, and heartbeats
+    # with it. So the excess is added to each member's lease.
     late = sa.select(m.id).where(m.state == "live", m.beat_at < shifted(now, -lease - max(0.0, gap - lease / 2)))
     dead = [] if paused else [row[0] for row in (yield Query(late.order_by(m.id).with_for_update(skip_locked=True)))]
     if paused:
         yield Query(sa.update(t.member).where(m.state == "live").values(beat_at=now))
-    if swept and swept > shifted(now, STEP_SECONDS):  # housekeeping may not have seen that the clock was ahead
+    if swept and swept > shifted(now, STEP_SECONDS):  # the clock was set back: let housekeeping notice
         yield Query(sa.update(t.store).where(sa.func.coalesce(t.store.c.kept_at, "") < swept).values(kept_at=swept))
     if dead:
         yield Query(sa.update(t.member).where(m.id.in_(dead)).values(state="dead", ended_at=now))
@@ -49,10 +50,10 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
 
 
 def _recover(store: Base, dead: list[int], now: str, empty: Sequence[str], after: float) -> Steps[Swept]:
-    """Moves the runs that need help."""
+    """Recovers the runs that have lost their worker or their message, and ends those that are too late to begin."""
     m, counts, moved, deaths = t.member.c, Counter[str](), [], []
     runs = yield from store.lock_free_runs(t.run.c.ended_at.is_(None), ~t.asleep(t.run.c), whole=False)
-    rows = yield Query(sa.select(m.id, m.state, m.watermark))  # after the locks, so that no run has a newer worker
+    rows = yield Query(sa.select(m.id, m.state, m.watermark))  # after the locks, so it has every run's worker
     members = {member: (state == "live", watermark) for member, state, watermark in rows}
     newest: defaultdict[str, str] = defaultdict(str)
     for run in runs:

@@ -70,7 +70,7 @@ _TYPES = {
 
 
 def remedy_for(version: int) -> str | None:
-    """What lets this release use a store whose schema has that version. None if it can."""
+    """The remedy if this release cannot use a schema with this version. None if it can."""
     return None if version == VERSION else "run `rota migrate`" if version < VERSION else "upgrade Rota on this host"
 
 
@@ -141,10 +141,17 @@ job = _table(
     ),
     sa.CheckConstraint("needs is null or next_run_at = '9999-12-30T00:00:00.000000Z'", "rota_job_waits_for_others"),
 )
-"""The future: jobs that have not ended. `ahead` has the first and the last tick that already ran before the clock was set back.
+"""Jobs that have not ended.
 
-A schedule is `held` while one of its runs has to end first. The checks refuse three requests of older clients: they keep `needs`
-in `policy`, they make a job due that waits for others, and they turn a held run into a job without its ties, and without a value for `missed`.
+`ahead` has the first and the last tick that already ran before the clock was set back. A schedule is `held` while one
+of its runs has to end first.
+
+The checks refuse three writes of older clients:
+
+- storing `needs` in `policy`, instead of in its column;
+- making a job due that waits for others;
+- turning a held run into a job without columns such as `predecessor`. Such a write leaves `missed` at its default of
+  -1.
 """
 
 _RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested goes_on"
@@ -158,7 +165,10 @@ run = _table(
     sa.Index("rota_run_ended", "ended_at"),
     sa.Index("rota_run_held", "state", "limits", "due_at"),
 )
-"""`goes_on` has no default, so older clients cannot write a run. They would drop the columns that they do not know."""
+"""Live, dead and ended runs.
+
+`goes_on` has no default, so older clients cannot write a run. They would drop the columns that they do not know.
+"""
 key = _table(
     "key",
     "id",
@@ -169,7 +179,10 @@ key = _table(
         "until < '9999' and length(request) <> 36 and (request <> '' or job_id = '')", "rota_upgrade_this_client"
     ),
 )
-"""Idempotency keys, under the id that `key_id` returns. The check refuses the other facts that older clients would store here."""
+"""Idempotency keys, under the id that `key_id` returns.
+
+The check refuses other data, which older clients stored in this table.
+"""
 run_checkpoint = _table("run_checkpoint", "job_id scheduled_for", "value")
 former_name = _table("former_name", "id", "job_id until")
 applied_schedule = _table("applied_schedule", "id", "memories")
@@ -179,7 +192,10 @@ latest_start = _table("latest_start", "scope", "began matters")
 """The latest real start under each rate (`sched/model/limits/pace.py`)."""
 former_key = _table("former_key", "job_id", "id request")
 regating = _table("regating", "name", "again", "after_job after_tick")
-"""`sched/store/postgres/schema.sql` explains these seven. Each `id` is a hash, which one of the functions above returns."""
+"""`sched/store/postgres/schema.sql` explains the seven tables from `run_checkpoint` to here.
+
+Each `id` is a hash, which one of the functions above returns.
+"""
 expected = _table("expected", "job_id", "expect since", "overdue_at")
 """The schedules that have an `expect`, with the fields of an `Expected`."""
 need = _table(
@@ -204,7 +220,7 @@ mailbox_lease = _table(
 mailbox_binding = _table(
     "mailbox_binding", "id", "lease exchange routing_key", "", sa.Index("rota_mailbox_binding_exchange", "exchange")
 )
-"""In these two, `id` and `exchange` are hashes, because MariaDB and MySQL ignore spaces at the end of a name."""
+"""In `mailbox_lease` and `mailbox_binding`, `id` and `exchange` are hashes, because MariaDB and MySQL ignore trailing spaces."""
 mailbox_letter = _table(
     "mailbox_letter",
     "",
@@ -231,7 +247,7 @@ signal = _table(
     "scheduled_for taken_by",
     sa.Index("rota_signal_checked", "checked_at"),
 )
-"""`sched/store/postgres/schema.sql` explains these two."""
+"""`sched/store/postgres/schema.sql` explains `step` and `signal`."""
 
 order_line = _table("order_line", "order_key", "last")
 order_place = _table(
@@ -250,7 +266,7 @@ order_note = _table(
     sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
     _column("order_key", nullable=False),
 )
-"""`sched/store/postgres/schema.sql` explains these three."""
+"""`sched/store/postgres/schema.sql` explains `order_line`, `order_place` and `order_note`."""
 
 queue = _table("queue", "name", "paused cap", "paused_by paused_reason paused_at")
 handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")
@@ -278,7 +294,7 @@ member = sa.Table(
     sqlite_autoincrement=True,
 )
 store = _table("store", "id", "version", "swept_at scanned_at kept_at keep_s")
-"""One row: the store's permanent id, the version of its schema, and the times of its duties."""
+"""One row: the store's permanent id, the version of its schema, and the times of the last sweep and housekeeping."""
 migration = _table("migration", "version_num", "")
 """One row: the latest migration that has run. Members do not read it, and they work without this table."""
 

@@ -1,7 +1,9 @@
-"""Keeps the variables of one run, such as `@total`, from the other runs of its group.
+"""Keeps the user variables of one run, such as `@total` in MariaDB and MySQL, from leaking to the other runs of its group.
 
-No server can reset a session inside a transaction. MariaDB lists the variables, so a run that sets one fails its group, and then
-commits alone. MySQL lists them only in its performance schema, which can be off, and needs a grant. So after each run, Rota restores
+A *group* is several runs whose `ctx.write` statements share one transaction, and neither server can reset a session
+inside a transaction. MariaDB lists the variables, so a run that sets one fails its group, and then commits alone.
+
+MySQL lists them only in its performance schema, which can be off, and needs a grant. So after each run, Rota restores
 every variable that the writes, the triggers and the routines name.
 """
 
@@ -31,11 +33,14 @@ FAIL_IF_SET = _write(
     "select (select 1 union all select 1 from information_schema.user_variables where variable_value is not null)"
 )
 RESTORE = _write("do 0")
-"""`execute_restoring` replaces this write."""
+"""A marker between the writes of two runs. `execute_restoring` restores the variables in its place."""
 
 
 def execute_restoring(connection: sa.Connection, writes: Sequence[Write]) -> None:
-    """Executes writes in order. At each RESTORE, the variables get the values that they have now. Raises WriteFailed."""
+    """Executes writes in order.
+
+    At each RESTORE, resets the variables to their values from before the first write. Raises WriteFailed.
+    """
     texts = {write.text or write.statement.text for write in writes}
     texts.update(filter(None, connection.exec_driver_sql(_STORED).scalars()))
     names = sorted({plain or in_quotes for text in texts for plain, in_quotes in _NAME.findall(text)})
