@@ -1,7 +1,8 @@
-"""Reports the faults of services to the store, which then pauses their limits.
+"""Reports failures of the services that handlers call to the store, which then pauses the handlers' limits.
 
-A fault is an error that a `Breaker` counts, or a `RetryAfter` with `limit`. `judge` marks it in the end of its attempt (`End.hold`).
-A worker without faults reports nothing: the store counts the runs that have ended without a report (`rota.sched.model.limits.circuit`).
+A fault is an error that a `Breaker` counts, or a `RetryAfter` with `limit`. `judge` marks a fault in the end of its
+attempt (`End.hold`). A worker without faults reports nothing, because the store itself counts the runs that have ended
+without a report (`rota.sched.model.limits.circuit`).
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ class BreakerReports:
         self._by = f"worker {member}"
         self._unsent: deque[LimitChange] = deque()
         self._outcomes: defaultdict[_Scope, str] = defaultdict(str)
-        """The outcomes that the store does not know yet: 1 for an error that a breaker counts."""
+        """The unreported outcomes, one digit for each attempt: 1 for an error that a breaker counts, and 0 otherwise."""
         self._errors: dict[_Scope, End] = {}
         """The latest unreported error that a breaker counts."""
         self._pauses: dict[_Scope, End] = {}

@@ -15,8 +15,10 @@ succeeded although its answer was lost, and this message may be the only one tha
 state of such a run, and `_explain` decides about the message.
 
 Ends with the writes of `ctx.write` take another way to the store (`write_lanes.py`).
-`slots.py` decides how many runs may begin, `suspects.py` keeps those apart that may kill their worker, `messages.py` settles their
-messages, and `breaker_reports.py` reports the faults of services.
+
+`slots.py` decides how many runs may begin. `suspects.py` separates runs that may crash their worker from all others.
+`messages.py` settles messages, that is, acknowledges, returns or defers them. `breaker_reports.py` reports the failures
+of services.
 """
 
 from __future__ import annotations
@@ -80,7 +82,10 @@ _WORKS_ON = json.dumps({"fraction": 1, "note": WORKS_ON})
 
 @dataclass(eq=False)
 class Pipeline:
-    """Processes the runs of one membership. `execute` creates the executor, and gets the function to call with ended attempts."""
+    """Processes the runs of one membership, which lasts from joining until the worker leaves or is declared dead.
+
+    execute: creates the executor. Its argument is the function that the executor calls with ended attempts.
+    """
 
     store: Store
     begin_link: AsyncLink
@@ -97,7 +102,7 @@ class Pipeline:
     weights: Mapping[str, int] = field(default_factory=dict)
     """The weight of each queue. Empty if the queues simply take turns."""
     pick: Callable[[Handler[..., Any], str], Handler[..., Any]] = lambda handler, _: handler
-    """Chooses by the queue among the handlers of the same name that several apps have."""
+    """Chooses the handler for a run by its queue, if several apps have a handler of the same name."""
     locks: Locks = field(default_factory=Locks)
 
     def __post_init__(self) -> None:
@@ -130,7 +135,10 @@ class Pipeline:
         Their messages return every minute.
         """
         self._stuck: dict[Attempt, tuple[End, BaseException | None]] = {}
-        """The ends of attempts that were given up, and whose handlers work on. Their runs keep their limits and order keys, but take no slot here."""
+        """The ends of attempts that were given up, but whose handlers are still running.
+
+        Their runs still count against their limits and block their order keys, but take no slot in this worker.
+        """
         self._outbox: list[tuple[Attempt, End]] = []
         self._filled = asyncio.Event()
         self._taken: deque[Begun] = deque(maxlen=BATCH)
@@ -206,7 +214,7 @@ class Pipeline:
         self._wake.set()
 
     def expect(self, backlogs: set[str]) -> None:
-        """Names the queues that have further messages in the broker. They keep their turns while these are on their way."""
+        """Sets the queues that have further messages in the broker. They keep their turns while those messages are on their way."""
         if self.weighted is not None:
             self.weighted.backlogs = backlogs
             self._wake.set()
@@ -288,7 +296,7 @@ class Pipeline:
         for attempt, value, error in ended:
             average(self.stats.run_seconds, attempt.delivered.queue, attempt.took)
             attempt.over, attempt.returned = True, error is None
-            if value is None and error is None and attempt.plain:  # the rest would cost a short run a tenth of its time
+            if value is None and error is None and attempt.plain:  # a shortcut that saves a short run 10% of its time
                 self._outbox.append((attempt, End(attempt.run.key, attempt.run.fence, "succeeded")))
                 self._filled.set()
                 continue
@@ -311,7 +319,7 @@ class Pipeline:
         if end.dies and not attempt.dropped:
             attempt.error = error
         elif error is not None:
-            attempt.variables = None  # they refer to the attempt
+            attempt.variables = None  # the variables refer to the attempt, which would be a cycle
             failure_log.release(error)
         if attempt.dropped:
             self._count_refused(attempt, end)
@@ -333,7 +341,11 @@ class Pipeline:
         self._pass_on(attempt, judge(attempt, None, error, CHANCE.random(), elapsed), error)
 
     def _end(self, attempt: Attempt, end: End) -> None:
-        """Passes on the end of an attempt. A run with limits waits for its retry in the store, so that it takes no slot."""
+        """Queues the end of an attempt for the store.
+
+        A run with limits waits for its retry in the store, and not in the broker, so that it does not count against
+        its limits meanwhile.
+        """
         later = end.kind in {"retry", "snooze"} and (attempt.run.limited or end.seconds > MAX_DELAY)
         self._outbox.append((attempt, end._replace(redispatch=True) if later else end))
         self._filled.set()
@@ -392,7 +404,7 @@ class Pipeline:
     def _explain(self, delivered: DeliveredRun, standing: Standing) -> None:
         """Settles the message of a run that did not begin or end.
 
-        This depends on the run's state, because it may be its only message.
+        The decision depends on the run's state, because this may be the run's only message.
         """
         if standing.owner == self.member and (delivered.key, standing.fence) not in self.running:
             self._doubt([delivered.key])  # the store assigned the run to this worker, but the answer was lost
@@ -468,7 +480,7 @@ class Pipeline:
             log.error("no handler %r in this app: its runs wait for a worker that has it", name)
         self._unknown |= dict.fromkeys(missing, time.monotonic() + 120.0)
 
-    # State, comparisons and the end of a membership. The worker calls these now and then.
+    # The pipeline's state, and the methods that the worker calls periodically or at the end of a membership.
 
     @property
     def waiting(self) -> int:
@@ -520,7 +532,7 @@ class Pipeline:
                 attempt.progress = None
 
     async def end_stuck(self) -> None:
-        """Ends the attempts that were given up, once their handlers have ended, or no other run has to wait for these."""
+        """Stores the end of each attempt that was given up, once its handler has ended or its run blocks no other run."""
         for attempt in list(self._stuck):
             if attempt in self.executor.stuck and not attempt.dropped:
                 if attempt.run.order_key:
@@ -544,7 +556,7 @@ class Pipeline:
         self.release(unstarted)
 
     def _refund(self, runs: Iterable[DeliveredRun]) -> None:
-        """Returns their turns to the queues of runs that have not started."""
+        """Gives the queues of these runs their turns back, because the runs have not started (`weights.py`)."""
         if self.weighted is not None:
             self.weighted.strides.refund(delivered.queue for delivered in runs)
 

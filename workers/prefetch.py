@@ -122,10 +122,11 @@ class Prefetch:
             if rate and (
                 current < least or (now - self._then < AHEAD_SECONDS and self.pipeline.waiting > rate * UNPACK_SECONDS)
             ):
-                least = max(2, math.ceil(least / size))  # so many bundles would have to be unpacked
+                least = max(2, math.ceil(least / size))  # more bundles than this would have to be unpacked
             next_ = 1 if full else self.settings.prefetch or wanted(current, least, rate, size)
             if next_ != current and not (full or self.settings.prefetch):
-                # The messages that the worker holds do not count towards the new prefetch, but towards the broker's limit.
+                # The messages that the worker already holds do not count towards the new prefetch, but they do count
+                # towards the broker's limit.
                 promised = self.consumer.held + sum(self._current.values()) - current
                 next_ = max(least, min(next_, MOST_HELD - RESERVE - promised))
             if next_ != current:
@@ -137,7 +138,7 @@ class Prefetch:
         self._begun, self._then = begun, now
 
     def _competing(self, weighted: WeightedQueue) -> list[str]:
-        """Returns the queues that may have a backlog, if it matters: several are in use, and this worker is busy."""
+        """Returns the queues to check for a backlog. Empty unless several queues are in use and this worker is busy."""
         active, weighted.delivering = weighted.delivering | weighted.backlogs, set()
         was_full = any(current < self.least for current in self._current.values())
         many_begun = (self.pipeline.begun - self._begun).total() >= self.least
@@ -145,7 +146,7 @@ class Prefetch:
         return sorted(active) if busy and len(active) > 1 else []
 
     async def _find_backlogs(self, queues: Sequence[str]) -> None:
-        """Lets the pipeline expect further messages from those of these queues that have some in the broker."""
+        """Asks the broker which of these queues have a backlog, and passes the answer to the pipeline."""
         backlogs: set[str] = set()
         # With a smaller prefetch, no queue can fill the slots, and waiting for one would waste them.
         if queues and self.least >= self.settings.concurrency:

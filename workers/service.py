@@ -196,10 +196,10 @@ class Worker:
         )
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
-        """The runs of earlier memberships that ended for want of a connection, until the store knows this."""
+        """By member id, the runs of earlier memberships that ended because the store was unreachable. `_pardon` reports them."""
         self._limited = "limit" in options
         self._clashes: set[str] = set()
-        """The clashes of names that this worker has logged."""
+        """The clashes of handler names that this worker has logged."""
         self._retiring = asyncio.Event()
         self._finished = False
         self._prefetch: Prefetch | None = None
@@ -278,7 +278,7 @@ class Worker:
                     log.warning("%s", clash)
 
     async def _declare(self, member: int) -> None:
-        """Announces the handlers as this member, and applies their limits to the runs of claims that raced with that."""
+        """Announces the handlers as this member. Then applies their limits to runs that schedulers have claimed in the meantime."""
         await self.announce(self._end_link, member)
         if self._limited:
             await self._end_link.run(self._store.limits(EnforceLimits()))
@@ -292,7 +292,10 @@ class Worker:
             log.warning("broker: %s", drift)
 
     async def _declare_queues(self, shared: bool) -> list[str]:  # noqa: FBT001 - as `keep_declared` calls it
-        """Declares the queues that this worker serves. Schedulers keep the `shared` ones, which are many. Returns the differences."""
+        """Declares the queues that this worker serves. Returns how existing queues differ from their declarations.
+
+        shared: also declare what all members share. That is a lot, so otherwise the schedulers maintain it.
+        """
         drifts = await self._consumer.declare() if shared else []
         return drifts + [drift for queue in self._queues if (drift := await self._consumer.declare_work_queue(queue))]
 
@@ -365,7 +368,8 @@ class Worker:
                 await self._end_link.run(store.leave(member, self._report(trust, pipeline, final=True)))
                 log.info("worker %s left", member)
             elif any(half.done() and isinstance(half.exception(), StoreFault) for half in (beginning, ending)):
-                # Each membership may end like this before its first heartbeat, and nothing would show the cause.
+                # Report the failure now. Every membership may end like this before its first heartbeat, and then
+                # nothing else would show the cause.
                 last = store.beat(member, self._report(trust, pipeline), None)
                 await tolerant(log, "cannot report the failure", self._end_link.run(last))
         finally:
@@ -407,7 +411,7 @@ class Worker:
         stop.set()
 
     async def _pardon(self) -> None:
-        """Tells the store which runs were lost only for want of a connection. After an outage, the next join tries again."""
+        """Tells the store which runs were lost only because it was unreachable. If it still is, the next join tries again."""
         for member, runs in list(self._cut_off.items()):
             try:
                 await pardon(self._store, self._end_link, member, runs)
@@ -475,7 +479,7 @@ class Worker:
         await self._publisher.flush(0.5)
 
     def _report(self, trust: Trust, pipeline: Pipeline, *, final: bool = False) -> Mapping[str, Any]:
-        """Returns the figures with those of each handler and queue."""
+        """Returns the metrics for the member's row, together with the trends of each handler and queue."""
         trends = self._stats.trends.packed(final=final)
         others = {name: app.name for app in self._app.apps[1:] for name in app.handlers}
         apps = {"app": self._app.name, **({"apps": others} if others else {})}

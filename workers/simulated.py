@@ -41,7 +41,7 @@ class ByWeights:
         self._waiting: defaultdict[str, deque[Dispatch]] = defaultdict(deque)
 
     def next(self, claim: Callable[[], Sequence[Dispatch]]) -> list[Dispatch]:
-        """Claims all that is due, and returns the run whose turn it is. Empty if none waits."""
+        """Claims all due jobs, and returns a list with the run whose turn it is. The list is empty if no run waits."""
         while dispatches := claim():
             for dispatch in dispatches:
                 self._waiting[dispatch.queue].append(dispatch)
@@ -53,7 +53,11 @@ class ByWeights:
 
 
 class SimulatedWorker:
-    """A worker of `app` that has joined the store of `client`. Without `limits`, it declares none. `pools` commit its writes."""
+    """A worker of `app` that has joined the store of `client`.
+
+    limits: whether it declares the limits of the handlers.
+    pools: the connections on which it commits the writes of its runs.
+    """
 
     def __init__(self, client: Client, app: App, *, limits: bool = True, pools: Pools | None = None) -> None:
         self._run, self._store, self._pools = client.run, client.store, pools

@@ -1,7 +1,8 @@
-"""Keeps a suspect, which is a run that one more lost worker makes poison, apart from all other runs.
+"""Keeps a suspect apart from all other runs, so that the next crash can be blamed on the right run.
 
-Its own process is not enough, because a memory limit can kill all processes of a container. So the store refuses to begin a suspect
-until the worker asks for it, and the processes of a worker give one suspect at a time a turn:
+A suspect is a run that has lost two workers. After a third loss, it is dead as "poison". A separate process is not
+enough, because a memory limit can kill all processes of a container. So the store refuses to begin a suspect until the
+worker asks for it. The processes of a worker give a turn to one suspect at a time, in three phases:
 
     wait    no run begins, until the running ones have ended or have lasted for `PROVEN_SECONDS`
     alone   the suspect runs, and no other run begins for `ALONE_SECONDS`
@@ -33,7 +34,7 @@ PROVEN_SECONDS = 30.0
 ALONE_SECONDS = 60.0
 """The longest time that a running suspect keeps other runs from beginning."""
 LOOK_SECONDS = 0.25
-"""The time between two calls of `due`, while the answer can change without an event in this process."""
+"""The time between two calls of `due`, while its answer can change through time alone or through another process."""
 
 
 @dataclass(eq=False)
@@ -49,11 +50,11 @@ class Suspects:
         """The suspect whose turn it is in this process."""
         self._waiting: DeliveredRun | None = None
         self._pause_ends = -math.inf
-        """The time when the present step of the turn ends at the latest."""
+        """The time when the current phase of the turn ends at the latest."""
         self._paused = self._rested = -math.inf
-        """When the latest pause began, and when other runs have had as much time after it."""
+        """When the latest pause began, and when other runs will have run for as long as that pause lasted."""
         self._first_refusal = self._last_refusal = -math.inf
-        """When suspects have had to come back since the latest turn. The longer that lasts, the less often they come."""
+        """The first and the latest time that a suspect was deferred since the last turn. The longer the span, the longer the delay."""
 
     @property
     def watchful(self) -> bool:

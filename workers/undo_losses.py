@@ -1,7 +1,8 @@
-"""A worker that was declared dead because it could not reach the store clears its runs of blame.
+"""Takes back the losses that runs were charged with when their worker was declared dead only for lack of a connection.
 
-A sweep cannot tell such a worker from one that a handler has crashed, so it counts a loss for each run, and the third loss is poison.
-Only the worker knows better, once it has a connection again.
+A scheduler's sweep cannot distinguish such a worker from one that a handler has crashed. So it counts a loss for each of the
+worker's runs, and the third loss makes a run dead as "poison". Only the worker knows the real cause, and it corrects
+the counts once it has a connection again.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ _POISON = cause_of(f"poison: {LOSSES_LIMIT} workers were lost while they ran it"
 
 
 async def pardon(store: Store, link: AsyncLink, member: int, runs: Sequence[Begun]) -> None:
-    """Takes back the losses of the runs that `member` had. Hands back those that no sweep has taken yet."""
+    """Takes back the losses of the runs that `member` had.
+
+    Hands back the runs that no sweep has recovered yet, and redrives the runs that this loss has made dead.
+    """
     why = f"worker {member} could not reach the store"
     releases = [
         End(run.key, run.fence, "release", error=entry(run.attempt, "WorkerCutOff", why), redispatch=True, waits=True)

@@ -1,1 +1,1 @@
-"""An attempt of a run: its state, what it hands over, and how it ends."""
+"""An attempt, which is one call of a handler: its state, its pending writes, and how it ends."""

@@ -1,4 +1,4 @@
-"""The runs that a worker has received, and its attempts of them."""
+"""The state that a worker keeps for each run that it has received, and for each attempt that it executes."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ NOT_REPEATED = "and it may have done a part of its work, which must not be repea
 
 
 class Block(Protocol):
-    """An open transaction of a handler. `HandlerTransaction` documents the methods."""
+    """An open `ctx.transaction()` block of a handler. `HandlerTransaction` documents the methods."""
 
     def run(self, txn: Transaction[T]) -> T: ...
     async def arun(self, txn: Transaction[T]) -> T: ...
@@ -44,7 +44,7 @@ class Block(Protocol):
 
 @dataclass(eq=False, slots=True)
 class Bundle:
-    """A delivery with several runs. `open` counts those that still need it."""
+    """A message that carries `size` runs. `open` counts the runs that have neither ended nor got a message of their own."""
 
     size: int
     open: int
@@ -66,35 +66,38 @@ class DeliveredRun:
 class Attempt:
     """A run that the store has assigned to this worker, until its end is stored. Times come from the monotonic clock.
 
+    policy: the job's own options, which override those of the handler.
     began: when the store assigned the run.
     started: when the handler was called.
     took: how long the handler ran, in seconds.
     stopped: when the coroutine was cancelled.
     cancelled: a user has requested a cancel.
     given_up: the thread or coroutine did not end in time. The store rejects its later writes.
-    committing: the handler's transaction has sent its commit.
-    completed: the commit was confirmed, so the run has succeeded.
+    committing: the handler's transaction has sent the commit that completes the run.
+    completed: the store has confirmed that commit, so the run has succeeded.
     kept: that commit included a result.
     superseded: the store has rejected a write of the handler.
     released: a drain has handed the run back.
     dropped: this worker was declared dead.
-    sent: the end was sent before, but the response was lost.
-    error: the exception that has killed the run, until the store has its end.
-    variables: the context variables in which its errors are logged.
+    sent: the worker has tried to store the end before. That try may have succeeded without an answer.
+    result: the value that the handler has passed to `ctx.result`, in a tuple because it can be None.
+    error: the exception that made the run dead. It is logged once the store has recorded the death.
+    variables: the context variables of the run, in which the worker logs the run's errors.
     progress, checkpoint: JSON text.
     pending: the writes and jobs that commit with the run's completion.
     block: the `ctx.transaction()` that is open.
     over: the handler has ended, so nothing more can become pending.
-    returned: it has ended without an error.
+    returned: the handler has ended without an error.
     warned: the warnings that the attempt has logged.
     unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
     unknown_after: the run is dead if no worker has known its arguments for this many seconds.
-    unreadable: why this worker cannot read the job's policy. It never runs the job with other rules.
+    unreadable: why this worker cannot read the job's policy. The worker then leaves the run to a newer worker.
     to_await: the names and coroutines of the steps and waits that the handler has to await.
-    acted: outside its steps, the handler has committed something that a resume would repeat.
-    asleep: the waits for which the handler was suspended.
-    log: what its handler has logged. None until there is a line.
-    provisional: returns the checkpoint that a block commits in place of the completion, because the run's host has work left after it.
+    acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
+    asleep: the waits (`ctx.sleep`, `ctx.wait_for`) for which the handler was suspended.
+    log: the lines that the handler has logged. None until there is a line.
+    provisional: set if the handler's host (Celery) has work left after the handler's transaction. The transaction then
+        commits the checkpoint that this function returns, and does not complete the run.
     """
 
     delivered: DeliveredRun
@@ -134,7 +137,7 @@ class Attempt:
     asleep: tuple[Step, ...] = ()
 
     step = None
-    """The name of the step, in the attempt that a step sees (`workers/running/steps.py`)."""
+    """Always None here. Inside a step, `ctx` uses a `StepAttempt`, which has the step's name (`running/steps.py`)."""
 
     def __post_init__(self) -> None:
         if self.run.policy is not None:
@@ -152,7 +155,7 @@ class Attempt:
         if self.run.losses and not (self.handler.repeatable or self.handler.hosted):
             raise NoRetry(f"its worker was lost, {NOT_REPEATED}")
         try:
-            by_name = self.handler.schema["additionalProperties"] is False  # only `**more` shows the order
+            by_name = self.handler.schema["additionalProperties"] is False  # only `**kwargs` sees the order
             args = loads_by_name(self.run.args) if by_name else loads(self.run.args)
         except (ValueError, RecursionError) as error:
             raise NoRetry(f"the stored args cannot be read: {error}") from None
@@ -164,8 +167,9 @@ class Attempt:
     def isolated(self) -> bool:
         """Whether the attempt runs in a separate process.
 
-        That is either the handler's choice or a precaution. Rota isolates a run that has blocked the event loop of an earlier
-        worker, and a run that would be dead after one more lost worker.
+        The handler can ask for that with `isolate`, or be a task that Celery hosts. As a precaution, Rota also isolates
+        a run that has blocked the event loop of an earlier worker, and a run that would be dead after one more lost
+        worker.
         """
         return (
             bool(self.handler.isolate) or self.handler.hosted or self.run.blocked or self.run.losses >= SUSPECT_LOSSES
@@ -184,7 +188,7 @@ class Attempt:
 
     @property
     def lost(self) -> bool:
-        """Whether the worker knows that the run is no longer this attempt's."""
+        """Whether the worker knows that this attempt may no longer write for its run."""
         return (self.given_up or self.dropped or self.released) and not self.completed
 
     @property
@@ -195,7 +199,7 @@ class Attempt:
 
     @property
     def inheritance(self) -> Inheritance | None:
-        """What the jobs inherit that this attempt submits. None if there is nothing."""
+        """The tenant and policy values that jobs inherit when this attempt submits them. None if there are none."""
         tenant, policy, app = self.run.tenant, self.policy, self.handler.app
         if tenant is None and policy is NO_POLICY:
             return None

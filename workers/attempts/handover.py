@@ -1,6 +1,8 @@
-"""What a run hands over, and the one function that commits it (docs/guides/writes.md has the rule).
+"""Commits the writes and jobs that a run has recorded, together with the run's completion (docs/guides/writes.md).
 
-A group of runs, `ctx.transaction()`, Django's `atomic()`, an isolated process and the sandbox differ only in their connection.
+`ctx.write` and `ctx.follow` only add to the run's `Pending`. `hand_over` is the one function that executes them. Group
+commits, `ctx.transaction()`, Django's `atomic()`, isolated processes and the sandbox all call it, each with its own
+connection.
 """
 
 from __future__ import annotations
@@ -24,16 +26,16 @@ if TYPE_CHECKING:
     from rota.sched.store.user_writes import Write
 
 MOST_WRITES, MOST_BYTES = 1000, 1_000_000
-"""The limits of what one run has pending. A worker keeps the writes of hundreds of runs, and each may be executed several times."""
+"""The limits of one run's pending writes. A worker holds those of hundreds of runs, and may execute each several times."""
 
 
 @dataclass(eq=False, slots=True)
 class Pending:
-    """What a run has recorded, and no commit has taken yet.
+    """The writes and jobs that a run has recorded, and that are not committed yet.
 
-    size: in bytes, with the arguments of the jobs.
-    known: the job of each `Submission` among them, so that all calls of a run form one graph.
-    args: the bytes of these arguments. They have a limit of their own, within which every job fits.
+    size: the bytes of the writes and of the jobs' arguments.
+    known: the job that each `Submission` has become, so that calls which name the same submission share its job.
+    args: the bytes of the jobs' arguments alone. They have their own limit, which is high enough for any single job.
     """
 
     writes: list[Write] = field(default_factory=list)
@@ -83,12 +85,16 @@ def hand_over(
     execute: Callable[[list[list[Write]]], Any],
     drive: Callable[[Transaction[Any]], Any],
 ) -> Work[dict[RunKey, Standing]]:
-    """The statements before a commit. Returns the runs whose fence was not valid, of which nothing is stored.
+    """Executes the statements that precede a commit. Returns the runs whose fence was outdated, and stores nothing for them.
 
-    Jobs come last, and only with a completion or a step. So a job can pass its own key to its successor.
+    The order is: the ends of the runs, their writes, their jobs. Jobs are stored only with a completion or a step.
+    Because the end comes first, a job can pass its own key on to its successor.
 
-    The functions use the open transaction, and may return awaitables. `settle` completes runs or stores their checkpoints,
-    `execute` gets the writes of each run, and `drive` runs statements of the store.
+    The three functions use the caller's open transaction, and may return awaitables.
+
+    settle: completes the runs, or stores their checkpoints or steps.
+    execute: executes the writes, which it gets as one list for each run.
+    drive: runs a transaction of the store inside the open one.
     """
     refused: dict[RunKey, Standing] = yield settle([end for end, _ in runs])
     if refused:

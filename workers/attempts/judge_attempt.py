@@ -24,18 +24,18 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
 
 OUTAGE = Retry(base=1.0, cap=60.0)
-"""The backoff for handlers that fail because the store is away or full. These failures do not count as attempts."""
+"""The backoff for handlers that fail because the store is unreachable or full. These failures cost no attempt."""
 FORGIVEN = 20
-"""So many errors of a run may be the fault of a service. Later ones count as attempts, so that no run fails for ever."""
+"""A run's first errors, up to this number, cost no attempt if a service is at fault. Later ones count, so the run ends."""
 DETAILS = "_rota_details"
-"""An error can have a dict under this attribute, whose values the store keeps with it. The backend for `django.tasks` does so."""
+"""The attribute of an exception for a dict of extra fields, which the store keeps with the error. `django.tasks` uses it."""
 FOOTNOTE = "_rota_footnote"
-"""An error can have a line under this attribute, with which its stored traceback ends. A note would not fit every exception."""
+"""The attribute of an exception for a last line of its stored traceback. `add_note` does not work on every exception."""
 ONE_BLOCK = "a block completes the run, so make it the last step, and give each earlier block checkpoint=..."
 _SUSPECT = 2
-"""After so many errors, a run may be the cause of its next one (`End.hold_again`)."""
+"""After this many errors, the run itself may be the cause of its next error, and not the service (`End.hold_again`)."""
 _SHORTEST_PAUSE = 0.001
-"""A pause of 0 would mean a breaker in `End.hold`."""
+"""The lower bound for the pause of a `RetryAfter`. In `End.hold`, a pause of 0 means that the breaker decides."""
 _STILL_OPEN = (
     "the handler has returned while a ctx.transaction() was still open: "
     "leave the block first, also in generators, threads and tasks"
@@ -127,7 +127,11 @@ def _left_to_others(attempt: Attempt, error: UnknownArgument) -> End:
 
 
 def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -> End:
-    """Returns the end of a failed attempt, which does not count if the error is the fault of a service (see `End.hold`)."""
+    """Adjusts the end of a failed attempt if a service is at fault, as a `RetryAfter` with `limit` or a breaker's error says.
+
+    The end then asks for a pause of the handler's limit (`End.hold`). Up to `FORGIVEN` times, the attempt does not
+    count.
+    """
     limit = attempt.handler.limit
     if limit is None or end.kind == "cancelled" or isinstance(error, UnknownArgument):
         return end
@@ -164,7 +168,7 @@ def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> 
 
 
 def after_lost_commit(attempt: Attempt, end: End) -> End:
-    """Returns the end that settles the result, if the handler's transaction has completed the run without an answer."""
+    """Returns the end that adds the result to a run which the handler's transaction has completed, though the answer was lost."""
     if attempt.kept:
         return attempt.end("completed")
     if end.kind == "succeeded":
@@ -240,7 +244,7 @@ def _text(error: BaseException) -> str:
     """Returns the text of an error, with limited length. Works even if the error's `__str__` raises."""
     try:
         text = str(error)
-        if isinstance(error, RetryAfter) and (cause := error.__cause__) is not None:  # its own text says only when
+        if isinstance(error, RetryAfter) and (cause := error.__cause__) is not None:  # its own text has only the delay
             text = f"{_name(cause)}: {cause}; {text}"
     except Exception as raised:  # noqa: BLE001 - a user's __str__
         return f"(its text raised {_name(raised)})"

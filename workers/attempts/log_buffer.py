@@ -1,7 +1,8 @@
 """The log of an attempt: its first and its last lines, which the store keeps with the error if the attempt fails.
 
-Most attempts succeed after a few short lines, so a buffer only collects those. It packs further lines into bytes, and masking and JSON
-wait until a failure. The bytes can be in memory that another process shares, which then reads them even after a kill.
+Most attempts succeed after a few short lines, so a buffer first collects lines as they are. It packs further lines into
+bytes. Masking secrets and converting to JSON wait until the attempt fails. The bytes can be in shared memory, so that
+another process can read them even after the handler's process is killed.
 """
 
 from __future__ import annotations
@@ -27,15 +28,15 @@ if TYPE_CHECKING:
 ROOM = 3
 """A buffer needs this many times the size of its log."""
 END = b"\xfd"
-"""Follows the last line. UTF-8 never has this byte, nor the two that end a field and a line."""
+"""The byte that follows the last line. UTF-8 never contains it, nor FE and FF, which end a field and a line."""
 FEW, SHORT = 32, 250
-"""Up to this many lines, of up to this many characters, wait before they are packed."""
+"""A buffer leaves up to FEW lines unpacked, if each has at most SHORT characters."""
 _LINE = b"%d\xfe%d\xfe%b\xfe%b\xff" + END
 _COLOURS = re.compile(r"\x1b\[[0-9;]*m")
 
 
 class Line(NamedTuple):
-    """A line that was logged at `at`, in microseconds since 1970. With `left_out`, it stands for so many lines."""
+    """A line that was logged at `at`, in microseconds since 1970. With `left_out`, a placeholder for that many lines."""
 
     at: int
     level: str = ""
@@ -45,7 +46,7 @@ class Line(NamedTuple):
 
 
 class LogBuffer:
-    """Keeps the first third of `size` bytes of lines, and at least the last `size` bytes. Threads can share it, but forks cannot."""
+    """Keeps the first `size / 3` bytes of lines, and at least the last `size` bytes. Threads can share it, but forks cannot."""
 
     __slots__ = ("_count", "_depth", "_end", "_few", "_head", "_lock", "_unpacked", "data", "size")
 
@@ -57,7 +58,7 @@ class LogBuffer:
         self._few = FEW if shared is None else 0
 
     def add(self, at: float, level: str, logger: str, message: str, open_end: bool = False) -> None:  # noqa: FBT001, FBT002 - faster
-        """open_end: the line is not finished, so the next one replaces it."""
+        """Adds a line. With `open_end`, the line is not finished, and the next call replaces it."""
         if len(self._unpacked) < self._few and len(message) <= SHORT and not open_end:
             self._unpacked.append((at, level, logger, message))
         elif self._depth == forks.depth:
@@ -122,7 +123,10 @@ def parse(data: bytes) -> list[Line]:
 
 
 def masked(text: str, most: int) -> str:
-    """Hides the secrets in a text, and leaves out its middle if it has over `most` characters. Colours would disguise secrets."""
+    """Masks the secrets in a text, and cuts out its middle if it has over `most` characters.
+
+    It first removes colour codes, which could keep a secret from being recognized.
+    """
     return _shortened(clean(mask_text(_COLOURS.sub("", _shortened(text, 8 * most)))), most)
 
 
@@ -131,7 +135,7 @@ def _shortened(text: str, most: int) -> str:
 
 
 def with_log(error: str | None, log: LogBuffer | ReadLog | None) -> str | None:
-    """Adds the first and the last lines to an error, which is JSON text. Together they have about the log's size."""
+    """Adds the first and the last lines of a log to an error, which is JSON text. The lines take about `log.size` bytes."""
     if not (error and log and (lines := log.lines())) or "interruption" in (entry := json.loads(error)):
         return error
     size = log.size
@@ -147,7 +151,7 @@ def with_log(error: str | None, log: LogBuffer | ReadLog | None) -> str | None:
 
 
 def _fitting(sizes: Iterable[int], room: int) -> int:
-    """How many lines fit into the room. The first one always does."""
+    """Returns the number of lines that fit into `room` bytes. The first line always counts."""
     count = 0
     for size in sizes:
         if (room := room - size) < 0 and count:

@@ -25,13 +25,13 @@ _UNSTORABLE = "a NUL character or a lone surrogate, which the store cannot hold"
 
 
 def far_too_large(value: Any) -> str | None:
-    """The size and the limit in words, if a value is far above the limit. Call it before anything else reads the value."""
+    """Describes the size and the limit if a value is far too large. Call this before the costly work of serializing it."""
     size = least_size(value, FAR * JSON_LIMIT)
     return f"{size} bytes or more, the limit is {JSON_LIMIT}" if size > FAR * JSON_LIMIT else None
 
 
 def check(returns: Returns, value: Any) -> None:
-    """Raises UsageError if `ctx.result` does not take the value. `stored` reports a value that is too large."""
+    """Raises UsageError if `ctx.result` cannot serialize the value. A value that is too large passes, and `stored` reports it."""
     try:
         if not far_too_large(value):
             _text(returns, value)
@@ -60,7 +60,7 @@ def stored(returns: Returns, value: Any) -> tuple[str | None, str | None]:
 
 
 def never_returned(returns: Returns, why: str) -> str | None:
-    """The reason for a run that its transaction has completed, but whose handler has not returned. None if no result is due."""
+    """Says why a run has no result: its transaction committed, but its handler did not return. None if it returns nothing."""
     return None if returns.nothing else f"the result was not stored: {why}"
 
 
@@ -82,7 +82,7 @@ def committable(text: str | None) -> str:
 
 
 def checkpoint(value: Any) -> str:
-    """Returns a checkpoint as JSON text that every store returns alike. Raises UsageError if there is none."""
+    """Returns a checkpoint as JSON text that reads back the same from every store. Raises UsageError if that is impossible."""
     if large := far_too_large(value):
         raise UsageError(f"the checkpoint has {large}: store the data elsewhere")
     try:

@@ -27,9 +27,10 @@ BATCH = 500
 class Slots:
     """An attempt takes a slot from its begin until its end is stored.
 
-    spared: returns the number of attempts that wait for their writes, and take no slot.
+    spared: returns the number of attempts that take no slot, for example because they only wait for their commit.
     wake: is set when a slot becomes free.
-    ahead: whether runs may begin before their slots are free. The loss of the worker counts for them, too.
+    ahead: whether short runs may begin in the store before their slots are free. If the worker is lost, the loss counts
+        for these runs too, although their handlers have not started.
     """
 
     concurrency: int
@@ -42,20 +43,24 @@ class Slots:
         self.open = True
         """Whether runs may begin. A drain sets this to False."""
         self.paused = False
-        """Whether no run may begin for the sake of a suspect (`suspects.py`)."""
+        """Whether no run may begin, because a run that may have crashed workers has to run alone (`suspects.py`)."""
         self.running: dict[tuple[RunKey, int], Attempt] = {}
         self.locked: set[Attempt] = set()
-        """The attempts whose ends wait in the outbox for another transaction. They take no slot."""
+        """The attempts whose ends cannot be stored yet, because another transaction has locked their runs. They take no slot."""
         self.stirred = asyncio.Event()
         """Set when a run begins, ends, or has to wait for a slot. `Prefetch` clears it."""
         self._moved = -math.inf
         """The time when a run last began or ended."""
         self._short: deque[float] = deque()
-        """The times when short runs ended within the last 0.1 s. The same number of runs may begin before slots are free."""
+        """The times when short runs ended within the last 0.1 s. That many runs may begin before their slots are free."""
         self._paced: list[Attempt] = []
-        """Attempts with a rate that have not started yet. No further runs may pile up behind them, and then start together."""
+        """Attempts under a rate limit that have not started yet.
+
+        While there are any, no run begins ahead of its slot. Otherwise runs would pile up, and then start faster than
+        the rate.
+        """
         self.small_batches = 0
-        """The number of next batches that have FEW runs at most. The store begins runs with large arguments only in such a batch."""
+        """The number of upcoming batches that are limited to FEW runs. The store begins runs with large arguments only in such a batch."""
         self._large: list[Attempt] = []
         """Attempts with large arguments. None begins ahead of its slot, so at most `concurrency` of them wait or execute."""
         self._threshold = Threshold()
@@ -81,7 +86,7 @@ class Slots:
         return FEW if self.small_batches else BATCH
 
     def worth_beginning(self) -> int:
-        """The room, or 0 while it is so small that it should grow first. All slots are busy then, and runs that have begun wait for them."""
+        """Returns `room()`, or 0 if a larger batch is worth waiting for. Waiting is free while begun runs keep all slots busy."""
         room = self.room()
         return room if self._paced or room >= min(len(self._short) // 2, BATCH // 5, self._most()) else 0
 

@@ -22,7 +22,7 @@ _CALLERS = (
 
 
 def traceback_of(error: BaseException) -> str:
-    """The text for an error and its causes. One that has come from no code of the user has no frames."""
+    """Formats an error and its causes. An error that has passed through none of the user's code is shown without frames."""
     whole = TracebackException.from_exception(error, lookup_lines=False, compact=True)
     whole.stack = vars(error).get(STACK) or whole.stack
     files = (getattr(sys.modules.get(name), "__file__", None) for name in _CALLERS)
@@ -37,5 +37,5 @@ def traceback_of(error: BaseException) -> str:
 
 
 def calls_handler(frame: FrameSummary) -> bool:
-    """Whether a frame is one of those in which Rota calls a handler."""
+    """Whether a frame belongs to Rota's call of a handler."""
     return frame.filename.endswith(os.path.join("workers", "running", "call_handler.py"))  # noqa: PTH118 - no file is opened

@@ -1,4 +1,7 @@
-"""Lets runs wait for a connection while the store refuses further ones. Ending the attempt would enter its handler again and again."""
+"""Lets runs wait for a connection while the database is at its connection limit.
+
+Failing the attempt instead would call its handler from the start again and again.
+"""
 
 from __future__ import annotations
 
@@ -17,17 +20,17 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
 
 LONGEST_WAIT = 300.0
-"""After this time, a run pauses without spending an attempt, and another worker may have more luck."""
+"""The longest wait for a connection. The run is then deferred without spending an attempt, and may reach another worker."""
 ASK_SECONDS = 0.25
-"""The pause between two requests of a line to the server."""
+"""The pause after the server has refused a connection, before the first run in the line tries again."""
 _LOOK_SECONDS = 0.005, 0.1
-"""The pause between two looks of the first run in the line, and of those far behind it."""
+"""The pause before a waiting run checks again whether it may try: for the first run in the line, and at most."""
 
 
 def may_wait(attempt: Attempt, since: float) -> bool:
     """Whether an attempt that has waited for a connection since this time may go on waiting.
 
-    It keeps half of the time that was left for its work, because a timeout would spend the attempt.
+    It waits for at most half of the time that was left until its timeout, because a timeout would spend the attempt.
     """
     left = math.inf if attempt.timeout is None else (attempt.started or attempt.began) + attempt.timeout - since
     return time.monotonic() - since < min(LONGEST_WAIT, left / 2) and not (attempt.cancelled or attempt.lost)
@@ -36,7 +39,7 @@ def may_wait(attempt: Attempt, since: float) -> bool:
 class Line:
     """The runs that wait for one kind of connection, first come, first served. Threads and tasks can share it.
 
-    has_idle: whether a connection is free in this process, so that a try need not ask the server.
+    has_idle: returns whether this process has an idle connection, so that a try needs no new one from the server.
     """
 
     def __init__(self, has_idle: Callable[[], bool] = bool) -> None:

@@ -33,7 +33,7 @@ MOST_TRANSACTIONS = 20
 WRITE_CONNECTIONS = 4
 """The most connections for `ctx.write`: one for groups, and the others for single runs that have failed or waited in a group."""
 IDLE_SECONDS, SHORT_IDLE_SECONDS = 10.0, 0.5
-"""A connection closes after it has been idle for the first time, or for the second while the store refuses connections."""
+"""A connection closes when it has been idle for IDLE_SECONDS, or SHORT_IDLE_SECONDS while the store refuses connections."""
 _GUARD = "rota.workers.commits.transaction_guard"
 """This module imports SQLAlchemy, which takes a while. Many workers never need it."""
 
@@ -53,7 +53,7 @@ class Pools:
         self.step_commits: Any = None
         """The `StepCommits` of this process, once a handler has steps."""
         self.line = Line()
-        """The runs that wait for a connection that belongs to no engine."""
+        """The runs that wait for a connection for requests of `ctx`, such as `ctx.submit`. Those use no engine."""
         self.client_line = Line()
         """The runs that wait for the connection of a `Client`."""
 
@@ -64,7 +64,7 @@ class Pools:
 
     @property
     def most(self) -> int:
-        """The connections that the engines in use can have at a time."""
+        """The most connections that the engines created so far can have at a time."""
         return sum(pool.size for pool in self._pools.copy().values())
 
     @cached_property
@@ -76,7 +76,7 @@ class Pools:
 
     @cached_property
     def write_engine(self) -> sa.Engine:
-        """Groups of writes do not wait for the connections that long transactions of handlers keep."""
+        """The engine for `ctx.write`. It is separate, so that long transactions of handlers cannot take its connections."""
         engine = self.store.engine("writes", WRITE_CONNECTIONS)
         self._pools[engine] = _Pool(engine, WRITE_CONNECTIONS)
         return engine
@@ -107,7 +107,8 @@ class Pools:
 
     async def arun(self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
-        # A timer keeps the context variables of its task even after it is cancelled, so the request does not get those of the run.
+        # A timer keeps the context variables of its task alive even after it is cancelled. So the request runs in an
+        # empty context, and not in that of the run.
         try:
             return await asyncio.create_task(self._async_link.run(txn), context=Context())
         finally:
@@ -150,7 +151,7 @@ def _idle_before() -> float:
 
 
 class _Pool:
-    """Follows the pool of an engine. SQLAlchemy cannot close single idle connections, so a pool that is too large is replaced."""
+    """Tracks the idle connections of an engine. SQLAlchemy cannot close single ones, so `Pools` disposes of the whole pool."""
 
     def __init__(self, engine: sa.Engine, size: int) -> None:
         from sqlalchemy import event  # noqa: PLC0415 - the engine has imported it

@@ -1,6 +1,6 @@
 """One transaction that completes a group of runs, and executes their writes (rule 12 of docs/explanation/protocol.md).
 
-It completes the runs first, under their fences, and executes only the writes of those whose fence was valid. So a group can be repeated
+It completes the runs first, under their fences, and executes only the writes of runs whose fence was valid. So a group can be repeated
 after any error, even if the answer to its commit was lost. The code blocks. `write_lanes.py` forms the groups of a worker.
 """
 
@@ -44,7 +44,7 @@ class Failure(NamedTuple):
 
     suspect: the position of the run whose statement has failed, if that is known.
     contended: another transaction was in the way.
-    away: the store could not be reached, and no statement was the cause. The commit may have happened.
+    away: the store was unreachable, and no statement of a run caused the error. The commit may have happened.
     """
 
     error: BaseException
@@ -106,14 +106,14 @@ def _failure(store: Store, error: BaseException) -> Failure:
 
 
 def lock_seconds(waited: float) -> float:
-    """How long a single run waits for a lock in its next try."""
+    """Returns the seconds that a single run waits for a lock in its next try."""
     return min(max(LOCK_SECONDS[0], waited), LOCK_SECONDS[1])
 
 
 def end_alone(pools: Pools, attempt: Attempt, end: End, random: float) -> End:
-    """Commits the pending writes in a process that has only one run. Returns the end that is left to store.
+    """Commits the pending writes in a process that has only one run. Returns the end that the caller still has to store.
 
-    `end` is the judgement of the handler. If the writes fail, `attempt.error` has their error.
+    `end` is what `judge` returned for the handler. If the writes fail, `attempt.error` has their error.
     """
     if end.kind != "succeeded" or not attempt.pending:
         return end

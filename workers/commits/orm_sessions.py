@@ -1,8 +1,9 @@
 """ORM sessions on the connection of `ctx.transaction()`.
 
-Each transaction of such a session is a savepoint. So `session.rollback()` undoes what was written since that transaction began, and
-`session.commit()` keeps it for the end of the block. The end of the block, or of `with session`, keeps what the session has not
-committed. Where the handler's intent is unclear, or a write would be lost against it, the whole transaction is refused.
+Each transaction of such a session is a savepoint. So `session.rollback()` undoes the writes since that savepoint, and
+`session.commit()` keeps them until the block commits. The end of the block, or of `with session`, also keeps the writes
+that the session has not committed. If the handler's intent is unclear, or a write that it meant to keep would be lost,
+Rota refuses to commit the whole block.
 """
 
 from __future__ import annotations
@@ -33,14 +34,14 @@ _DECIDE = "call session.commit() to keep them, or session.rollback() to discard 
 _OPEN: dict[object, Sessions] = {}
 """The sessions of each open transaction, by its connection."""
 _AROUND: ContextVar[object] = ContextVar("connection", default=None)
-"""The connection of the block that the code is in. A session can choose it later, or in its own `get_bind`."""
+"""The connection of the current block. It finds the block of a session that binds later, or has its own `get_bind`."""
 
 
 @dataclass(slots=True)
 class _Work:
     """The current transaction of a session.
 
-    joined: it has set its savepoint.
+    joined: the session has set its savepoint on the block's connection.
     holds_commit: another session has committed writes inside that savepoint.
     """
 
@@ -58,7 +59,7 @@ class Sessions:
         self._work: dict[Session, _Work] = {}
         """The sessions that are in a transaction. Those that have joined are in the order of their savepoints."""
         self._rolls_back: dict[Session, bool] = {}
-        """All sessions, and whether their user has asked for savepoints, and so expects that closing rolls back."""
+        """All sessions, each with whether the user has chosen `create_savepoint`, and so expects `close()` to roll back."""
         self._wrapped: list[object] = []
         self._closing: tuple[bool, bool] = (False, False)
         """Whether a session closes at the end of `with`, and whether it closes during an error."""
@@ -74,14 +75,14 @@ class Sessions:
             raise Refused(f"nothing in ctx.transaction() was committed, because {self._doubt}")
 
     def close(self) -> None:
-        """Leaves the sessions alone from now on."""
+        """Stops tracking the sessions, and restores their `close` and `reset` methods."""
         _OPEN.pop(self._connection, None)
         for each in self._wrapped:
             for name in _CLOSING:
                 vars(each).pop(name, None)
 
     def before_submit(self) -> None:
-        """Makes a submit part of the latest session that has begun, even if that has not sent a statement yet."""
+        """Puts a submit inside the savepoint of the latest session that has begun, even if it has not sent a statement yet."""
         for session, work in reversed([*self._work.items()]):
             if work.joined:
                 break
@@ -90,7 +91,7 @@ class Sessions:
                 break
         self._wrote()
 
-    # What sessions do.
+    # The events of sessions.
 
     def begin(self, session: Session) -> None:
         if session not in self._rolls_back:
@@ -107,7 +108,7 @@ class Sessions:
             sa.event.listen(self._connection, "after_cursor_execute", self._note_write)
 
     def _note_write(self, _connection: object, _cursor: object, statement: str, *_: object) -> None:
-        """A write belongs to the latest savepoint, whoever has sent it."""
+        """Attributes a write to the latest savepoint, whichever session or connection call has sent it."""
         if _WRITE.match(statement):
             self._wrote()
 
@@ -129,7 +130,7 @@ class Sessions:
                 self._work[each].holds_commit = True
 
     def end(self, session: Session) -> None:
-        """The transaction of a session has ended. If it is still known, it did not commit."""
+        """Notes the end of a session's transaction. If `after_commit` has not removed it from `_work`, it was rolled back."""
         if (work := self._work.pop(session, None)) is not None and work.holds_commit:
             self._doubt = (
                 "the rollback of a session has undone what another one had committed meanwhile: "
@@ -139,7 +140,11 @@ class Sessions:
     # Closing.
 
     def _wrap(self, session: Session) -> None:
-        """SQLAlchemy has no event before a session closes. An AsyncSession closes in another task, which does not see the cause."""
+        """Wraps the methods that close a session, because SQLAlchemy has no event before a close.
+
+        An AsyncSession closes in another task, which cannot see why. So `_note_cause` records the cause in the caller's
+        task.
+        """
         for each, wrapper in (
             (session, partial(self._close, session)),
             (async_session(session) or session, self._note_cause),
@@ -170,7 +175,7 @@ class Sessions:
             close()
 
     def _keep(self, session: Session) -> None:
-        """Commits a session on behalf of the handler, whose objects stay readable."""
+        """Commits a session on behalf of the handler. It does not expire the session's objects, so they stay readable."""
         if not self._is_mine(session):
             return
         if not session.is_active:

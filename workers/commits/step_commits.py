@@ -1,7 +1,8 @@
 """Commits the steps of a process in groups, each step together with its writes and jobs (`group_commit.py`).
 
-A handler waits for its step, so its own thread does the work: one thread at a time commits the steps of all that wait. If that fails, each
-commits its own step, and so gets its own error.
+A handler has to wait for its step's commit anyway, so the handlers' own threads do the work. One thread at a time
+commits the steps of all waiting threads. If that group fails, each thread commits its own step, and so gets its own
+error.
 """
 
 from __future__ import annotations
@@ -28,7 +29,10 @@ if TYPE_CHECKING:
 
 @dataclass(eq=False, slots=True)
 class _Waiting:
-    """A step in the line. Its thread continues when `turn` is released: with an `outcome`, or else to commit the next group."""
+    """A step that waits for its commit.
+
+    Its thread continues when `turn` is released. If `outcome` is still None then, this thread commits the next group.
+    """
 
     attempt: Attempt
     end: End
@@ -40,7 +44,7 @@ class StepCommits:
     def __init__(self, pools: Pools) -> None:
         self._pools, self._lock = pools, threading.Lock()
         self._line: list[_Waiting] = []
-        """The first step is that of the thread which commits."""
+        """The waiting steps. The thread of the first one commits the group."""
 
     def store(self, attempt: Attempt, end: End) -> bool:
         """Commits a step with `attempt.pending`. Returns False if it was already stored. Raises the error of its writes, or Superseded."""
@@ -79,7 +83,7 @@ class StepCommits:
         return me.outcome
 
     def _group(self) -> list[_Waiting]:
-        """It has only one step of each run, because the store answers by run."""
+        """Returns the next group. It has at most one step of each run, because the store reports its outcomes by run."""
         group: dict[RunKey, _Waiting] = {}
         number = size = 0
         for each in self._line.copy():

@@ -41,18 +41,18 @@ _LOST = (
     "that has recorded it: use ctx.submit in the block, or record the job outside the portions"
 )
 _INSIDE: ContextVar[object] = ContextVar("transaction", default=None)
-"""The latest block that this thread or task has entered, or the one that has started it."""
+"""The latest block that this thread or task has entered. A task or thread with a copied context inherits the block."""
 TURN = free_in_forks()
-"""The threads of a handler take turns to record their calls, and to open a block."""
+"""The lock that a handler's threads take to record writes and jobs, and to open a block."""
 
 
 class HandlerTransaction:
-    """A database transaction of a handler. Its last statement completes the run, if the attempt's fence is still valid.
+    """A database transaction of a handler. Just before its commit, it completes the run if the attempt's fence is still valid.
 
-    With a `checkpoint`, that statement stores it instead, and the run goes on.
+    With a `checkpoint`, it stores the checkpoint instead, and the run goes on.
 
-    `with` and `async with` run the same steps, `_open` and `_close`. Between them, it is the `block` of its attempt.
-    A subclass for the connection of a framework replaces the methods under "The connection".
+    `with` and `async with` both run `_open` and `_close`. In between, this object is the `block` of its attempt. A
+    subclass for the connection of a framework replaces the methods under "The connection".
     """
 
     def __init__(self, attempt: Attempt, pools: Pools, checkpoint: Any, *, raw: bool = False) -> None:
@@ -94,10 +94,10 @@ class HandlerTransaction:
             self._committed()
 
     def _committed(self) -> None:
-        """Follows the commit of `with`, once the attempt knows of it."""
+        """A hook for subclasses. It is called after a `with` block has committed, and the attempt has been updated."""
 
     def _left_to_step(self, error: BaseException | None) -> bool:
-        """In a step, the transaction stays open until the function has returned, because it commits with the result."""
+        """Returns whether the step closes the transaction later. A step's transaction commits together with the step's result."""
         if error is not None or self._attempt.step is None:
             return False
         close = (lambda error: run_awaited(self._close(error))) if self._async else self._close_now
@@ -105,7 +105,7 @@ class HandlerTransaction:
         return True
 
     def _end_if_forked(self, error: BaseException | None) -> None:
-        """A fork that leaves the block would commit or roll back on the connection of its parent."""
+        """Ends a forked process that leaves the block. Otherwise it would commit or roll back on the connection of its parent."""
         if self._pools.forked:
             end_fork(error)
 
@@ -140,7 +140,7 @@ class HandlerTransaction:
             self._checkpoint = results.committable(text)
 
     def check_inside(self) -> None:
-        """Raises Refused unless the caller is inside the block. A rollback would undo the call of a bystander without a word."""
+        """Raises Refused unless the caller is inside the block. A rollback would silently undo the call of another thread or task."""
         refuse_if_over(self._attempt, self._pools)
         if not (self._takes_calls and _INSIDE.get() is self):
             raise Refused(
@@ -176,7 +176,10 @@ class HandlerTransaction:
         return (self._connection.sync_connection if self._async else self._connection).connection.driver_connection
 
     def _write_pending(self) -> Work[None]:
-        """Executes the pending writes, at both edges of the block. They may wait for a lock, so the run is not locked yet."""
+        """Executes the pending writes, at the start and at the end of the block.
+
+        They may have to wait for a lock, so they come before the statement that locks the run.
+        """
         if pending := self._attempt.pending:
             self._attempt.pending = of_jobs([*pending.jobs], {**pending.known}) or NOTHING
             yield self._execute([pending.writes])
@@ -231,7 +234,10 @@ class HandlerTransaction:
             raise superseded(attempt)
 
     def _warn_of_portion(self) -> None:
-        """Rota cannot know which of its calls the next attempt repeats."""
+        """Warns if a block with a checkpoint has writes that the next attempt may repeat, or jobs that it may lose.
+
+        This is only a warning, because Rota cannot know which calls the next attempt repeats.
+        """
         attempt, (*_, before) = self._attempt, self._before
         for doubt, found in ((_DOUBLED, before.writes), (_LOST, attempt.pending.jobs[len(before.jobs) :])):
             if found and doubt not in attempt.warned:
@@ -271,7 +277,7 @@ class HandlerTransaction:
             return await engine.connect()
 
     def _prepare(self, *, to_end: bool) -> Any:
-        """Comes before a submit, or before the end. Raises Refused if the transaction cannot commit any more."""
+        """Prepares the ORM sessions for a submit, or for the commit. Raises Refused if the transaction cannot commit any more."""
         return self._in_sync(lambda _: self._guard.flush() if to_end else self._guard.before_submit())
 
     def drive(self, txn: Transaction[Any]) -> Any:

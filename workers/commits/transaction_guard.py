@@ -1,6 +1,7 @@
 """Guards the connection of `ctx.transaction()`: whatever the handler does with it, nothing commits without the run's completion.
 
-SQLAlchemy's events catch the methods of the connection, on every store. The store's seal catches the driver's methods and SQL text.
+SQLAlchemy's events catch a commit or rollback through the connection's methods, on every store. `Store.seal` catches
+one through the driver's methods or in SQL text.
 All code here is synchronous. For an asyncio connection, it runs in `run_sync`.
 """
 
@@ -26,7 +27,7 @@ class Guard:
         self._connection = connection
         self._seal = ExitStack()
         self._ended: str | None = None
-        """What the handler did to end the transaction. It was rolled back then."""
+        """The call with which the handler tried to end the transaction. The guard rolled the transaction back at that point."""
         try:
             connection.begin()
             self._seal.enter_context(store.seal(connection))
@@ -70,7 +71,7 @@ class Guard:
             connection.close()
 
     def break_off(self, what: str) -> None:
-        """Rolls back by closing the driver's connection, so that the handler cannot go on with that, either."""
+        """Rolls back by closing the driver's connection, so that the handler cannot go on through the driver either."""
         self._ended = self._ended or what
         self._connection.invalidate()
         self._connection._Connection__can_reconnect = False  # type: ignore[attr-defined]  # noqa: SLF001 - only close() sets it

@@ -1,9 +1,11 @@
 """Forms the groups in which a worker commits the writes of its runs.
 
-One lane commits groups, one after the other, and hardly waits for locks. A run whose statement fails or waits there moves to the lanes for
-single runs, and the rest of its group tries again. An attempt fails only by an error that it has alone. Ends without writes pass neither.
+A lane is a loop that commits one transaction after the other. One lane commits groups of runs, and waits only briefly
+for locks. If a run's statement fails or waits there, that run moves to one of the lanes for single runs, and the rest
+of its group tries again. So the error of one run never fails the attempt of another. Ends without writes use no lane.
 
-Two groups can deadlock where single runs would not. After a conflict, the groups of this worker take turns with those of others.
+Two groups can deadlock where single runs would not. So for a while after a conflict, the groups of this worker take
+turns with those of other workers.
 """
 
 from __future__ import annotations
@@ -42,13 +44,17 @@ LARGEST = 500
 GROUP_SECONDS = 0.5
 """Groups shrink if they take longer than this, because they hold the locks of all their runs."""
 IN_GROUP = Patience(lock=0.05, statement=1.0)
-"""Postgres looks for a deadlock after a second. A group gives way before that, so it never makes a user's transaction the victim."""
+"""The time limits of a group.
+
+Postgres checks for a deadlock after a second. A group gives up sooner, so a user's transaction never becomes the
+victim.
+"""
 SHORTEST_LOCK = 0.01
-"""The wait for a lock while many runs meet the same one. Each of them holds up its lane for that long."""
+"""The wait for a lock while many runs are blocked. It is short, because each run holds up its lane for that long."""
 SPARED, SPARED_BYTES = 2 * LARGEST, 10 * MOST_BYTES
 """Up to these limits, runs in the lanes take no slot of the worker. The next group then fills while one commits."""
 TURN_SECONDS, TURNS_FOR = 1.0, 10.0
-"""The longest wait for a turn, and for how long after a conflict groups take turns."""
+"""The longest wait for a group's turn, and how long groups take turns after a conflict."""
 _WAITS = json.dumps({"fraction": 1, "note": "its writes wait for a lock of another transaction"})
 
 
@@ -56,8 +62,8 @@ _WAITS = json.dumps({"fraction": 1, "note": "its writes wait for a lock of anoth
 class WriteLanes:
     """Commits the ends of attempts that have pending writes. Use it only in the event loop.
 
-    stored: gets the ends that a transaction has committed, and those among them that the store has rejected.
-    failed: gets an attempt whose writes have not committed, and the error.
+    stored: is called with the ends of a committed transaction, and the state of each run whose end the store rejected.
+    failed: is called with an attempt whose writes have not committed, and the error.
     """
 
     pools: Pools
@@ -66,12 +72,12 @@ class WriteLanes:
 
     def __post_init__(self) -> None:
         self.since: dict[Attempt, float | None] = {}
-        """The attempts in all lanes, each with the time since which it has had to wait."""
+        """The attempts in all lanes, each with the time since which it has been retrying its commit, or None."""
         self._waiting: deque[Entry] = deque()
         self._filled = asyncio.Event()
         self._single: asyncio.Queue[Entry] = asyncio.Queue()
         self._size, self._sound = 16, 0
-        """The size of groups, and how many runs at the front have just passed without an error."""
+        """The size of groups, and the number of waiting runs that came before the failed run in the last group."""
         self._turns_until = 0.0
         self._bytes = 0
 
@@ -114,7 +120,7 @@ class WriteLanes:
                 self._split(group, failure)
 
     def _take(self) -> list[Entry]:
-        """The next group. It has only one attempt of each run, because the store answers by run."""
+        """Returns the next group. It has at most one attempt of each run, because the store reports its outcomes by run."""
         group: dict[RunKey, Entry] = {}
         most, self._sound, number, size = self._sound or self._size, 0, 0, 0
         while self._waiting and len(group) < most and number < 2 * MOST_WRITES and size < 2 * MOST_BYTES:
@@ -127,7 +133,11 @@ class WriteLanes:
         return list(group.values())
 
     def _split(self, group: list[Entry], failure: Failure) -> None:
-        """Takes the run that has failed out of its group. Without a suspect, as after a deferred constraint, halving finds it."""
+        """Takes the run that has failed out of its group.
+
+        If the failed run is unknown, as with a deferred constraint, this halves the size of groups until that run is
+        alone.
+        """
         if failure.contended:
             self._turns_until = time.monotonic() + TURNS_FOR
         if failure.suspect is None and len(group) > 1:
@@ -187,7 +197,10 @@ class WriteLanes:
         return False
 
     def _wanted(self, attempt: Attempt) -> bool:
-        """False if a drain has handed the run back. That end raced with the commit, and the fence lets only one of them win."""
+        """Returns False, and removes the attempt, if a drain has handed its run back.
+
+        The release races with the commit, and the fence lets only one of them win.
+        """
         if attempt.released:
             attempt.sent = True
             self._remove(attempt)

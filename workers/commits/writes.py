@@ -62,7 +62,8 @@ def of_statement(statement: Any, parameters: object, dialect: sa.Dialect) -> Pen
         given = {known.attributes.get(name, name): value for name, value in row.items()}
         changing = {name: value for name, value in known.values.items() if type(value) not in _FIXED}
         copies = {name: _copy(value, name) for name, value in changing.items()}
-        # A parameter with the name of a column sets that column, and those of a bulk insert replace nothing in the statement.
+        # Put a copy into the statement itself where it cannot be passed as a parameter: a parameter with the name of a
+        # column would set that column, and the parameters of a bulk insert replace no value in the statement.
         inside = {
             id(changing[name]): copies.pop(name) for name in changing if known.attributes or name in known.columns
         }
@@ -74,9 +75,9 @@ def of_statement(statement: Any, parameters: object, dialect: sa.Dialect) -> Pen
 
 
 class _Inspected(NamedTuple):
-    """A statement with the names of its parameters.
+    """The facts about a compiled statement that `ctx.write` needs.
 
-    values: those in the statement.
+    values: the values that are bound in the statement itself, by parameter name.
     repeatable: as in `Write`.
     attributes: the attribute that each parameter sets, if this is a bulk insert of the ORM.
     by_key: it updates a class of the ORM, and a parameter is a primary key.
@@ -142,7 +143,7 @@ def _with_copies(statement: Any, copies: Mapping[int, Any]) -> Any:
 
 
 def _attributes(mapper: Any, keys: Iterable[str]) -> dict[str, str]:
-    """The attribute of a class for each key that names one, or its column. A session would ignore the name of the column."""
+    """Maps each key to the ORM attribute that it names, directly or by its column. A session would ignore a column's name."""
     columns = dict(mapper.columns.items())
     names = {column.key: name for name, column in columns.items()} | {name: name for name in columns}
     return {key: names[key] for key in keys if key in names}

@@ -2,6 +2,8 @@
 
 A bundle is one message with several runs. The worker acknowledges it when each run has ended, or has a confirmed message of its
 own. If the broker delivers a bundle again, the store decides about each run, as it does for any duplicate.
+
+The delay ladder is the broker's set of delay queues. It delivers a message again after a given time.
 """
 
 from __future__ import annotations
@@ -46,7 +48,7 @@ class Messages:
         self.deferring: set[DeliveredRun] = set()
         """Runs whose new message is not confirmed yet."""
         self.failed = asyncio.Event()
-        """Set when such a message may have failed for want of a queue or an exchange."""
+        """Set when such a message may have failed because a queue or an exchange is missing."""
 
     def owns(self, delivered: DeliveredRun) -> bool:
         """Whether the delivery is still assigned to this worker. Otherwise the broker delivers the message again."""
@@ -75,7 +77,7 @@ class Messages:
         """Returns runs to their queues, where any worker finds them. A part of a bundle returns as single messages."""
         leaving = Counter(delivered.bundle for delivered in runs if delivered.delivery is not None)
         for delivered in runs:
-            if delivered.delivery is None:  # its copy would stay in the delay ladder for minutes
+            if delivered.delivery is None:  # only a copy in the delay ladder is left, which would take minutes
                 self.defer(delivered, 1)
             elif delivered.bundle is None or leaving[delivered.bundle] == delivered.bundle.size:
                 self.consumer.nack(delivered.delivery)  # the consumer ignores repetitions
@@ -205,7 +207,7 @@ class WeightedQueue(FairQueue):
         self.delivering: set[str] = set()
         """The queues from which messages have arrived. `Prefetch` clears it."""
         self._awaited: dict[str, float] = {}
-        """The time until which the others wait for a queue. Its next message removes the entry."""
+        """For each queue whose next message is awaited, the time until which the other queues wait. The message removes the entry."""
 
     def extend(self, queue: str, runs: Iterable[DeliveredRun]) -> None:
         super().extend(queue, runs)
@@ -213,7 +215,7 @@ class WeightedQueue(FairQueue):
         self._awaited.pop(queue, None)
 
     def take(self, most: int) -> list[DeliveredRun]:
-        """Removes and returns up to `most` deliveries. Returns fewer if it is the turn of a message that is on its way."""
+        """Removes and returns up to `most` deliveries. Stops early at the turn of a queue whose next message has not arrived."""
         now = time.monotonic()
         expected = {queue for queue in self.backlogs if now < self._awaited.get(queue, math.inf)}
         turns, awaited = self.strides.deal(most, {queue: len(runs) for queue, runs in self._queues.items()}, expected)

@@ -38,7 +38,7 @@ class Strides:
     def deal(
         self, most: int, waiting: Mapping[str, int], expected: Collection[str] = ()
     ) -> tuple[list[str], str | None]:
-        """Returns the queues of up to `most` next turns, and the expected queue at which the dealing has stopped, if any.
+        """Returns the queues that get the next turns, up to `most`, and the expected queue whose turn stopped the deal, if any.
 
         waiting: the number of runs that each queue can start now.
         """

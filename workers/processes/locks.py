@@ -14,9 +14,9 @@ from multiprocessing.connection import Connection
 class Lock(IntEnum):
     """Each lock is a byte of a file.
 
-    TURN: taken by the process that has a suspect (`suspects.py`).
+    TURN: taken by the process that has a suspect, which is a run that may crash its worker (`suspects.py`).
     PAUSE: taken by that process while no other run may begin.
-    BUSY: shared by the processes that may begin runs, or have runs for which a suspect waits.
+    BUSY: shared by each process that may begin runs, or still has runs for which the suspect waits.
     """
 
     TURN = 0
@@ -26,9 +26,9 @@ class Lock(IntEnum):
 
 @dataclass(frozen=True)
 class Locks:
-    """No method waits. Without a file, this is the only process, and gets every lock.
+    """The locks of one worker. No method blocks. Without a file, this is the only process, and it gets every lock.
 
-    file: a Connection only because multiprocessing can pass those to a new process.
+    file: the file whose bytes are locked. It is a Connection only so that multiprocessing can pass it to a new process.
     """
 
     file: Connection | None = None

@@ -1,7 +1,8 @@
 """Runs worker processes under one parent. Each is a member of its own, and none outlives the parent.
 
-The parent serves the metrics and the health of all of them. It replaces a process that has ended, and one that is worn (`recycling.py`).
-A worn process retires only after its successor consumes the queues, and then has unlimited time for its runs.
+The parent serves the metrics and the health of all of them. It replaces a process that has ended, and one that is worn,
+which means that it has reached `--max-runs` or `--max-memory`. A worn process retires only after its successor consumes
+the queues. It then takes no more runs, and has unlimited time to finish those that it has.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("rota.workers.family")  # users configure this name
 
 MOST_RETIRED = 3
-"""The most retired processes for each of `--processes`. At this number, a worn process continues until one of them has ended."""
+"""The most retired processes for each of `--processes`. At this limit, a worn process goes on until a retired one has ended."""
 REPORT_SECONDS = 0.2
 """The time between two reports of a worker process."""
 _TEND_SECONDS = 0.1
@@ -144,7 +145,7 @@ class _Process:
 
 
 class _Place:
-    """The place of one worker. It replaces a process that has ended, after a pause that grows while the processes end early.
+    """One of the `--processes` positions. It restarts its process, after a pause that grows while processes end early.
 
     healthy: a process that has lived for this many seconds did not end early.
     """
@@ -160,7 +161,7 @@ class _Place:
         """The process that is starting in order to replace a worn one."""
         self._successor_due = 0.0
         self._crowded = False
-        """Whether the log says that the retired processes keep this one from being replaced."""
+        """Whether the parent has logged that there are too many retired processes to replace the worn one."""
         self.retired: list[_Process] = []
 
     def living(self) -> list[_Process]:
@@ -235,7 +236,8 @@ def run_children(settings: Settings, child: Callable[[Settings, ParentLink], int
     The exit code is 0 after all workers have drained. If one of the first workers cannot start, for example because the store is
     not migrated, all workers end, and its exit code is returned.
     """
-    # A signal handler can interrupt any line, also one that has a lock. So it must not take one, as `Event.set` does.
+    # A signal handler can interrupt any line, even while that line holds a lock. So the handler must not take a lock,
+    # which `Event.set` would do.
     signals: list[int] = []
     for number in STOP_SIGNALS:
         signal.signal(number, lambda received, _: signals.append(received))
@@ -254,7 +256,7 @@ def run_children(settings: Settings, child: Callable[[Settings, ParentLink], int
             for place in places:
                 place.tend()
     children = [each for place in places for each in place.living()]
-    _drain(children, settings.drain_timeout + EXIT_SECONDS + 0.5)  # by then, each has given up its connections
+    _drain(children, settings.drain_timeout + EXIT_SECONDS + 0.5)  # by then, each process has closed its connections
     # SIGTERM kills a worker only before it has joined or after it has left. Ctrl-C can end a successor in any way while it starts.
     starting = [place.successor for place in places]
     codes = [each.exitcode or 0 for each in children if each not in starting and each.exitcode != -signal.SIGTERM]
@@ -273,7 +275,7 @@ def _open_ports(settings: Settings, places: list[_Place]) -> ProcessMetrics:
 
 
 def _problems(places: list[_Place]) -> dict[str, str]:
-    """The worker should be restarted if any process should. It is ready if any process that takes runs is."""
+    """Combines the health of the processes. The worker is live only if all are, and ready if any process that takes runs is."""
     found = {}
     for each in [each for place in places for each in place.living()]:
         if why := each.problems().get("/live"):
@@ -349,7 +351,7 @@ def _sessions_by_ps() -> Iterator[tuple[int, str, int]]:
 
 
 def begin_as_child() -> None:
-    """Prepares a process that Rota has started for handlers. It dies with its parent, together with its process group if it leads one."""
+    """Makes a process that Rota has started die with its parent. If the process leads a process group, the group dies too."""
     mp.set_start_method(None, force=True)  # it has inherited Rota's "spawn", but the choice is the app's
     parent = mp.parent_process()
     if parent is None:

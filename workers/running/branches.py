@@ -1,7 +1,12 @@
 """Coordinates the tasks of an async handler, in which steps and waits can run side by side.
 
-- The run sleeps only when each task is in a wait, or awaits other tasks. Otherwise the sleep would cut off work, or hide an error.
-- Steps return in the order in which the store has ended them, so that a race has the same winner the first time and at each resume.
+A run that sleeps ends its attempt. When it resumes, the handler starts again, and stored steps return their results
+without running. This module keeps that replay correct for a handler with several tasks (its "branches"):
+
+- The run sleeps only when each task is in a wait, or awaits other tasks. Otherwise the sleep would cut off work, or
+  hide an error.
+- Steps return in the order in which the store has ended them. So a race has the same winner the first time and at each
+  resume.
 - A step that is running when the handler ends is still stored.
 """
 
@@ -28,15 +33,15 @@ BRANCHES: ContextVar[Branches | None] = ContextVar("branches", default=None)
 """The branches of the handler that is running. None inside a step, so Rota does not track the tasks that a step starts."""
 LOOK_SECONDS = 0.005
 PATIENCE = 30.0
-"""Seconds for which a wait lets another task work outside the steps."""
+"""The seconds for which a wait lets another task work outside the steps. After that, the run is dead."""
 HOPS = 6
-"""Turns of the event loop after which the end of a task has reached those that await it."""
+"""The number of event loop iterations within which the end of a task reaches the tasks that await it."""
 _AWAITING_OTHERS = {"_wait", "_wait_for_one", "wait_for", "__aexit__", "_aexit", "acquire"}
 """The functions of asyncio in which a task waits for other tasks, and not for the outside world."""
 
 
 class _Noting:
-    """A task factory that tells a handler's `Branches` of each new task. It calls the factory that the loop had before."""
+    """A task factory that reports each new task to the handler's `Branches`. It calls the factory that the loop had before."""
 
     def __init__(self, before: Any) -> None:
         self._before = before or (lambda loop, coroutine, **options: asyncio.Task(coroutine, loop=loop, **options))
@@ -49,12 +54,13 @@ class _Noting:
 
 
 class Ending:
-    """A step or a wait on its way from the store back to the handler.
+    """A step or a wait that is being stored. It returns to the handler in the order in which a resume would return it.
 
-    begun: the store may have ended it.
-    place: its place at a resume. None if it has not read that, or will not return.
-    placed: it has its `place`, or is `gone`.
-    gone: it has returned, or will not.
+    others: the endings of this attempt that have begun and have not returned.
+    begun: the request was sent, so the store may have ended the step.
+    place: its sort key at a resume. None if the key has not been read, or the step will not return.
+    placed: set when it has its `place`, or is `gone`.
+    gone: set when it has returned, or will not return.
     """
 
     def __init__(self, others: set[Ending]) -> None:
@@ -63,12 +69,15 @@ class Ending:
         self.placed, self.gone = asyncio.Event(), asyncio.Event()
 
     def begin(self) -> None:
-        """Comes before the request to the store. Any thread may call it."""
+        """Call this before the request to the store. Any thread may call it."""
         self.begun = True
         self.others.add(self)
 
     async def take_turn(self, read: Callable[[], Awaitable[list[Step]]]) -> None:
-        """Returns when the steps that the store has ended earlier have returned. Those that begin their commit from now on end later."""
+        """Waits until all steps that the store has ended earlier have returned.
+
+        A step that begins its commit after this call ends later than this one, so there is no need to wait for it.
+        """
         if others := self.others - {self}:
             self.place = mine = _place(next(iter(await read()), None))
             self.placed.set()
@@ -86,7 +95,7 @@ class Ending:
 
 
 class Branches:
-    """The task of one attempt, and those that the handler has started outside its steps. Tracking begins at its creation."""
+    """The main task of an attempt, and the tasks that its handler starts outside steps after this object was created."""
 
     running = 0
     """The number of steps and waits that have begun and not ended."""
@@ -121,7 +130,7 @@ class Branches:
             BRANCHES.reset(before)
 
     async def take_turn(self, name: str, stored: Step | None) -> None:
-        """Returns when the steps that have ended earlier have returned. One that has not ended comes after all that have."""
+        """Waits until the steps that were stored earlier have returned. A new step comes after all stored ones."""
         if self._tasks:
             turn = asyncio.get_running_loop().create_future()
             heapq.heappush(self._line, (_place(stored), next(self._arrivals), turn))
@@ -163,9 +172,9 @@ class Branches:
                 calm = 0
                 await asyncio.sleep(LOOK_SECONDS)
             for task in () if asleep() else self._tasks or ():
-                if getattr(task, "_log_traceback", False):  # nobody has asked for its exception
+                if getattr(task, "_log_traceback", False):  # its exception was never retrieved
                     task.result()
-            if me is not None:  # it will raise Suspend, which asyncio must not log as an error that nobody has seen
+            if me is not None:  # it will raise Suspend, which asyncio must not log as an unretrieved exception
                 me.add_done_callback(lambda task: task.cancelled() or task.exception())
         finally:
             self._waiting.discard(me)
@@ -175,7 +184,7 @@ class Branches:
         return next((task for task in tasks if not (task.done() or _awaits_others(task))), None)
 
     def close(self) -> None:
-        """The handler has ended. Its tasks refer to this object, so a reference to them would keep the run's memory in a cycle."""
+        """Notes that the handler has ended. Drops the references to its tasks, or a cycle would keep the run's memory alive."""
         self.ended, self._first, self._turns = True, None, None
 
     async def finish(self) -> None:

@@ -1,8 +1,9 @@
 """Calls the handler of an attempt, inside the hooks of its app and with context variables of its own.
 
-A sync function can return a coroutine, as a plain decorator above `async def` does. Only the call shows this, because the decorator
-may as well use `asyncio.run`. So the function runs in a thread, which then waits while the event loop runs the coroutine.
-An async handler of Django takes the same way, so that the waiting thread can serve its ORM.
+A sync function can return a coroutine, as a plain decorator above `async def` does. Rota cannot know that before the
+call, because the decorator might also use `asyncio.run`. So the function runs in a thread, which then waits while the
+event loop runs the coroutine. An async handler of a Django app is called in the same way, so that the waiting thread
+can run its ORM calls.
 """
 
 from __future__ import annotations
@@ -168,13 +169,13 @@ def _thread() -> RunThread:
 
 
 def _failed(attempt: Attempt, depth: int, error: BaseException) -> None:
-    """Keeps the variables for the log, before the hooks take back what they have set."""
+    """Saves the context variables for the error's log line, before the hooks reset the variables that they have set."""
     _keep_forks_in(depth, error)
     attempt.variables = copy_context()
 
 
 def _keep_forks_in(depth: int, error: BaseException | None = None) -> None:
-    """Ends a fork that returns or raises out of the handler. It would go on to leave the hooks, and to end the run a second time."""
+    """Ends a forked process that returns or raises out of the handler. It would exit the hooks, and end the run a second time."""
     if forks.depth != depth:
         forks.end_fork(error)
 

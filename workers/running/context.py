@@ -1,4 +1,4 @@
-"""Implements the context of handlers. While `ctx.transaction()` is open, what the context writes is a part of it."""
+"""Implements `ctx`, the context that handlers get. While `ctx.transaction()` is open, the writes of `ctx` are part of it."""
 
 from __future__ import annotations
 
@@ -54,7 +54,11 @@ T = TypeVar("T")
 
 
 async def _in_branch(work: Work[T]) -> T:
-    """`Branches` ignores a task whose coroutine is from `rota.sched`, such as `run_awaited`, because clients have such tasks."""
+    """Awaits `work` in a coroutine of this module, so that `Branches` tracks a task that runs it.
+
+    `Branches` ignores tasks whose coroutine is from `rota.sched`, such as `run_awaited`, because clients start such
+    tasks.
+    """
     return await run_awaited(work)
 
 
@@ -78,7 +82,7 @@ class RunContext:
 
     @property
     def _attempt(self) -> Attempt:
-        """The attempt, as the step sees it whose function is calling."""
+        """The attempt. Inside the function of a step, this is the step's `StepAttempt`."""
         own = IN_STEP.get()
         return self._whole if own is None or own.whole is not self._whole else own
 
@@ -211,7 +215,7 @@ class RunContext:
         return self._pools.request(self._attempt, txn, awaited=awaited)
 
     def _with_connection(self, call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
-        """Lets a request of any client in this run wait for a connection, as those of the context do."""
+        """Lets a request of any `Client` in this run wait for a connection, as the requests of `ctx` do."""
         return self._pools.client_line.take_turn(self._attempt, call, awaited=awaited)
 
     def _record(self, more: Pending) -> None:
@@ -279,13 +283,13 @@ class RunContext:
         return refs
 
     def _note_submit(self) -> None:
-        """Any client calls this, too. A submit outside the steps would repeat at each resume, so no step may follow it."""
+        """Notes a submit of `ctx` or of any `Client`. Each resume would repeat a submit outside the steps, so no step may follow it."""
         if self._whole.asleep:
             self._check_in_time()
         self._whole.acted |= self._attempt.step is None
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
-        """Makes a request raise Superseded if Rota has given up the attempt. What a handler does after its success still counts."""
+        """Makes a request raise Superseded if the attempt no longer owns its run. Requests after the run's success are allowed."""
         if (attempt := self._attempt).lost:
             raise superseded(attempt)
 

@@ -74,7 +74,7 @@ class Executor:
         self.stuck: set[Attempt] = set()
         """The attempts that were given up, but whose handlers are still running."""
         self.runs = 0
-        """The number of attempts that were submitted for this process, and not for an isolated one."""
+        """The number of attempts that were submitted to run in this process. Isolated attempts do not count."""
         for _ in range(self.size):
             self._start_thread()
 
@@ -259,7 +259,10 @@ class Executor:
 
 
 async def _outlast_threads(attempt: Attempt) -> None:
-    """Waits for the threads of a cancelled coroutine, if its run keeps other runs out. `give_up_overdue` limits this wait."""
+    """Waits for the threads that a cancelled coroutine has started, if its run has limits or an order key.
+
+    The next run must not start while those threads still work. `give_up_overdue` limits this wait.
+    """
     while (
         works_for(attempt)
         and (attempt.run.limited or attempt.run.order_key)

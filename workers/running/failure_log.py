@@ -28,7 +28,7 @@ log = logging.getLogger("rota.workers.pipeline")  # users configure this name
 
 
 class IsolatedError(Exception):
-    """Stands in a log record for an exception in the process of an isolated handler. Its note is the original traceback."""
+    """Replaces, in a log record, the exception that an isolated handler's process raised. Its note is the original traceback."""
 
 
 def in_run(attempt: Attempt, write: Callable[..., None], *args: Any) -> None:
@@ -86,7 +86,7 @@ def where_task(task: asyncio.Task[Any]) -> TracebackType | None:
 
 
 def frames_of(coroutine: Any) -> list[FrameType]:
-    """The frames of a waiting coroutine, and of those that it awaits."""
+    """The frames of a waiting coroutine, and of the coroutines that it awaits."""
     frames: list[FrameType] = []
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
         frames.append(frame)

@@ -8,7 +8,8 @@ Loading an app takes as long as hundreds of short attempts. So an attempt that f
 a new one or a used one. Only a few processes start at a time, because more would slow each other down. That number doubles while
 an attempt keeps waiting: the handlers may be long, or the app's import may wait for something other than a core.
 
-A worn process (`recycling.py`) keeps taking attempts until a new process has loaded the app. It ends when it is idle after that.
+A worn process, which has reached `--max-runs` or `--max-memory`, keeps taking attempts until a new process has loaded
+the app. After that, it ends as soon as it is idle.
 
 No process is a fork. Apps open connections and start threads on import, and each process needs its own.
 """
@@ -343,7 +344,7 @@ class _Child:
         return await self._answer
 
     def release(self, *, failed: bool) -> None:
-        """Parts from the attempt. If that has failed, it gets its log."""
+        """Detaches the process from its attempt. If the attempt has failed, it gets the log that the process has kept."""
         if failed and self._attempt is not None and self._words.size:
             self._attempt.log = ReadLog(self._words.size, self._words.lines() + self._pipes.lines())
         self._attempt = None
@@ -354,7 +355,7 @@ class _Child:
             await until(lambda: bool(self._words.stack()), ANSWER_SECONDS)
 
     def with_stack(self, error: Exception) -> Exception:
-        """Gives an error the last stack of the process, which has ended."""
+        """Attaches the last stack of the process, which has ended, to an error."""
         vars(error)[STACK] = self._stack
         return error
 

@@ -184,7 +184,7 @@ class _Child:
                 self._send({"failed": f"{self._settings.app} no longer has a handler {name!r}: restart the worker"})
 
     def _execute(self, attempt: _Reporting, start_variables: StartVariables) -> tuple[End, object]:
-        """Runs an attempt. Returns its end, and what Sentry knows of a run that dies.
+        """Runs an attempt. Returns its end, and Sentry's context of the run if the run is dead.
 
         The errors are judged in this process, because many exceptions cannot be pickled.
         """
@@ -215,7 +215,7 @@ class _Child:
         return event_loop.run_in(self._loop, coroutine)
 
     def _write_awaited(self, *_: object) -> None:
-        """The stack of a coroutine that waits is in no thread."""
+        """Writes the stack of the handler's coroutine if it is suspended. `faulthandler` sees only the stacks of threads."""
         if getattr(self._awaited, "cr_suspended", False):
             self._words.write(frames_of(self._awaited))
 

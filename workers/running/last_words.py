@@ -1,7 +1,7 @@
-"""Lets a process read the log and the stack of another one that runs a handler, even if that one is killed or crashes.
+"""Lets a worker read the log and the stack of a handler's process, even if that process is killed or crashes.
 
-Both have a file in memory. It begins with a slot for the log of each attempt, which costs the writer no system call. `faulthandler`
-appends the stack, after a crash or on request.
+The two processes share a file in memory. The file begins with a slot for the log of each attempt, which the handler's
+process writes without a system call. `faulthandler` appends the stack, after a crash or on request.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rota.workers.attempts.log_buffer import Line
 
 ASK = signal.SIGRTMAX - 3 if hasattr(signal, "SIGRTMAX") else signal.SIGURG
-"""The signal that asks for the stack. Applications use the better known ones."""
+"""The signal that asks a process for its stack. It is an obscure one, because applications use the well-known ones."""
 ANSWER_SECONDS = 0.5
 """The longest wait for that stack."""
 _TITLE = re.compile(
@@ -38,7 +38,7 @@ _ESCAPE = re.compile(r"\\(?:x([0-9a-f]{2})|u([0-9a-f]{4})|U([0-9a-f]{8}))")
 
 
 class LastWords:
-    """The file, with `slots` logs of `size` bytes. Give the `descriptor` to open one that exists."""
+    """The shared file, with `slots` logs of `size` bytes. Pass a `descriptor` to open an existing file."""
 
     def __init__(self, size: int, slots: int = 1, descriptor: int | None = None) -> None:
         self.size, self._room = size, -(-ROOM * size // mmap.PAGESIZE) * mmap.PAGESIZE
@@ -60,7 +60,7 @@ class LastWords:
         return LogBuffer(self.size, memoryview(self._map)[slot * self._room : (slot + 1) * self._room])
 
     def write_stacks(self, *, crashes: bool = True) -> None:
-        """Makes this process write its stack when it is asked, and when it crashes."""
+        """Makes this process write its stack on the signal `ASK`, and with `crashes` also when it crashes."""
         faulthandler.register(ASK, self.descriptor, all_threads=False, chain=callable(signal.getsignal(ASK)))
         if crashes:
             faulthandler.enable(self.descriptor)
@@ -94,9 +94,10 @@ class LastWords:
         return os.pread(self.descriptor, 1 << 20, self._logs_end).decode(errors="replace")
 
     def stack(self) -> list[FrameSummary]:
-        """The latest stack that has a handler, from Rota's call of it on. Of a crash, it is that of the crashed thread.
+        """Returns the latest stack that contains a handler, starting at Rota's call of the handler.
 
-        `faulthandler` cuts a stack after 100 frames, and so may leave out that call.
+        After a crash, this is the stack of the crashed thread. `faulthandler` cuts a stack after 100 frames, so Rota's
+        call may be missing.
         """
         for text in reversed(_TITLE.findall(self.dump())):
             frames = [FrameSummary(_plain(file), int(line), _plain(name)) for file, line, name in _FRAME.findall(text)][
@@ -113,7 +114,7 @@ class LastWords:
 
 
 def _new_file() -> int:
-    """A container may have no folder to write in, so Linux keeps the file in memory."""
+    """Opens a temporary file. On Linux it is in memory, because a container may have no writable folder."""
     if hasattr(os, "memfd_create"):
         with suppress(OSError):
             return os.memfd_create("rota")

@@ -1,7 +1,8 @@
 """Copies what a handler logs with `logging` into the log of its attempt.
 
-A project's set-up replaces handlers, and its loggers need not propagate. So this wraps `Logger.callHandlers`, which every record passes
-once a logger has accepted it. It reads the record after the project's handlers, whose filters may have changed, replaced or dropped it.
+A project's logging set-up may replace log handlers, and its loggers need not propagate. So this module adds no log
+handler. It wraps `Logger.callHandlers`, through which every record passes once a logger has accepted it. It reads the
+record after the project's log handlers have run, because their filters may have changed, replaced or dropped it.
 """
 
 from __future__ import annotations
@@ -28,14 +29,14 @@ if TYPE_CHECKING:
 size = 0
 """The size of each attempt's log in this process, in bytes. 0 keeps none."""
 only: Attempt | None = None
-"""In the process of an isolated handler: its attempt, which also gets the lines of threads that know no run."""
+"""In the process of an isolated handler: the current attempt. It also gets the lines of threads without a run's context."""
 HANDLING: ContextVar[bool] = ContextVar("handling", default=False)
-"""In that process: whether a record is with its handlers. What they print is no further line."""
+"""In the same process: whether log handlers are processing a record. Their output must not be captured a second time."""
 
 _filtered: WeakKeyDictionary[logging.LogRecord, list[Any]] = WeakKeyDictionary()
-"""The answers of the handlers whose filters have dropped or replaced a record."""
+"""For each record, the results of the log handlers' filters that have dropped or replaced it."""
 _any_filter: list[bool] = []
-"""Empty until a filter has done so. It is faster to test than `_filtered`."""
+"""Empty until a filter has dropped or replaced a record. It is faster to test than `_filtered`."""
 _creating = forks.free_in_forks()
 _USUAL = frozenset(vars(logging.LogRecord("", 0, "", 0, "", None, None)))
 _REPEATS_THE_ERROR = frozenset({"celery.app.trace", "django.tasks", "django_tasks"})
@@ -89,7 +90,7 @@ def _wrap_logging() -> None:
 
 
 def _after_filters(logger: logging.Logger | None, record: logging.LogRecord) -> logging.LogRecord | None:
-    """The record that a filter has put in this one's place, or else this one. None if the filters of all handlers have dropped it."""
+    """Returns the record, or a filter's replacement for it. None if the filters of all log handlers dropped it."""
     verdicts, asked = _filtered.pop(record, []), 0
     while logger is not None:
         asked += sum(record.levelno >= handler.level for handler in logger.handlers)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 _STREAMS = {1: "stdout", 2: "stderr"}
 _LONGEST = 1 << 16
-"""A pipe holds this many bytes. Output without a newline counts as a line after as many."""
+"""The capacity of a pipe, in bytes. Output without a newline counts as a line once it is longer than this."""
 
 
 class _Splitter:
@@ -53,7 +53,7 @@ def _shown(line: bytes) -> str:
 
 
 def write_all(descriptor: int, data: bytes) -> None:
-    """A worker goes on if nobody reads its output."""
+    """Writes all of the data. Ignores errors, because a worker has to go on even if its output is closed."""
     try:
         while data:
             data = data[os.write(descriptor, data) :]
@@ -65,7 +65,7 @@ def write_all(descriptor: int, data: bytes) -> None:
 
 
 class Pipes:
-    """The pipes of one process, which gets `theirs`."""
+    """The pipes for the stdout and stderr of one handler process. That process gets the write ends, `theirs`."""
 
     def __init__(self, size: int) -> None:
         self._size, self._loop = size, asyncio.get_running_loop()
@@ -113,7 +113,7 @@ class Pipes:
 
 
 class _Tee(io.BufferedIOBase):
-    """Writes to the worker's own stream, and to the log. To others, it gives the descriptor of the pipe."""
+    """Writes to the worker's own stream, and to the log. `fileno()` returns the pipe, for C code and other programs."""
 
     def __init__(self, number: int) -> None:
         self.name, self._number, self._worker = f"<{_STREAMS[number]}>", number, os.dup(number)
@@ -131,7 +131,7 @@ class _Tee(io.BufferedIOBase):
 
     def write(self, data: Any) -> int:
         data, forked = bytes(data), self._depth != forks.depth
-        if log_capture.HANDLING.get() and not (forked or self._unwritten):  # the log gets this line as a record
+        if log_capture.HANDLING.get() and not (forked or self._unwritten):  # the log already gets this line as a record
             write_all(self._worker, data)
             return len(data)
         self._unwritten.append(data)

@@ -1,7 +1,11 @@
 """Runs the steps and the waits of an attempt (`sched/model/steps.py`).
 
-While the function of a step runs, `ctx` uses a `StepAttempt` in place of the attempt. So the step has its own pending writes and its own
-transaction, also beside other steps, and all rules for writes hold for it as for a whole handler.
+A step is a function whose result is stored, so that a later attempt of the run skips it. A wait is `ctx.sleep` or
+`ctx.wait_for`. It ends the attempt, and the run later resumes by calling the handler again.
+
+While the function of a step runs, `ctx` uses a `StepAttempt` in place of the attempt. So each step has its own pending
+writes and its own transaction, even if other steps run concurrently. All rules for a handler's writes also apply to a
+step.
 """
 
 from __future__ import annotations
@@ -50,10 +54,10 @@ _ACTED = (
 
 
 class StepAttempt:
-    """An attempt as one step sees it. All other attributes are those of the attempt.
+    """An attempt as one step sees it. The attributes in `__slots__` are the step's own, and all others are the attempt's.
 
     step_end: the end that stores the step, once its function has returned.
-    close_block: commits or rolls back a `ctx.transaction()` that the function has left.
+    close_block: commits or rolls back a `ctx.transaction()` whose `with` block the function has left.
     """
 
     __slots__ = ("block", "close_block", "committing", "completed", "pending", "step", "step_end", "unsure", "whole")
@@ -72,7 +76,7 @@ class StepAttempt:
 
 
 class Steps:
-    """The steps of one attempt. Each method is a `Work`, which serves `def` and `async def` handlers."""
+    """The steps of one attempt. The methods are generators (`Work`), so the same code serves sync and async handlers."""
 
     def __init__(self, attempt: Attempt, pools: Pools, deadline: float) -> None:
         if attempt.handler.hosted:
@@ -89,7 +93,7 @@ class Steps:
         self._open: list[Step] = []
         """The waits that have not ended."""
         self._busy = self._count = self._last = self._bytes = 0
-        """The number of steps that are running, and of all that the run has, with the highest number and the size of their results."""
+        """The steps and waits in progress, the run's number of steps, its highest step number, and the bytes of its results."""
 
     def step(
         self,
@@ -100,7 +104,7 @@ class Steps:
         *,
         awaited: bool,
     ) -> Work[Any]:
-        """`call` calls the function with its arguments."""
+        """Runs a step and stores its result, or returns the stored result. `call` calls `function` with its arguments."""
         if not callable(function):
             raise UsageError(f"step {name!r} got {quoted(function)}: give the function, and its arguments after it")
         with self._claim(name):
@@ -138,7 +142,10 @@ class Steps:
             return value
 
     async def astep(self, name: str, function: Callable[..., Any], call: Callable[[], Any]) -> Any:
-        """A function that is not async runs in a thread together with its commit, because its transaction belongs to that thread."""
+        """Runs a step of an async handler.
+
+        A sync function runs in a thread together with its commit, because its transaction belongs to that thread.
+        """
 
         async def run(ending: Ending | None) -> Any:
             is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
@@ -171,7 +178,10 @@ class Steps:
 
     @contextmanager
     def _without_strays(self, name: str) -> Iterator[None]:
-        """A thread without the step's context records its writes for the whole run. A resume would skip the step, and drop them."""
+        """Raises NoRetry if a write or job was recorded for the whole run while the step ran.
+
+        A thread without the step's context causes this. A resume would skip the step, and so lose the write.
+        """
         cause = None
         try:
             yield
@@ -206,7 +216,11 @@ class Steps:
         return self._attempt.end("step", name, text, seconds=took, redispatch=self._renews, waits=True, number=number)
 
     def _commit(self, own: Any, *, awaited: bool) -> Work[bool]:
-        """After a commit without an answer, only the next attempt can know whether the step is stored."""
+        """Commits a step. Returns False if the store already had it.
+
+        If the commit gets no answer, the attempt becomes `unsure`: only the next attempt can know whether the step is
+        stored.
+        """
         if own.block is not None and own.close_block is None:
             raise Refused(f"step {own.step!r} has returned while a ctx.transaction() was still open: leave it first")
         try:
@@ -223,7 +237,7 @@ class Steps:
         return new
 
     def wait(self, name: str, signals: Sequence[str], duration: float | None, *, awaited: bool) -> Work[Step]:
-        """Returns the wait once it has ended. Until then, it raises Suspend."""
+        """Returns the wait if it has ended. Otherwise raises Suspend, which puts the run to sleep."""
         work = partial(self._wait, name, signals, duration, awaited=awaited)
         step: Step = (
             (yield self._among_branches(name, lambda ending: run_awaited(work(ending))))
@@ -252,10 +266,10 @@ class Steps:
             except BaseException:
                 self._open.remove(step)
                 raise
-        while self._busy:  # a step beside this wait would be cut off
+        while self._busy:  # sleeping now would cut off a concurrent step
             yield (asyncio.sleep if awaited else time.sleep)(LOOK_SECONDS)
         with TURN:
-            if attempt.acted:  # a task or thread beside this wait
+            if attempt.acted:  # a concurrent task or thread has done that
                 raise NoRetry(f"the run cannot sleep in step {name!r}, because {_ACTED}")
             attempt.asleep = tuple(self._open)
         raise Suspend
@@ -274,7 +288,7 @@ class Steps:
 
     @contextmanager
     def _claim(self, name: str) -> Iterator[None]:
-        """Raises an error unless a step with this name can begin here. The name of one that fails stays free."""
+        """Reserves the name of a step, or raises an error if the step cannot begin here. A step that fails frees its name again."""
         attempt = self._attempt
         check_name(name, "the name of a step")
         with TURN:
@@ -335,7 +349,7 @@ class Steps:
             return self._last
 
     def _dumped(self, name: str, returns: Returns, value: Any) -> str:
-        """Another attempt would repeat the function, and return the same kind of value."""
+        """Returns a step's result as JSON text. Raises NoRetry if it cannot be stored, because a retry would fail in the same way."""
         text = ""
         try:
             if (size := least_size(value, 2 * VALUE_LIMIT)) <= 2 * VALUE_LIMIT:
@@ -389,7 +403,7 @@ def _call(name: str, call: Callable[[], Any], *, awaited: bool) -> Any:
 
 
 def _returns(function: Callable[..., Any]) -> Returns:
-    """A closure is a new function at each call, and must not stay in a cache."""
+    """Returns the serializer for a function's result. Closures are not cached, because each call creates a new one."""
     plain = getattr(function, "__func__", function)
     while isinstance(plain, partial):
         plain = plain.func

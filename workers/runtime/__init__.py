@@ -1,1 +1,1 @@
-"""What Python and its libraries need so that runs stay apart: event loops, threads, forks and scopes."""
+"""Keeps runs apart within one Python process: their event loop, threads, forks and Sentry scopes."""

@@ -1,4 +1,4 @@
-"""Runs an event loop in which handlers run, and keeps that of a sandbox.
+"""Runs the event loop in which handlers run, and keeps the loops of test sandboxes for reuse.
 
 If a task or callback raises SystemExit or KeyboardInterrupt, asyncio stops the whole loop. A handler must not be able to do that.
 """
@@ -35,7 +35,7 @@ _OF_WORKER = ContextVar("of_worker", default=False)
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Like `asyncio.run`, but the loop outlives the exits of handlers."""
+    """Like `asyncio.run`, but the loop survives a SystemExit or KeyboardInterrupt in a handler's task or callback."""
     with asyncio.Runner() as runner:
         return run_in(runner, coroutine)
 
@@ -78,11 +78,11 @@ def variables_in(frames: Iterable[FrameType]) -> Variables | None:
     return None
 
 
-# Keeps the event loop of a sandbox for the next one.
-# A worker has one loop for its whole life. So apps keep engines and clients in their modules, which work only in the loop of their first use.
+# The event loop of a sandbox is kept for the next sandbox. A worker has one loop for its whole life, so apps keep
+# engines and clients in their modules. Those work only in the loop in which they were first used.
 
 _IDLE: defaultdict[int, list[asyncio.Runner]] = defaultdict(list)
-"""By the depth of forks, because a fork shares the sockets of its parent's loops."""
+"""The unused loops, by fork depth. A fork must not use its parent's loops, because it shares their sockets."""
 
 
 def take() -> asyncio.Runner:
@@ -103,7 +103,7 @@ def _new_loop() -> asyncio.AbstractEventLoop:
 
 @atexit.register
 def _close() -> None:
-    """`Runner.close` would start a thread, which Python refuses at its exit."""
+    """Closes the unused loops. It avoids `Runner.close`, which starts a thread, and Python refuses that at its exit."""
     for loop in (runner.get_loop() for runner in _IDLE[forks.depth]):
         if tasks := [task for task in asyncio.all_tasks(loop) if task.cancel()]:
             loop.run_until_complete(asyncio.wait(tasks, timeout=1))

@@ -18,7 +18,7 @@ from typing import NoReturn
 from rota.sched.member.lifecycle import STOP_SIGNALS
 
 depth = 0
-"""Rises in each fork. A run that asked the kernel for its process id instead would spend a twentieth of its time on that."""
+"""Increases by one in each fork. Comparing it detects a fork. `os.getpid()` would take a twentieth of a short run's time."""
 
 
 def _count_fork() -> None:
@@ -31,7 +31,7 @@ if hasattr(os, "register_at_fork"):  # the sandbox also runs on Windows
 
 
 def free_in_forks() -> threading.Lock:
-    """A lock that no thread holds while the process forks. The fork would wait for it for ever."""
+    """Returns a lock that is always free in a new fork. A fork would wait for ever for a lock that another thread held."""
     lock = threading.Lock()
     if hasattr(os, "register_at_fork"):
         os.register_at_fork(before=lock.acquire, after_in_parent=lock.release, after_in_child=lock.release)

@@ -1,7 +1,8 @@
 """Keeps Python's garbage collector from examining the same runs again and again.
 
-Python collects after 700 new objects, and a batch has thousands that live until its end. Under a backlog of short runs, that costs a
-worker a tenth of its time. So the threshold follows the rate of runs, and garbage still lasts only about a tenth of a second.
+Python collects after 700 new objects, and a batch of runs has thousands that live until the batch ends. Under a backlog
+of short runs, collecting costs a worker a tenth of its time. So the worker raises the threshold with the rate of runs.
+Garbage is still collected after about a tenth of a second.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import gc
 OBJECTS = 15
 """About the number of objects that Rota keeps for a run."""
 FEW = 100
-"""With fewer runs in a tenth of a second, the app's own threshold counts."""
+"""With fewer runs than this in a tenth of a second, the app's own threshold applies."""
 
 
 class Threshold:
@@ -19,7 +20,7 @@ class Threshold:
 
     def __init__(self) -> None:
         self._own: int | None = None
-        """The app's threshold, while it is raised. 0 switches the collector off."""
+        """The app's own threshold, saved while Rota has raised it. 0 means that the app has switched the collector off."""
 
     def follow(self, runs: int) -> None:
         """Sets the threshold for the number of runs that have ended in the last tenth of a second."""

@@ -1,4 +1,4 @@
-"""Finds work that a handler has returned instead of doing it. Such a run must not count as a success."""
+"""Detects a handler that returns unfinished work, such as a generator or a future. Such a run must not count as a success."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """The threads that runs borrow: those of `asyncio.to_thread`, and that of asgiref's `sync_to_async`.
 
-asyncio and asgiref share a few threads among all tasks, and wait for them at the exit. So a run that hangs would stall the others, and
-Django's connection would pass from one run to another. Here each run has its own, and the worker knows which of them hang.
+asyncio and asgiref share a few threads among all tasks, and wait for them at exit. So a run that hangs would stall the
+other runs, and Django's connection would pass from one run to another. With this module, each run has its own threads,
+and the worker knows which threads hang.
 """
 
 from __future__ import annotations
@@ -89,7 +90,7 @@ def _run_and_close(call: _Call) -> None:
 
 
 class Threads(ThreadPoolExecutor):
-    """The default executor of an event loop in which handlers run. asyncio takes no other base class."""
+    """The default executor of an event loop in which handlers run. asyncio requires it to be a ThreadPoolExecutor."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -138,9 +139,9 @@ class Threads(ThreadPoolExecutor):
 
 
 class RunThread(Executor):
-    """The one thread in which a run's calls of `sync_to_async` follow each other.
+    """The one thread that runs all `sync_to_async` calls of a run, one after the other.
 
-    With `served`, that is the thread which calls `serve`. Otherwise the first call starts one.
+    With `served`, the caller provides the thread, by calling `serve`. Otherwise the first call starts a thread.
     """
 
     def __init__(self, *, served: bool = False) -> None:
@@ -178,7 +179,7 @@ class RunThread(Executor):
 
     @contextmanager
     def for_asgiref(self) -> Iterator[None]:
-        """Gives this thread the calls of the current context, and closes it at the end."""
+        """Makes asgiref send the `sync_to_async` calls of the current context to this thread. Closes the thread at the end."""
         if sync := sys.modules.get("asgiref.sync"):
             sync.SyncToAsync.thread_sensitive_context.set(own := sync.ThreadSensitiveContext())
             sync.SyncToAsync.context_to_thread_executor[own] = self

@@ -30,7 +30,10 @@ def begin() -> None:
 
 
 def exported() -> dict[str, Any] | None:
-    """The user, tags and breadcrumbs of a run, as JSON values. The process of an isolated handler sends it to the worker, which logs the death."""
+    """Returns the user, tags and breadcrumbs of a run, as JSON values.
+
+    The process of an isolated handler sends them to the worker, because the worker logs the dead run.
+    """
     if not (sdk := _sdk()):
         return None
     event = sdk.get_isolation_scope().apply_to_event({}, {}) or {}
@@ -47,13 +50,13 @@ def _as_text(value: object) -> str:
 
 
 def adopt(facts: dict[str, Any] | None) -> None:
-    """Gives the events of the current scope what `exported` has returned."""
+    """Adds the values that `exported` has returned to the events of the current scope."""
     if facts and (sdk := _sdk()):
         sdk.get_isolation_scope().add_event_processor(lambda event, _: event | facts)
 
 
 def log_death(log: Callable[[], None], error: BaseException) -> None:
-    """Logs a death, and makes sure of one event. Since its version 3, the SDK makes none of a log record by default."""
+    """Logs a dead run, and ensures that Sentry gets one event for it. Since version 3, a log record creates none by default."""
     if not (sdk := _sdk()) or sdk.VERSION.startswith("2."):
         log()
         return
