@@ -37,10 +37,11 @@ class Action(NamedTuple):
 
     command: the command, with its fixed options.
     title: the text of the button.
-    says: what happens.
+    says: the description of what will happen.
     inputs: the options that the user can give.
-    scope: the options that come from the page with the button.
-    arguments: the inputs that are not options, and follow the job in this order. The first is required, and the button can fill it.
+    scope: the options that the page with the button supplies, such as its filters.
+    arguments: the inputs that are positional arguments. They follow the job in this order. The first is required, and
+        the button can fill it in.
     """
 
     command: str
@@ -144,20 +145,21 @@ ACTIONS: dict[str, Action] = {
 
 
 def runs_of(cause: Mapping[str, Any], filters: Mapping[str, str] | None = None) -> dict[str, str]:
-    """The options that select exactly the dead runs that a row of causes counts, under the filters of its screen.
+    """Returns the options that select exactly the dead runs of one row of `rota dead --causes`, under the screen's filters.
 
-    The first and the last death of the row leave out runs that die later, and those that the screen has not searched.
+    The times of the row's first and last death exclude runs that die later, and older runs that the screen has not
+    searched.
     """
     options = {**(filters or {}), **{name: cause[name] for name in ("queue", "handler", "cause")}}
     return options | {"since": cause["first_at"], "until": cause["last_at"], "limit": str(cause["runs"])}
 
 
 def command(action: Action, form: Mapping[str, str]) -> list[str]:
-    """Returns the words of the command, without `rota`. A field that has not changed since `was:NAME` is left out.
+    """Returns the words of the command, without `rota`. Leaves out a field NAME that still equals the field `was:NAME`.
 
-    The command is for `targets`, the ids of several jobs or runs, or else for `id`, or else for what the scope selects.
-
-    Raises UsageError if the user has emptied such a field, or if a part of the selection is empty.
+    The command applies to the field `targets`, which has the ids of several jobs or runs. Without it, the command
+    applies to `id`, or else to what the action's scope selects. Raises UsageError if the user has emptied a field that
+    had a value, or if a field of the scope is empty.
     """
     words = action.command.split()
     targets = form.get("targets", "").split() or ([form["id"]] if form.get("id") else [])

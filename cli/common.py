@@ -48,7 +48,7 @@ AFTER_CTRL_C = {
     **dict.fromkeys(("parked replay", "parked drop"), "`rota parked list` shows what is left"),
     **dict.fromkeys(("update", "trigger", "retry", "signal"), "check the job with `rota show` before you try again"),
 }
-"""The remedy for each command that changes something. Commands that know more about their progress report that themselves."""
+"""The advice to print after Ctrl-C, for each command that changes something. Commands that track progress print their own."""
 UNKNOWN = "It is unknown whether the change was stored"
 
 
@@ -186,7 +186,7 @@ def command(
 
 
 def _as_typed(message: str, line: typer.Context) -> str:
-    """Names the option that the user typed, in a message that begins with the name of its argument or setting."""
+    """Rewrites an error message that begins with an internal name, so that it names the option that the user typed."""
     for each in line.command.params:
         name = each.name or ""
         if each.param_type_name != "option" or not (value := line.params.get(name)):
@@ -210,7 +210,7 @@ def _refuse_empty(line: typer.Context, values: Mapping[str, Any]) -> None:
 
 
 DEV_FOLDER, DEV_FILE = ".rota", "dev.db"
-"""Where `rota dev` keeps its jobs, from the current folder."""
+"""Where `rota dev` keeps its jobs, relative to the current folder."""
 
 
 def settings(*needed: str, **options: Any) -> Settings:

@@ -76,7 +76,7 @@ def configure(level: str, *, as_json: bool = False) -> None:
 
 
 def configure_member(level: str, *, as_json: bool = False) -> None:
-    """Sets up logging in a process of a member. A level other than the default holds for Rota even if the app sets its own."""
+    """Sets up logging in a scheduler or worker. A level other than info applies to Rota's loggers even if the app sets another."""
     configure(level, as_json=as_json)
     enable_own_loggers()
     if level.lower() != "info":
@@ -96,8 +96,9 @@ _python_basic_config = logging.basicConfig
 
 @wraps(_python_basic_config)
 def _basic_config(**options: Any) -> None:
-    # Python's function does nothing if the root logger has a handler. Rota cannot add its own after the app's import instead: a
-    # plain `logging.info()` would install Python's default format, and hooks come later still.
+    # Lets the app's call of `logging.basicConfig` take effect. Python's function does nothing if the root logger has a
+    # handler, such as Rota's. Rota cannot wait until after the app's import to add its handler: a plain
+    # `logging.info()` would install Python's default format, and the app's hooks run later still.
     if all(isinstance(each, _Stderr) for each in logging.root.handlers):
         if options.keys() - {"level"}:
             _remove_own_handler()

@@ -1,4 +1,4 @@
-"""The kinds of options, and the options that commands share. Those of the filters derive from `RUN_FILTERS`."""
+"""Helpers that declare options, and the options that commands share. The filter options derive from `RUN_FILTERS`."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def moment(value: str | None, what: str) -> datetime | None:
 
 
 def _year(digits: str) -> str | None:
-    """The first day of the year that a number probably is."""
+    """Returns 1 January of the year if the digits look like a year."""
     return f"{digits}-01-01" if re.fullmatch("20(?!00)[0-9]{2}", digits) else None
 
 
@@ -251,7 +251,7 @@ NEW_ARG = repeated(
 
 
 def new_values(pairs: dict[str, str], stored: dict[str, Any]) -> dict[str, Any]:
-    """The values that a user has typed for NEW_ARG. Text stays text, even if it looks like a number."""
+    """Parses the values that a user has typed for NEW_ARG. If the stored value is text, the new one is too, even `7`."""
     values = {}
     for name, typed in pairs.items():
         try:

@@ -38,10 +38,9 @@ def celery_beat(
 ) -> None:
     """Create a schedule for each periodic task of django-celery-beat.
 
-    Stop beat first, or both will send the tasks. Rota skips those that are disabled, have ended, or come from beat_schedule.
-
-    Rota rejects those that it cannot import, prints the reasons, and exits with code 1. You can import again: only those
-    without a schedule are added.
+    Stop beat first, or both beat and Rota will send the tasks. Rota skips tasks that are disabled, have ended, or come
+    from beat_schedule. It rejects tasks that it cannot import, prints the reasons, and exits with code 1. You can
+    import again: only tasks without a schedule are added.
     """
     tasks, rejected = call_adapter(app, "periodic_tasks", "read"), False
     with nullcontext() if dry_run else common.client(store) as client:
@@ -71,7 +70,8 @@ def _import(client: Client | None, found: Any, stored: Mapping[str, Any] | None)
         left = f"{where}: {found.note}, but Rota has a schedule of its name: to end that, too, {cancel}"
         return {"error": left} if stored and not found.declared else {"note": found.note}
     (call, timeout), when = found.tick, found.when
-    # Each run by beat has moved the start of an interval since the last import.
+    # Keep the stored start of an interval. Beat moves the start with each run, so a second import would conflict with
+    # the first.
     if stored and when.every and not when.max_runs and (before := stored_schedule(stored["schedule"])):
         when = replace(when, start=before.start)
     row = {"done": "would be imported", "job_id": None, "handler": call.handler, "schedule": when.to_json()}

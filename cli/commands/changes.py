@@ -193,7 +193,10 @@ def _of_members(client: Client, done: PauseResult, verb: str) -> str:
 
 
 def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
-    """Yields the ids of the selected jobs that can be paused or resumed. Runs come last, so a claim hides no job."""
+    """Yields the ids of the selected jobs that can be paused or resumed.
+
+    It reads jobs before runs, so it does not miss a job that a scheduler claims in between.
+    """
     if "handler" in which:
         _check_handler(client, which["handler"])
     seen: set[str] = set()

@@ -92,7 +92,10 @@ def crontab(
 
 
 def _name_leftovers(client: Client, handler: HandlerRow, prefix: str, imported: Mapping[str, Entry]) -> None:
-    """Names the schedules from other imports that run the command of a line. Any change of a line, its zone or a variable leaves one."""
+    """Warns of schedules from earlier imports that run the same command as an imported line.
+
+    Any change of a line, its zone or a variable gives the line a new schedule, and leaves the old one running.
+    """
     lines = {entry.command: entry.line for entry in imported.values()}
     for row in client.schedules(handler=handler.name):
         name, line = row["name"] or "", lines.get(str(row["args"].get("command")))

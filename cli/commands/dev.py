@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from rota.workers.service import Worker
 
 WATCH_SECONDS = 0.5
-"""The interval at which the live view and the check for changed code look again."""
+"""The interval between two updates of the live view, and between two checks for changed code."""
 SHOWN = 20
 """The most runs that the live view prints at once."""
 AGAIN = "ROTA_DEV_AGAIN"
@@ -91,13 +91,13 @@ def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
         found = replace(found, app=_same_file(found.app, load_app(found.app)))
         loaded = load_app(found.app)
         found = found.with_defaults(loaded.defaults, os.environ, options)
-        queue_weights(loaded, found)  # after a change of the code, this error also waits for the next one
+        queue_weights(loaded, found)  # after a restart, an error here also waits for a fix
     except UsageError as error:
         if not os.environ.get(AGAIN):
             raise
         cause = _in_app(error.__cause__ or error)
         blamed = _blamed(cause)
-        before = {**_sources(blamed), **before}  # a change right after the message counts
+        before = {**_sources(blamed), **before}  # before the message, so that a quick edit is not missed
         traceback.print_exception(cause, chain=False)
         output.complain("waiting for a change")
         changed: str | None = asyncio.run(_changed(before, blamed))
@@ -136,7 +136,11 @@ def _reference(app: str | None) -> str | None:
 
 
 def _same_file(reference: str, app: App) -> str:
-    """If the project imports the file of its app under another name, that copy has the handlers of the other modules."""
+    """Returns the reference to the copy of the app that has more handlers.
+
+    A project may import the app's file under a second name. Its other modules then register their handlers on that
+    copy.
+    """
     module, _, attribute = reference.partition(":")
     file = None if "," in reference else getattr(sys.modules[module], "__file__", None)
     for name, other in list(sys.modules.items()):
@@ -148,7 +152,7 @@ def _same_file(reference: str, app: App) -> str:
 
 
 def _store_of(app: App) -> str:
-    """The store for an app if none is set. A server has to be named on purpose, because it may be that of production."""
+    """Returns the store for an app if none is set. Refuses the app's own database server, because it may be production."""
     url = app.store() if callable(app.store) else app.store
     if not url:
         return _own_store()
@@ -180,7 +184,7 @@ async def _run_here(
 
 
 async def _run_in_bridge(before: Mapping[str, float], scripted: bool, *members: Any) -> str | None:  # noqa: FBT001 - for a partial
-    """With a Celery app, Celery's worker takes the command's process, and the other members run in its bridge."""
+    """Runs the members for a Celery app. Celery's worker takes over this process, so they run in a second one, the bridge."""
     output.scripted.set(scripted)
     return await _run(before, *members)
 
@@ -257,7 +261,7 @@ async def recover(store: Store, link: AsyncLink, lease: float) -> None:
     queues = [queue["name"] for queue in status.queues]
     while (done := await link.run(store.sweep(lease, queues, 0.0))).requeued or done.adopted or done.missing:
         pass
-    # The messages of retries are gone, too. They keep their time.
+    # The messages of retries are gone, too. Have them published again at the times when the retries are due.
     retries = (await link.run(store.find("run", Filter(state="retrying", limit=None)))).rows
     refs = [(RunKey(run["job_id"], run["scheduled_for"]), run["dispatch"]) for run in retries]
     await link.run(store.redispatch(refs))
@@ -354,7 +358,7 @@ def _in_app(error: BaseException) -> BaseException:
 
 
 def _blamed(error: BaseException) -> list[str]:
-    """The files in which an app failed to load. Python has removed their modules."""
+    """Returns the files of a failed import's traceback. They have to be watched, but Python has removed their modules."""
     files = [frame.filename for frame in traceback.extract_tb(error.__traceback__)]
     return [*files, error.filename or ""] if isinstance(error, SyntaxError) else files
 
@@ -383,15 +387,17 @@ def _sources(also: Sequence[str] = ()) -> Mapping[str, float]:
     return times
 
 
-# Only one `rota dev` may use a store. Each has its messages to itself, so two would take each other's jobs and never run them.
-# The lock belongs to a connection, so it ends with the process, even if that is killed.
+# Only one `rota dev` may use a store. Each keeps its messages in its own process, so two would claim each other's jobs
+# and never run them. The lock belongs to a connection, so it is released when the process ends, even if the process is
+# killed.
 
 TRIES, PAUSE = 20, 0.1
-"""A server needs a moment to notice that the previous process has ended."""
+"""The tries to take the lock, and the pause between them. A server needs a moment to notice the end of the previous process."""
 
 _MYSQL = ("set session wait_timeout = 2147483", "select get_lock(concat('rota dev', sha2(database(), 224)), 0)")
 _LOCKS = {
-    # A pooler would keep the lock of a session. The open transaction has no snapshot, so it does not hold up vacuum.
+    # The lock belongs to a transaction, because a pooler would keep a session's lock. The open transaction has no
+    # snapshot, so it does not hold up vacuum.
     "postgresql": (
         "set transaction isolation level read committed; set local idle_in_transaction_session_timeout = 0",
         "select pg_try_advisory_xact_lock(hashtextextended('rota dev', 0))",
@@ -399,7 +405,7 @@ _LOCKS = {
     "mysql": _MYSQL,
     "mariadb": _MYSQL,
 }
-"""For each server, the statement that keeps an idle connection open, and the one that tries to take the lock."""
+"""For each server, two statements: the first keeps an idle connection open, and the second tries to take the lock."""
 
 
 @contextmanager

@@ -100,7 +100,7 @@ def _day(client: Client, text: str) -> str:
 
 
 def _write(client: Client, day: str, which: Mapping[str, Any], sink: BinaryIO) -> Row:
-    """Writes a day, and returns the report for `--json`. Raises NotFound if the store has no history of that day."""
+    """Writes a day, and returns the report for `--json`. Raises NotFound if the store has no history for the day."""
     days = {row["day"]: row for row in client.history_days()}
     if day not in days:
         raise NotFound(f"there is no history of {day}: `rota export --list` shows the available days")

@@ -54,7 +54,7 @@ def preview(
 
     The times are local and in UTC, with a note if a clock change affects them. This command needs no store.
 
-    With --batch, options such as --tz and --after apply to each line that does not have a key of that name.
+    With --batch, options such as --tz and --after apply to each line that does not set the same key itself.
     """
     if (expr is None) == (batch is None):
         raise UsageError("give an expression, or --batch FILE: rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris")
@@ -236,7 +236,7 @@ def _row(line: str) -> dict[str, Any]:
 
 
 def _check_unlike(written: str, key: str) -> None:
-    """Rejects a key that probably stands for a known one, because the fires would be wrong without it."""
+    """Rejects a key that looks like a misspelling of a known key. Ignoring it would give wrong fires."""
     near = get_close_matches(key, [*_KEYS, *_MEANT], 1, 0.8)
     if near or "zone" in key or "tz" in key:
         meant = _MEANT.get(near[0], near[0]) if near else "tz"

@@ -1,8 +1,8 @@
 """Gives the text of a CSV cell the type that a handler's schema wants.
 
-A spreadsheet saves numbers and dates as its user's country writes them. Rota reads a cell that has only one meaning. For the
-others, such as `1,234` and `01/02/2026`, it asks for an option. Text that fits no type stays text, and the check of the
-arguments then says what the handler wants.
+A spreadsheet saves numbers and dates in the format of its user's country. Rota reads a cell if it has only one possible
+meaning. For an ambiguous cell, such as `1,234` or `01/02/2026`, it asks for an option. Text that fits no type stays
+text, and the check of the arguments then reports which type the handler wants.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _TRUTHS = {
 }
 _EXACT = Context(prec=MAX_PREC)
 _LITERAL = re.compile(r'="([^"]*)"')
-"""Exports write text like this, so that a spreadsheet keeps its zeros."""
+"""Matches `="007"`. Exports write text like this, so that a spreadsheet keeps its leading zeros."""
 _ERROR = re.compile(r"#(N/A|NV|(REF|VALUE|DIV/0|NUM|NULL|SPILL|WERT|BEZUG)!|NAME\?|#{4,})")
 _SHORTENED = re.compile(r"-?\d([.,]\d+)?E\+\d\d")
 _LOST = "is a long number that a spreadsheet has shortened: format the column as text and enter the digits again"
@@ -79,7 +79,7 @@ class Cells:
         return text
 
     def _typed(self, text: str, branches: list[Mapping[str, Any]], tz: str | None) -> Any:
-        """The first reading that fits. Otherwise the first reading, which the check of the arguments refuses."""
+        """Returns the first reading of the text that fits a branch. Otherwise returns one that the check of the arguments rejects."""
         readings, refusal = [], None
         for branch in branches:
             try:
@@ -131,7 +131,7 @@ class Cells:
         number = self._number(text)
         if number is None:
             return text
-        # A whole number stays one, so that the check of the arguments notices if a float would round it.
+        # A whole number stays an int, so that the check of the arguments notices if a float would round it.
         return int(Decimal(number)) if number.lstrip("+-").isdigit() else float(number)
 
     def _number(self, text: str, *, whole: bool = False) -> str | None:
@@ -207,7 +207,7 @@ def _with_offset(moment: str, tz: str | None) -> str:
 
 
 def formats_of(schema: Mapping[str, Any]) -> set[str]:
-    """The formats that the text of an argument can have. None count if it can be any text."""
+    """Returns the JSON Schema formats that an argument can have. Empty if the argument accepts any text."""
     branches = list(_branches(schema))
     return set() if any(map(_takes_text, branches)) else {each["format"] for each in branches if "format" in each}
 

@@ -1,6 +1,6 @@
 r"""Reads the lines of a crontab as cronie and Debian's cron do.
 
-- Variables apply to the lines below them. CRON_TZ sets the time zone of those lines, and RANDOM_DELAY their jitter in minutes.
+- Variables apply to the lines below them. CRON_TZ sets their time zone, and RANDOM_DELAY their jitter in minutes.
 - An unescaped `%` in a command is a newline. The text after the first one is the command's input. `\%` is a percent sign.
 - In a system crontab, the user precedes the command.
 - cronie's `-` before a line and `-n` before a command concern only its log and its mail. `6~15` is a random value.
@@ -38,7 +38,7 @@ _ONLY_PASSED = {
     "LOGNAME": "cron would ignore it",
     "MLS_LEVEL": "they run in the worker's SELinux context",
 }
-"""The variables that commands get, but that users may expect more of."""
+"""Variables that Rota only passes on to the commands, each with a note for users who expect a further effect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +106,7 @@ def read_crontab(
 
 @dataclass(slots=True)
 class _Reader:
-    """The options, and what the lines above have set."""
+    """The state of the parser: the command's options, and the variables that earlier lines have set."""
 
     given_tz: str | None
     tz: str | None
@@ -215,7 +215,7 @@ _OF_SHELL = frozenset({"cd", "test", "[", "if", "for", "while", "exec", "export"
 
 
 def _check_fields(fields: list[str], rest: str, *, system: bool) -> None:
-    """Rejects a line whose `rest` begins with another field of a cron expression."""
+    """Rejects a line with more than five time fields. `rest` is the text after the fifth field."""
     if any(field.strip(",") != field for field in fields):  # a space has split a list, which the parser reports
         return
     words = rest.split()
@@ -243,7 +243,7 @@ def _doubt_user(user: str) -> Iterator[str]:
 
 
 def _doubt_command(command: str, *, has_input: bool, system: bool) -> Iterator[str]:
-    """Checks a command for a user before it, and for text that cron and the shell read differently than people."""
+    """Yields advice if a command seems to begin with a user's name, or has text that cron or the shell reads in a surprising way."""
     first, second, *_ = (*command.split(), "")
     remedy = "give --system if the file has a user column"
     if not system and second and first in _ONLY_USERS:

@@ -135,7 +135,7 @@ class Rows:
             yield Row(number + 1, {}, f'it is not valid CSV ({error}): close each quote, and write " in a cell as ""')
 
     def _find_header(self, head: Sequence[str]) -> tuple[int, str]:
-        """Returns the index and the separator of the first line with the most known names. Without any, of the first line."""
+        """Returns the index and the separator of the header: the first line with the most known names, or else the first line."""
         lines = [n for n, line in enumerate(head) if line.strip(f'"{SEPARATORS} \r\n')] or [0]
         splits = {(n, each): _split(head[n], each) for n in lines for each in self.separator or SEPARATORS}
         known = {place: len(self._names.intersection(map(folded, cells))) for place, cells in splits.items()}
@@ -174,7 +174,7 @@ class Rows:
 
 
 def _noted(lines: Iterable[str], written: list[str]) -> Iterator[str]:
-    """Passes lines on, and adds them to `written`. `csv` does not tell which cells had quotes."""
+    """Passes lines on, and adds them to `written`. `csv` does not report which cells had quotes."""
     for line in lines:
         written.append(line)
         yield line
@@ -192,7 +192,7 @@ def _split(line: str, separator: str) -> list[str]:
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Refuses a repeated name, of which `json` would keep only the last value."""
+    """Rejects a repeated name, because `json` would keep only its last value."""
     found = dict(pairs)
     if len(found) < len(pairs):
         names = [name for name, _ in pairs]

@@ -65,7 +65,7 @@ class RowJobs:
         known: All announced handlers.
         shared: The options of the command, which count for rows that do not have their own.
         cells: The reader of the file's cells.
-        how: The way to name one handler for all rows.
+        how: the advice for naming one handler for all rows, for error messages.
     """
 
     def __init__(self, known: dict[str, HandlerRow], shared: Mapping[str, Any], cells: Cells, how: str) -> None:
@@ -86,7 +86,7 @@ class RowJobs:
         return [*arguments, *OPTIONS, *(f"args.{name}" for name in arguments), *(f"job.{name}" for name in OPTIONS)]
 
     def job(self, row: Mapping[str, Any]) -> tuple[NewJob, object]:
-        """Returns the job of a row, and the content by which a second try knows the row. Raises UsageError, NotFound or Refused."""
+        """Returns the job of a row, and the values from which its key is derived. Raises UsageError, NotFound or Refused."""
         call, when, options, content = self._read(row)
         return new_job(call, when, **options), content
 
@@ -113,7 +113,8 @@ class RowJobs:
         self._advise_queue(options.get("queue"))
         handler = self._known[name]
         rest = {option: options[option] for option in _AS_GIVEN if option in options}
-        # The command's time, zone and policy are left out: a second try with `--at "$(date ...)"` or another `--tz` has the same keys.
+        # The command's time, zone and policy are left out of the content. So a second try with `--at "$(date ...)"` or
+        # another `--tz` derives the same keys.
         time = {"tz": "UTC"} | {each: own[each] for each in own if each in {*KINDS, "tz", "start", "end"}}
         own_time = self._defined(json.dumps(time))[0].to_json() if timed else None
         content = [handler.name, self._values(name, args), rest.get("tenant"), own_time]
@@ -121,7 +122,7 @@ class RowJobs:
         return Call(handler.name, args, handler.queue), when, rest | policy, content
 
     def _values(self, handler: str, args: Mapping[str, Any]) -> dict[str, Any]:
-        """The arguments in one spelling, because a spreadsheet saves 19.90 as 19.9."""
+        """Returns the arguments in a canonical form, so that a row keeps its key if a spreadsheet saves 19.90 as 19.9."""
         formats = self._formats(handler)
         return {name: canonical(value, formats.get(name, ())) for name, value in args.items() if value is not None}
 
@@ -206,7 +207,7 @@ class RowJobs:
 
 
 def _meaning(column: str, schema: Mapping[str, Any]) -> tuple[bool, str]:
-    """Returns whether a column is an option, and the name of its option or argument. The handler's arguments come first."""
+    """Returns whether a column is an option, and the name of its option or argument. An argument wins over an option."""
     prefix, _, rest = column.partition(".")
     if prefix.lower() == "job" and folded(rest) in OPTIONS:
         return True, OPTIONS[folded(rest)]

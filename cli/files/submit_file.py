@@ -3,8 +3,8 @@
 The checked jobs wait in a temporary database on disk. So memory stays constant, the file can be a pipe, and a change of the
 file between the two steps does no harm.
 
-Each job has a key, so that a second try stores no job twice. A row without a key gets one from its content, not from its
-position or its file. People correct, sort, extend and convert a file before they send it again.
+Each job has a key, so that a second try stores no job twice. A row without a key gets one from its content, and not
+from its position or its file, because people correct, sort, extend and convert a file before they send it again.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ class _Spool:
         self.twins = 0
         """The number of rows without a key that are equal to an earlier one."""
         self.twin = ""
-        """The first of them, in words."""
+        """A description of the first such row, for the warning."""
 
     def add(self, number: int, job: NewJob, content: object) -> None:
         """Raises UsageError if an earlier row has the same key or name, but another job."""
@@ -215,7 +215,7 @@ class _Spool:
 
 
 def _digest(*parts: object) -> bytes:
-    """A second try may run on a later version of Rota, so the digest of the same parts must never change."""
+    """Hashes the parts of a key. The result must never change, because a second try may run on a later version of Rota."""
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).digest()[:16]
 
 

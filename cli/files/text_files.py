@@ -124,7 +124,10 @@ def _decoded(source: IO[bytes], name: str, encoding: str | None) -> Iterator[str
 
 
 def _refuse_utf8(block: bytes, name: str, encoding: str | None) -> None:
-    """Text in a code page is next to never valid UTF-8. The ends of a block may cut a character."""
+    """Raises UsageError if a block is valid UTF-8 although the user has named a code page.
+
+    Text in a code page is almost never valid UTF-8. A character that is cut at either end of the block is ignored.
+    """
     text = block.decode(errors="replace").strip("\ufffd")
     if "\ufffd" not in text and (found := re.search(r"\w{0,12}[^\0-\x7f]\w{0,12}", text)):
         raise UsageError(f"{name} is UTF-8, and --encoding {encoding} would garble {found[0]!r}: leave --encoding out")

@@ -1,8 +1,8 @@
 """Prints the output of commands: JSON for scripts, text and tables for people.
 
-Names, reasons and errors can contain text from anyone who may submit or cancel jobs. So all text passes through `shown`,
-`shown_line` or `json_line`, which keep it from controlling the terminal. Its further lines begin with `CONTINUED`, so that
-they cannot pose as Rota's own, such as a remedy.
+Names, reasons and errors can contain text from anyone who may submit or cancel jobs. So all text passes through
+`shown`, `shown_line` or `json_line`, which keep it from controlling the terminal. In a text with several lines, each
+line after the first begins with `CONTINUED`, so that it cannot pose as Rota's own output, such as a remedy.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ NARROW = 20
 """The smallest width of wrapped text, and of a table's columns, except for the first, which is never cut."""
 
 TASK_ID = "TASK ID"
-"""The title of a column that is never cut either, so that people can copy it."""
+"""The title of the column with Celery's task ids. It is never cut, so that people can copy the ids."""
 
 CONTINUED = "    | "
 
@@ -87,7 +87,7 @@ def complain(text: str) -> None:
 
 
 def width() -> int:
-    """Returns the width of the terminal, or 200 for a file or pipe. A terminal below NARROW breaks the lines itself."""
+    """Returns the width of the terminal, but at least NARROW. For a file or pipe, returns 200."""
     return max(get_terminal_size().columns, NARROW) if sys.stdout.isatty() else 200
 
 
@@ -207,7 +207,7 @@ def brief(value: object, most: int = 200) -> str:
 
 
 def own_first(value: Any) -> Any:
-    """Moves the members of an object to its end whose names begin with an underscore. Adapters add such arguments."""
+    """Moves the keys that begin with an underscore to the end of a dict. Adapters add such arguments, so the user's come first."""
     return dict(sorted(value.items(), key=lambda item: str(item[0]).startswith("_"))) if type(value) is dict else value
 
 

@@ -80,7 +80,7 @@ def job_state(job: Row) -> str:
 
 
 def listed_state(job: Row) -> str:
-    """Describes the state of a job in a list, where nothing else says that it is overdue."""
+    """Describes the state of a job for a list. It also says if the job is overdue, because lists have no column for that."""
     late = f"overdue since {output.when(job['overdue']['overdue_at'])}, " if job["overdue"] else ""
     return f"{late}{job_state(job)}"
 
@@ -178,7 +178,7 @@ _NOTES = {
 def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterable[Reason]) -> Iterator[str | Text]:
     """Describes a job: why it waits, its next run, its live and dead runs, its history, and its signals.
 
-    The latest error has its traceback, and its run has its logs.
+    The run with the latest error also shows its logs, and that error's traceback.
     """
     from rich.text import Text  # noqa: PLC0415 - keeps `rota --help` fast
 

@@ -1,4 +1,4 @@
-"""Formats the status for `rota status` and `rota top`. The lines fit into 80 columns."""
+"""Formats the status for `rota status` and `rota top`. The lines fit into 80 columns, and use up to WIDTH if there is room."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Rates:
 def picture(view: StatusView, rates: Rates | None = None, width: int = WIDTH, height: int | None = None) -> list[Text]:
     """Returns the lines of the status.
 
-    height: the number of lines that fit. It limits what is listed, and of several problems, only the first ones are explained.
+    height: the number of lines that fit. It shortens the lists, and only the first two problems are explained.
     """
     why = [f"  {name}: {'; '.join(view.problem(name))}" for name in view.degraded]
     if height:

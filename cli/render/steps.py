@@ -61,7 +61,7 @@ def _value(row: Row, name: str, most: int) -> str:
 
 
 def left_out(view: JobView) -> list[str]:
-    """A sentence for each list of the view that is full, and so may lack earlier rows."""
+    """Returns a note for the steps and for the signals, if the view has reached its limit and so may lack earlier ones."""
     lists = {"steps": view.steps, "signals": view.signals}
     return [f"Only the latest {SHOWN} {name} are shown." for name, rows in lists.items() if len(rows) >= SHOWN]
 

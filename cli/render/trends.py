@@ -1,4 +1,4 @@
-"""Words for the figures of handlers, in the console and in `rota top`."""
+"""Formats the figures of handlers, for the console and for `rota top`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The panes of `rota top`, and what its keys do. It draws lines of text, and reads no terminal."""
+"""The panes of `rota top`, and what its keys do. This module returns lines of text, and does not touch the terminal."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ WIDE = 130
 
 
 class Pane(NamedTuple):
-    """A list. The last column gets the rest of the line.
+    """A list on the screen. Its last column gets the rest of the line.
 
-    read: lists its rows, with a client and filters. None for queues, which are in the status.
-    filters: the filters that its rows can match.
+    read: returns the rows, given a client and filters. None for queues, which come with the status.
+    filters: the names of the filters that apply to its rows.
     columns: the title, the width and the value of each column.
-    keys: the actions of its rows by their keys. An action may depend on the row.
-    target: the fields of the row that an action needs.
+    keys: for each key on the keyboard, a function that returns the name of the action for a row.
+    target: returns the fields by which an action selects a row.
     """
 
     title: str
@@ -240,7 +240,8 @@ class Top:
             return
         row = found[min(self._cursor, len(found) - 1)]
         target = pane.target(row)
-        # A row that stands for many runs has counted only those that match the filters.
+        # A row that stands for many runs has counted only those that match the filters, so its command needs the same
+        # filters.
         narrow = {name: value for name, value in self._filters.items() if name in pane.filters and name not in target}
         more = [] if "id" in target else options_for(narrow)
         if key in {"enter", "right"}:

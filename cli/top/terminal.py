@@ -1,4 +1,4 @@
-"""`rota top` shows the live status. A thread reads the store, so that keys work even while the store is away."""
+"""`rota top` shows the live status. A thread reads the store, so that keys work even while the store is unreachable."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def run_top(store_url: str, interval: float, broker: str | None, filters: Mappin
 
 
 def follow(store_url: str, interval: float) -> None:
-    """Prints the status as a JSON line every `interval` seconds. While the store is away, the lines have only `error`."""
+    """Prints the status as a JSON line every `interval` seconds. While the store is unreachable, the lines have only `error`."""
     with Client.open(store_url) as client:
         while True:
             try:

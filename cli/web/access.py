@@ -1,8 +1,9 @@
 """Controls access to the console. Every request passes `Guard`, which also adds the security headers.
 
-On this host, everybody may do everything, as with `rota` itself. Beyond it, users need a password, or a reverse proxy vouches for
-their names. In the app of a user, a function of that app can name them. Readers cannot change anything: only POST requests do, and they
-need an operator.
+If the console listens only on this host and requires no login, everybody may do everything, as with `rota` itself.
+Otherwise users need a password, or a reverse proxy vouches for their names. If the console is mounted in another web
+app, a function of that app can identify the users. Only POST requests change anything, and only operators may send
+them. Other users can only read.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 
-# Finds the path below which browsers see the console: behind a reverse proxy, mounted in another app, or both.
+# The path prefix under which browsers see the console: behind a reverse proxy, mounted in another app, or both.
 
 HEADER = "X-Forwarded-Prefix"
 
@@ -47,10 +48,11 @@ def _below(path: str, root: str) -> str:
 
 
 class Prefix:
-    """Puts that path into the `root_path` of each request. Every link and redirect begins with it.
+    """Puts the console's path prefix into the `root_path` of each request. Every link and redirect begins with the prefix.
 
-    prefix: the setting, which wins over the header.
-    paths: the console's own paths. A proxy may pass the prefix on, but a prefix such as `/queues` must not hide that screen.
+    prefix: the prefix from the settings, which wins over the header.
+    paths: the console's own paths. If a proxy leaves the prefix in a request's path, it is removed, except from these
+        paths. So a prefix such as `/queues` does not hide that screen.
     """
 
     def __init__(self, app: ASGIApp, prefix: str, paths: Collection[str]) -> None:
@@ -85,7 +87,7 @@ HEADERS = {
     "Cache-Control": "no-store",
 }
 OPEN = ("/live", "/ready")
-"""Supervisors read these paths without a password, and under any name, such as the address of a pod."""
+"""Supervisors may read these paths without a password, and under any host name, such as the address of a pod."""
 SLOWLY = 1.0
 """The answer to a wrong password takes this long, in seconds."""
 
@@ -171,10 +173,11 @@ class Access:
         return None
 
     def foreign(self, request: HTTPConnection) -> str | None:
-        """The name by which a browser has found the console, if it is not one of the console's own.
+        """Returns the request's host name if it is not one of the console's own names, and otherwise None.
 
-        A foreign site can point its own name at this host, and then read the answers. Browsers send it no password for the console, but
-        without one, the name has to be checked.
+        This prevents DNS rebinding: a foreign site can point its own name at this host, and then read the answers.
+        Browsers do not send the console's password to such a name, so the check is skipped if only passwords or
+        `identify` grant access.
         """
         host = request.headers.get("Host", "")
         try:

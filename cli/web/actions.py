@@ -1,4 +1,4 @@
-"""Runs the commands that users start in the console. Each action first asks on a page of its own, which says what will happen."""
+"""Runs the commands that users start in the console. Each action first shows a confirmation page that says what will happen."""
 
 from __future__ import annotations
 
@@ -84,7 +84,10 @@ async def _current(desk: Desk, target: str) -> tuple[str, dict[str, str]]:
 
 
 async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
-    """The page for rows of a list. Its form names each of them, so the command changes no other, whatever matches by then."""
+    """Returns the page of an action on rows of a list.
+
+    The form names each row, so the command does not change rows that begin to match the filters later.
+    """
     states, more = await selection(desk, query)
     if action.command == "redrive":
         states = {each: states[each] for each in await _redrivable(desk, list(states))}
@@ -114,7 +117,7 @@ async def _redrivable(desk: Desk, targets: list[str]) -> list[str]:
 
 
 def _job(target: str) -> str:
-    """The full id in the name of a ticked row."""
+    """Returns the job id from the name of a ticked row. Raises UsageError unless it is a full id."""
     span = id_range(target.partition("@")[0])
     if span is None or span.low != span.high:
         raise UsageError(f"{target!r} is not a row of a list: go back and tick the rows again")
@@ -203,7 +206,7 @@ class Work:
 
 
 class Works:
-    """The commands that users have started, by the token of the page that asked."""
+    """The commands that users have started, by the token of their confirmation page."""
 
     def __init__(self, store: str) -> None:
         self._store = store
@@ -216,7 +219,8 @@ class Works:
     async def start(self, token: str, words: list[str], user: str, form: dict[str, str]) -> Work:
         """Runs a command once, even if the user sends the page twice. Waits for it for a moment.
 
-        The page runs again if its command has failed, or if the user has changed it since.
+        A page that is sent again does run its command again if the command has failed, or if the user has changed the
+        form.
         """
         if known := self._works.get(token):
             if known.words == words and not known.failed:

@@ -1,4 +1,4 @@
-"""Gathers the progress and the members of a batch."""
+"""Gathers the progress and the members of a batch. The members are the jobs that another job waits for."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Page(NamedTuple):
 
 
 async def batch(client: Reader, view: JobView) -> dict[str, Any] | None:
-    """The first members, for the page of a job. None if it has none. They outlast its wait, so an ended job shows them, too."""
+    """Returns the first members for the page of a job, or None if it has none. An ended job still shows its members."""
     needs = view.needs
     if view.job is None:
         with suppress(NotMigrated, UsageError):  # this store keeps no members
@@ -45,7 +45,11 @@ async def batch(client: Reader, view: JobView) -> dict[str, Any] | None:
 
 
 async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
-    """The members in one state at all depths, or a page of the direct ones. With a state, `after` is the number of members to leave out."""
+    """Returns a page of members: those in one state at all depths, or else the direct members.
+
+    With a state, `after` is the number of members to skip. Without one, `after` names the last member of the previous
+    page.
+    """
     client, state, after = desk.client, query.get("state") or None, query.get("after", "")
     check_state(state, MEMBER_STATES)
     if state and after and not (after.isdecimal() and len(after) < 10):

@@ -40,7 +40,7 @@ def bars(values: Sequence[Bar], label: str, unit: Callable[[float], str] = _numb
     """Draws a bar for each value, with axes.
 
     `label` describes the chart for people who cannot see it, and `unit` writes a value for the axis, such as `formats.duration`.
-    The script shows the title of the bar that the pointer or the arrow keys have chosen.
+    The console's script shows the title of the bar that the user has chosen with the pointer or the arrow keys.
     """
     top = _ceiling(max((bar.value for bar in values), default=0))
     drawn = []
@@ -76,7 +76,7 @@ def _spans(texts: Iterable[str]) -> Markup:
 
 
 def shares(counts: Mapping[str, int], label: str) -> Markup:
-    """Draws one bar that the states divide by their numbers. A rare state stays visible."""
+    """Draws one bar with a segment for each state, in proportion to its count. A rare state stays visible."""
     least, drawn, x = sum(counts.values()) / 200, [], 0.0
     for state, count in counts.items():
         drawn.append(_rect(f"share {state}", x, max(count, least), 0, 1, f"{count:,} {state}"))
@@ -91,7 +91,7 @@ def strip(outcomes: Sequence[tuple[str, str]], label: str) -> Markup:
 
 
 def _mark(number: int, outcome: str, title: str) -> Markup:
-    """A mark differs in its height, too, so that people can distinguish marks without colours."""
+    """Draws one outcome. Outcomes also differ in height, so that people can distinguish them without colours."""
     height = {"succeeded": 10, "dead": 16, "skipped": 4}.get(outcome, 7)
     return _rect(f"mark {outcome}", number * 8, 6, 16 - height, height, title)
 

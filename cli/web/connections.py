@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 class Reader(AsyncClient):
-    """The console's client. Three of its own requests are cheaper forms of others, because an open page repeats them every few seconds."""
+    """The console's client. It has cheaper forms of some requests, because an open page repeats them every few seconds."""
 
     brief = True
 
@@ -45,11 +45,11 @@ class Reader(AsyncClient):
 
     @request
     def judged(self, runs: Iterable[Mapping[str, Any]]) -> Plan[list[Row]]:
-        """Dead runs, each with the `refusal` that a redrive would meet."""
+        """Returns the dead runs, each with `refusal`: the reason why a redrive would reject it, if there is one."""
         return (yield from judging(self.store, [dict(run) for run in runs]))
 
     async def figures(self) -> list[HandlerFigures]:
-        """As `handler_figures`, but a thread adds them up. With many workers, that would hold up the app around the console."""
+        """Like `handler_figures`, but adds up in a thread. With many workers, the sums would block the web app's event loop."""
         return await asyncio.to_thread(await self._do(trends.counted(self.store)))
 
     @request
@@ -63,9 +63,9 @@ T = TypeVar("T")
 
 CONNECTIONS = 3
 FRESH = 1.0
-"""Users who look at the same time share a status of this age, in seconds."""
+"""Users share a cached status for up to this many seconds."""
 FORECAST = 60.0
-"""Users share a forecast of this age, in seconds. The load changes little within this time."""
+"""Users share a cached forecast for up to this many seconds. The load changes little within this time."""
 PATIENCE = 10.0
 """The longest wait for the store, in seconds."""
 IDLE_SECONDS = 30.0
@@ -82,7 +82,7 @@ class Desk:
         self._closing: asyncio.Task[None] | None = None
         self._reading: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._answers: defaultdict[str, dict[str, tuple[float, object]]] = defaultdict(dict)
-        """The answers of `shared` by name and key, each with the time until which it counts."""
+        """The cache of `shared`, by name and key. Each answer comes with the time when it expires."""
 
     @property
     def client(self) -> Reader:
@@ -111,9 +111,10 @@ class Desk:
         return found
 
     async def shared(self, name: str, read: Callable[[], Awaitable[T]], key: str = "", seconds: float = 0.0) -> T:
-        """An answer that users share for `seconds`. The default is 20 times as long as it takes to read, from FRESH to FORECAST.
+        """Returns the result of `read`, which is cached for all users for `seconds`.
 
-        One read of a name runs at a time. The answers for its latest keys are kept.
+        By default, it is cached for 20 times as long as the read took, but between FRESH and FORECAST seconds. Only one
+        read runs at a time for each name. The cache keeps the latest keys of each name.
         """
         async with self._reading[name]:
             until, found = self._answers[name].get(key, (0.0, None))

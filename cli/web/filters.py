@@ -45,7 +45,7 @@ def limit_of(query: Mapping[str, str]) -> int:
 
 
 def searched(command: str, query: Mapping[str, str], names: Collection[str], *more: str) -> dict[str, Any]:
-    """The fields of a screen, the filters of its address that its rows lack, and the command that shows the same."""
+    """Returns a screen's filter fields, the filters in its address that do not apply, and the equivalent `rota` command."""
     options = [option(name, value) for name, value in filled(query, [*more, *names]).items()]
     ignored = [name for name in filled(query, RUN_FILTERS) if name not in names]
     return {"names": names, "ignored": ignored, "command": shlex.join([*command.split(), *options])}
@@ -56,7 +56,7 @@ MOST = 500
 
 
 async def offers(desk: Desk, context: Mapping[str, Any]) -> dict[str, list[str]]:
-    """The filters of a screen, each with the values that exist in small tables, in the latest rows, or on the page itself."""
+    """Returns the values to suggest for each filter of a screen. They come from small tables, the latest rows, and the page."""
     status, client, kind = await desk.status(), desk.client, context["kind"]
     known: dict[str, set[str]] = {
         "queue": {queue["name"] for queue in status.queues},

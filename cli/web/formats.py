@@ -164,7 +164,7 @@ def arguments(row: Row) -> str:
 
 
 def _tolerant(filter_: Callable[..., Any]) -> Callable[..., Any]:
-    """People can edit the store by hand. A value that cannot be formatted becomes a question mark, and does not hide the others."""
+    """Makes a template filter return `?` for a value that it cannot format, such as one edited by hand, so the page still renders."""
 
     @wraps(filter_)
     def format_(*values: Any) -> Any:
@@ -220,7 +220,8 @@ FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}
 """The filters of the templates."""
 
 
-# Finds what names a job or run in a list: its handler, its arguments, and its name or key.
+# The functions below read the fields that identify a job or run in a list: its handler, its arguments, and its name or
+# key.
 
 _KINDS: dict[str, RowKind] = {**dict.fromkeys(JOB_STATES, "job"), **dict.fromkeys(LISTED_STATES, "run"), "dead": "dead"}
 
@@ -231,7 +232,7 @@ async def described(client: AsyncClient, rows: Sequence[Any]) -> list[Row]:
 
 
 async def of_members(client: AsyncClient, members: Sequence[BatchMember]) -> dict[str, Row]:
-    """The job or run of each member, by its id. One is missing if it has just moved on, or if its history is gone."""
+    """Returns the job or run of each member, by job id. A member is missing if its state has just changed, or its history is gone."""
     ids: defaultdict[RowKind, list[str]] = defaultdict(list)
     for member in members:
         ids[_KINDS.get(member.state, "history")].append(member.job_id)
@@ -239,7 +240,7 @@ async def of_members(client: AsyncClient, members: Sequence[BatchMember]) -> dic
 
 
 async def of_jobs(client: AsyncClient, ids: Mapping[RowKind, Sequence[str]]) -> dict[str, Row]:
-    """One described row for each of these jobs that has one of its kind, by the job's id."""
+    """Returns one described row for each job, by job id. `ids` has the jobs by the kind of row to look for."""
     rows: list[Row] = []
     for kind, jobs in ids.items():
         rows += (await client.run(client.store.find(kind, Filter(jobs=jobs, limit=1)))).rows

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import Schedule
 
 
-# Gathers the ticks that a schedule has missed lately, with a dry run of a backfill.
+# The ticks that a schedule has missed lately (its "gaps"). A dry run of a backfill finds them.
 
 SHOWN = 10
 """The most stretches on a page."""
@@ -34,7 +34,7 @@ _SPANS = [timedelta(seconds=each) for each in (1, 60, 600, 3600, 6 * 3600, 86_40
 
 
 class Stretch(NamedTuple):
-    """Gaps with no other gap between them. So a backfill of their `range` runs exactly these ticks."""
+    """Consecutive missed ticks. No other missed tick lies between them, so a backfill of `range` runs exactly these ticks."""
 
     gaps: Sequence[Gap]
 
@@ -45,7 +45,10 @@ class Stretch(NamedTuple):
 
 
 async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | None:
-    """None unless the job is a schedule that can be backfilled. It leaves out unknown ticks, because they may have run."""
+    """Returns the recently missed ticks of a job, or None unless it is a schedule that can be backfilled.
+
+    Ticks without a record in the store are left out, because they may have run.
+    """
     if job is None or (schedule := stored_schedule(job["schedule"])) is None:
         return None
     cursor = datetime.fromisoformat(job["scheduled_for"])
@@ -72,7 +75,7 @@ async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | No
 
 
 def _start(schedule: Schedule, cursor: datetime, end: datetime) -> datetime:
-    """The beginning of the longest span whose ticks one transaction reads."""
+    """Returns how far back to look for gaps: the start of the longest span whose ticks fit into one transaction."""
     start = end
     for span in _SPANS:
         if next(islice(passed_ticks(schedule, cursor, end - span, end), PORTION, None), None):
@@ -106,7 +109,8 @@ _CLAIMED = "a scheduler took it and published its message"
 def _signalling(view: JobView) -> dict[str, str]:
     """The run to which the page offers to send a signal, and the signal that it awaits.
 
-    This is the only live or dead run of the page, if it has steps. Among several runs, the user first opens one.
+    The page offers a signal only if it has exactly one live or dead run, and that run has steps. If there are several
+    runs, the user first opens one.
     """
     runs = [*view.runs, *view.dead]
     steps = steps_of(view, runs[0]) if len(runs) == 1 else []
@@ -126,7 +130,7 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
     """The events of a run in their order, each with the time since the run was due."""
     attempt, owner = run["attempt"], run["owner"]
     slept = any(map(is_sleep, run["errors"] or []))
-    # A sleep moves the due time and the claim to its end. A step can move the due time, too.
+    # A sleep moves the run's due time and claim time to the end of the sleep. A step can move the due time, too.
     moved = slept or bool(steps and run["begun_at"] and run["due_at"] > run["begun_at"])
     origin = run["scheduled_for"] if moved else run["due_at"]
     found = [Moment(origin, "scheduled" if moved else "due")]
@@ -143,7 +147,7 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
             if slept or not attempt or run.get("state") in {"waiting", "held", "retrying"}
             else f"attempt {attempt}"
         )
-        found.append(Moment(run["begun_at"], f"{which} began{where}"))  # a snooze gives its number back
+        found.append(Moment(run["begun_at"], f"{which} began{where}"))  # a snoozed attempt does not keep its number
     failed = (
         ""  # the store reads its clock twice, so an error can have a later time than the end or retry that it causes
     )

@@ -24,7 +24,15 @@ MOST = 10_000
 
 
 class List(NamedTuple):
-    """A tab of the screen Runs: its rows, the client's method that reads it, the command that does, its states, filters and actions."""
+    """A tab of the screen Runs.
+
+    kind: the kind of its rows.
+    read: returns the client's method that reads the rows.
+    command: the `rota` command that lists the same rows.
+    states: the states by which it can filter.
+    filters: the names of its other filters.
+    actions: the actions for selected rows.
+    """
 
     kind: RowKind
     read: Callable[[AsyncClient], Callable[..., Any]]
@@ -79,8 +87,9 @@ async def runs(desk: Desk, query: Query) -> Context:
 async def selection(desk: Desk, query: Query) -> tuple[dict[str, str], bool]:
     """The state of each job or run that an action is for, by its id, and whether more than MOST match.
 
-    `rows` names the list. With `all`, these are the rows that match its filters now. Otherwise they are the ticked ones, each of
-    which is a field `row:ID` with its state. Raises UsageError if there are none.
+    The field `rows` names the list. With the field `all`, the action is for the rows that match the list's filters now.
+    Otherwise it is for the ticked rows, each of which is a field `row:ID` with its state. Raises UsageError if there
+    are no rows.
     """
     of, retry = _list(query["rows"]), query["do"] == "retry"
     if query["do"] not in of.actions:

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class Screen(NamedTuple):
-    """A screen: its title, its template, and what it needs."""
+    """A screen: its title, its template, and the function that gathers the template's values."""
 
     title: str
     template: str
@@ -79,7 +79,7 @@ def _strip(latest: Sequence[RunRow]) -> Any:
 
 
 async def dead(desk: Desk, query: Query) -> Context:
-    """Dead runs, grouped by what killed them. Each row comes with the options that select its runs."""
+    """Dead runs, grouped by their cause. Each row comes with the options that select its runs."""
     filters = filled(query, RUN_FILTERS)
     found = desk.client.causes(limit=limit_of(query), **keywords(filters))
     latest = await desk.client.judged(

@@ -6,7 +6,7 @@
     GET  /work    an action that takes longer
     GET  /metrics, /live, /ready   for Prometheus and supervisors
 
-Pages work without the script. It only refreshes them, and adds keys.
+Pages work without JavaScript. The script only refreshes them, and adds keyboard shortcuts.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ def console(settings: Settings, access: Access) -> Starlette:
 
 
 async def _render(request: Request, template: str, status: int = 200, **context: Any) -> HTMLResponse:
-    """Renders a page. Every page shows the health of the system, unless the store is away."""
+    """Renders a page. Every page shows the health of the system, unless the store is unreachable."""
     try:
         health = await request.app.state.desk.status()
     except RotaError:
@@ -136,7 +136,7 @@ async def _metrics(request: Request) -> Response:
 
 
 async def _healthy(request: Request) -> Response:
-    """Whether the console works. It is not ready while the store is away, but a restart would not help."""
+    """Answers /live and /ready. While the store is unreachable, the console is not ready, but live: a restart would not help."""
     if request.url.path.endswith("/ready"):
         try:
             await request.app.state.desk.status()
@@ -185,7 +185,11 @@ async def _do(request: Request) -> Response:
 
 
 def _follow(request: Request, token: str, back: str, *, done: bool) -> RedirectResponse:
-    """Leads to the page of a command that is still running, back with its result, or to its form to correct a value."""
+    """Redirects after a command has started.
+
+    If the command is still running, the user gets its progress page. If it has rejected a value, the user gets its form
+    again. Otherwise the user returns to the page `back`, which shows the result.
+    """
     mark = "&" if "?" in back else "?"
     place = f"{back}{mark}done={token}" if done else f"/work?{urlencode({'token': token, 'back': back})}"
     if done and _known(request, token).mistyped:
@@ -219,7 +223,7 @@ async def _form(request: Request) -> dict[str, str]:
 
 
 def _local(address: str) -> str:
-    """An address of this console. Anything else becomes the first screen."""
+    """Returns the address if it belongs to this console, and otherwise `/`. This prevents redirects to other sites."""
     parts = urlsplit(address)
     safe = (
         address.startswith("/") and not address.startswith(("//", "/\\")) and not parts.netloc and address.isprintable()

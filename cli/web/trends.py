@@ -30,7 +30,7 @@ CHARTS = 24
 
 
 async def handlers(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
-    """Each handler's last hour beside its last day. Those that have changed come first."""
+    """Compares each handler's last hour with its last day. Handlers whose figures have changed come first."""
     wanted, limit = filled(query, ["handler"]).get("handler"), limit_of(query)
     found, status = await desk.shared("handlers", desk.client.figures), await desk.status()
     rows = of_handler(found, wanted)
@@ -81,7 +81,7 @@ def _hours(row: HandlerFigures, minute: float) -> list[tuple[str, Markup]]:
 
 
 def _spark(kind: str, values: Sequence[float], label: str) -> Markup:
-    """Draws a chart of the size of a word."""
+    """Draws a sparkline: a bar chart of the size of a word."""
     highest = max(values)
     marks = "".join(
         f"M{4 * n} 20h3v-{1 + (19 * each / highest if each else 0):.0f}h-3z" for n, each in enumerate(values)
@@ -93,7 +93,7 @@ def _spark(kind: str, values: Sequence[float], label: str) -> Markup:
 
 
 async def queues(desk: Desk, _query: Mapping[str, str]) -> dict[str, Any]:
-    """Queues, members and limits, which the status has, and the delays of the last hour."""
+    """Gathers the delays of each queue in the last hour. The screen takes its queues, members and limits from the status."""
     client, charts = desk.client, []
     with suppress(UsageError):  # the store keeps no trends
         now, reports = await client.run(client.store.trends("delays", 60 * HOUR))

@@ -135,7 +135,7 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
             own, blocked = [Check("store", "failed", str(error), "see the message")], True
         else:
             blocked = any(check.figures == READ_ONLY for check in own)
-    if blocked:  # a store that cannot be used is the cause of these
+    if blocked:  # an unusable store causes these symptoms, so report only the store
         members = [check for check in members if check.name not in _SYMPTOMS]
         broker = [] if settings.broker == STORE_BROKER else [check for check in broker if check.name not in _SYMPTOMS]
     return [zone_check, *own, *members, *broker]
@@ -180,7 +180,7 @@ def _members(status: StatusView) -> Iterator[Check]:
 # Hosts.
 
 STALE_YEARS = 2
-"""IANA publishes several releases a year, so one from the year before last has missed changes."""
+"""Zone rules count as old at this age in years. IANA publishes several releases a year, so such rules have missed changes."""
 CLOCK_SECONDS = 2.0
 """A clock may differ by this much from the store's."""
 _NAMED = 5
@@ -217,7 +217,7 @@ def _reported(members: Sequence[Row], figure: str, kind: type | UnionType) -> Ro
 
 
 def _unknown(members: Sequence[Row], figure: str) -> str:
-    """Members that have just started report nothing."""
+    """Says how many members have not reported a figure. Members that have just started report none."""
     silent = sum(member.get(figure) is None for member in members)
     return f"; not reported by {count_text(silent, 'member')}" if silent else ""
 

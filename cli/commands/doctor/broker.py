@@ -39,8 +39,9 @@ async def check_broker(
     """Checks the broker. Also returns the highest dispatch number among the first messages of the work queues.
 
     in_use: the name of the broker that live members use.
-    figures: those of the live members, which name their server.
-    unneeded: the queues in which the status counts no message. Those that are left there belong to ended runs.
+    figures: the figures of the live members, which identify the broker's server that each uses.
+    unneeded: the queues for which the status counts no ready message. Messages that are left there belong to ended
+        runs.
     """
     if not settings.broker:
         return [Check("broker", "warning", "not checked", "set ROTA_BROKER or give --broker")], 0
