@@ -13,7 +13,7 @@ from rota.workers.simulated import Trusted
 
 from tests.crossings.dice import DEPTH, SHOP, Impossible, step
 from tests.crossings.model import FAILED, HISTORY, expect
-from tests.crossings.steps_of_programs import delay, draft, note
+from tests.crossings.steps_of_programs import EXPIRES, delay, draft, line_up, note
 from tests.crossings.world import Promise
 
 if TYPE_CHECKING:
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from tests.crossings.world import World
 
 SINCE = 100_000
-EXPIRES = timedelta(minutes=5)
 
 
 @step(2, since=SINCE)
@@ -42,12 +41,16 @@ def submit_with_needs(world: World, dice: Dice) -> None:
         for _ in range(dice.randint(not stored, 2))
     ]
     job.needs = [*stored, *(member for member, _ in new)]
-    needs = [Submission(c, after(timedelta(microseconds=n)), expires=m.expires) for n, (m, c) in enumerate(new, 1)]
+    needs = [
+        Submission(c, after(timedelta(microseconds=n)), expires=m.expires, **m.order) for n, (m, c) in enumerate(new, 1)
+    ]
     members = ", ".join(f"{each} {each.args} expires={each.expires}" for each in job.needs)
     world.say(f"submit {job} {job.args} in {later} with key {job.key}, regardless={job.regardless}, needs {members}")
     try:
         ids = [each.id for each in stored]
-        ref = world.client.submit(call, after(later), key=job.key, needs=[*ids, *needs], regardless=job.regardless)
+        ref = world.client.submit(
+            call, after(later), key=job.key, needs=[*ids, *needs], regardless=job.regardless, **job.order
+        )
     except NotFound as error:
         old = [each for each in stored if each.run().ended and each.submitted < world.now - HISTORY]
         expect(any(each.id in str(error) for each in old), f"{job} is refused: {error}")
@@ -72,6 +75,7 @@ def submit_graph(world: World, dice: Dice) -> None:
         job.regardless = job.waits and dice.chance(0.2 if job.own else 0.6)
         drafts.append(job)
         options = {"needs": [each for _, each in members], "regardless": job.regardless} if members else {}
+        options |= job.order
         return job, Submission(call, after(timedelta(microseconds=len(drafts))), tenant=tenant, key=job.key, **options)
 
     top, request = node(dice.randint(2, 3), key=dice.choice([None, *(key for key in "ab" if key not in model.holders)]))
@@ -124,14 +128,17 @@ def add_member(world: World, dice: Dice) -> None:
 
     attempt = dice.one(each for each in world.attempts if awaited(each.message.run.job) and not each.script)
     run, (job, call) = attempt.message.run, draft(world, dice, own=True)
+    if any(each.order_key for each in world.model.above(run.job)):  # Rota refuses an order key here
+        job.order_key = None
     world.say(f"{run} adds the member {job} {job.args}")
-    RunContext(attempt.attempt, world.place.pools, Trusted()).add_members([call])
+    RunContext(attempt.attempt, world.place.pools, Trusted()).add_members([Submission(call, **job.order)])
     new = attempt.attempt.pending.jobs[-1]
     world.end(attempt, None if dice.chance(0.7) else ValueError())
     if run.state == "succeeded":
         job.id, job.tenant, job.stems = new.id, new.tenant, run.job.bequest
         world.model.jobs[job.id] = job
         job.run().due = world.now
+        line_up(world, job)
         for waiter in waiters(run.job):
             waiter.needs.append(job)
         if all(map(abandoned, waiters(job))):
@@ -200,9 +207,9 @@ def discard_dead(world: World, dice: Dice) -> None:
     discard(world, dice.one(world.model.runs("dead")))
 
 
-def discard(world: World, run: Run) -> None:
+def discard(world: World, run: Run, target: str | None = None) -> None:
     world.say(f"discard {run}")
-    world.client.discard(run.job.id + (run.tick and f"@{run.tick}"))
+    world.client.discard(target or run.job.id + (run.tick and f"@{run.tick}"))
     run.state = "discarded"
 
 
@@ -223,6 +230,8 @@ class JobsWaitForTheirMembers(Promise):
     """
 
     def published(self, run: Run) -> None:
+        if self.model.ahead(run.job):  # the jobs ahead may just have expired, or have lost a member
+            self.stepped()
         if run.job.waits:
             self._note_expiries()
             for member in () if run.job.may_run else reversed(_below(run.job, _is_waiting)):

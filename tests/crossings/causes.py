@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from datetime import datetime
 
+    from rota.sched.client.explain import Reason
+
     from tests.crossings.model import Job, Rule, Run
     from tests.crossings.world import Message, World
 
@@ -36,6 +38,7 @@ CAUSES = {
     "no_worker": {"no worker"},
     "needs": {"members"},
     "dead_member": {"dead member"},
+    "order_blocked": {"blocked key"},
 }
 """Codes of `explain`, each with the causes that make it true."""
 
@@ -72,6 +75,8 @@ class RunsWaitForACause(Promise):
             expect(named, f"explain says of {run}, which does not wait for this member: {each}")
             true = each.code not in CAUSES or self._causes(named[0].run()) & CAUSES[each.code] or named[0].waits
             expect(true or named[0].run().state == "running", f"explain says of {run}: {each}, but that is not true")
+        self._check_place(run.job, reasons)
+        reasons = [each._replace(text="") if each.text.startswith("It waits behind") else each for each in reasons]
         said = f"explain says of {run}, which waits for {sorted(causes)}: {[each[:2] for each in reasons]}"
         codes, limits = {each.code for each in reasons}, re.findall(r"[Ll]imit (\S+) has held", said)
         expect(not codes & {"succeeded", "running", "dead", "cancelled", "unknown"}, said)
@@ -84,9 +89,17 @@ class RunsWaitForACause(Promise):
             and not causes & {"paused", "queue paused", "no worker", "new worker", "replaces"}
         ):
             expect({f"limit {name}" for name in limits} <= causes, f"{said}, but the limit has room")
-        if not causes & {"published", "deferred", "not due", "members"}:
+        if not causes & {"published", "deferred", "not due", "members", "order"}:
             for cause, code in (("paused", "paused"), ("queue paused", "paused"), ("no scheduler", "no_scheduler")):
                 expect(cause not in causes or code in codes, f"{said}, and misses the cause {cause!r}")
+
+    def _check_place(self, job: Job, reasons: list[Reason]) -> None:
+        """`explain` has to count the jobs ahead, and to name the first one."""
+        ahead = self.model.ahead(job)
+        found = (re.match(r"It waits behind (\w+) jobs? .*? The first is job (\S+):", each.text) for each in reasons)
+        right = [("one" if len(ahead) == 1 else str(len(ahead)), short(ahead[0].id))] if ahead else []
+        same = [each.groups() for each in found if each] == right
+        expect(same, f"{job} waits behind {[*map(str, ahead)]}, but explain says {reasons}")
 
     def _causes(self, run: Run) -> set[str]:
         world, job, now = self.world, run.job, self.world.now
@@ -101,6 +114,8 @@ class RunsWaitForACause(Promise):
             "deferred": run.refused and run.refused[-1] + DEFERRED > now,
             "members": job.waits,
             "dead member": any(member.run().state == "dead" for member in _below(job)),
+            "order": self.model.ahead(job),
+            "blocked key": any(each.blocks for each in (job, *self.model.ahead(job))),
             "expired": job.may_expire(now),
             "replaces": any(old.run().state == "running" for old in job.replaces),
         }

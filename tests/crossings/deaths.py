@@ -13,6 +13,7 @@ from tests.crossings.apps import VERSIONS
 from tests.crossings.dice import SHOP, step
 from tests.crossings.model import HISTORY, Job, expect
 from tests.crossings.steps_of_members import work
+from tests.crossings.steps_of_programs import line_up
 from tests.crossings.world import Promise
 
 if TYPE_CHECKING:
@@ -55,9 +56,10 @@ def loop(world: World, dice: Dice) -> None:
 def _go_on(world: World, dice: Dice, attempt: Open) -> None:
     run, number = attempt.message.run, next(world.model.numbers)
     args = {"n": number, "customer": dice.choice(dice.customers)}
-    job = Job("", f"job-{number}", "shop", "poll", args, world.now, stems=run.job.bequest)
+    job = Job("", f"job-{number}", "shop", "poll", args, world.now, stems=run.job.bequest, **dice.order())
     world.say(f"{job} follows {run}")
-    RunContext(attempt.attempt, world.place.pools, Trusted()).follow(attempt.worker.app.handlers["poll"].call(**args))
+    call = attempt.worker.app.handlers["poll"].call(**args)
+    RunContext(attempt.attempt, world.place.pools, Trusted()).follow(call, **job.order)
     job.id = attempt.attempt.pending.jobs[-1].id
     world.end(attempt, None)
     _note(world, job)
@@ -81,6 +83,7 @@ def drop_handler(world: World, dice: Dice) -> None:
 def _note(world: World, job: Job) -> None:
     world.model.jobs[job.id] = job
     job.run().due = world.now
+    line_up(world, job)
 
 
 class EachDeathIsHeardOfOnce(Promise):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from tests.crossings.apps import CUSTOMERS, VERSIONS, WITH_SHOP, WITH_TRIP
 
@@ -22,6 +22,9 @@ SHOP = 500_000
 """The first seed that knows the app `shop`, `on_dead`, busy workers and the consumers of queues."""
 TRIP = 600_000
 """The first seed that knows steps, sleeps and signals. Two of three seeds then submit jobs of the app `trip`."""
+ORDER = 700_000
+"""The first seed that knows order keys. Every even seed then gives them to some of its jobs."""
+ORDER_KEYS = ("k", "K", "Łódź 7")
 STEPS: dict[Step, tuple[float, bool, int]] = {}
 """Each step with its weight, whether every seed uses it, and the first seed that knows it."""
 
@@ -55,6 +58,8 @@ class Dice(random.Random):
             self.apps.append("trip")
             self.handlers[self.choice((0, 0, 1)) :] = self.choice(WITH_TRIP)
         self.customers = self.sample(CUSTOMERS, self.choice((2, 2, 4)))
+        self._order_keys = ORDER_KEYS[: self.randint(1, 3)] if seed >= ORDER and seed % 2 == 0 else ()
+        self._ordered = self.choice((0.3, 0.6, 0.9)) if self._order_keys else 0.0
         by_name = sorted(STEPS.items(), key=lambda item: item[0].__name__)
         self._weights = {
             each: weight * (always or self.choice((0, 1, 3)))
@@ -64,6 +69,12 @@ class Dice(random.Random):
 
     def step(self) -> Step:
         return self.choices([*self._weights], [*self._weights.values()])[0]
+
+    def order(self) -> dict[str, Any]:
+        """The options of a new job that concern its order. A seed without order keys draws nothing."""
+        if not (self._order_keys and self.chance(self._ordered)):
+            return {}
+        return {"order_key": self.choice(self._order_keys), "release_on_dead": self.chance(0.35)}
 
     def one(self, things: Iterable[T]) -> T:
         """Draws one of `things`. Ends the step if there is none."""

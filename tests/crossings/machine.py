@@ -14,6 +14,7 @@ from tests.crossings import (
     causes,
     deaths,
     flows,
+    lines,
     promises,
     steps_of_members,
     steps_of_operators,
@@ -32,6 +33,7 @@ STEPS = 120
 """The number of steps of a seed."""
 PROMISES = (
     batches.JobsWaitForTheirMembers,  # first, because the others need what it learns
+    lines.KeysKeepTheirOrder,
     backfills.BackfillsLeaveTheScheduleAlone,
     deaths.EachDeathIsHeardOfOnce,
     promises.OneEffectForEachTick,
@@ -76,7 +78,7 @@ def _take(step: Step, world: World, dice: Dice) -> None:
 
 
 def _clear_the_way(world: World, apps: list[str]) -> None:
-    """Ends all pauses, finishes the deploys, and redrives or discards dead members."""
+    """Ends all pauses, finishes the deploys, and redrives or discards dead members and the dead jobs that block a key."""
     model = world.model
     world.say("the last deploy")
     if world.scheduler is None:
@@ -93,8 +95,10 @@ def _clear_the_way(world: World, apps: list[str]) -> None:
     for scope in [scope for scope, until in model.pauses.items() if until > world.now + timedelta(days=1)]:
         steps_of_operators.end_pause(world, scope)
     for run in model.runs("dead"):
-        if any(job.alive and run.job in job.needs for job in model.jobs.values()):
-            (batches.discard if run.job.key or run.job.doubtful else steps_of_operators.revive)(world, run)
+        if run.job.blocks or any(job.alive and run.job in job.needs for job in model.jobs.values()):
+            stays_out = run.job.key or run.job.doubtful or model.redrive_closes_cycle(run.job)
+            stays_out = stays_out or (run.job.blocks and run.job.replaced)
+            (batches.discard if stays_out else steps_of_operators.revive)(world, run)
 
 
 def _run_the_rest(world: World) -> None:
@@ -106,7 +110,7 @@ def _run_the_rest(world: World) -> None:
         if not left:
             return
         flows.signal_the_rest(world)
-        due = min((run.due for run in left if not run.job.waits), default=world.now)
+        due = min((run.due for run in left if not (run.job.waits or world.model.ahead(run.job))), default=world.now)
         if stalled:  # a run that is due may wait for a sleeping run of its schedule
             due = min((run.due for run in flows.sleepers(world)), default=due)
         world.wait(max(timedelta(seconds=62), due - world.now))

@@ -55,6 +55,7 @@ class Job:
     stems: the run whose death has caused it, directly or through other jobs.
     waits: no scheduler has let it go yet.
     explained: the states of its members when `explain` was last checked.
+    behind_at: when it was last seen behind another job of its order key. `expires` counts from its turn.
     runs: the runs of a schedule that were published, by tick. Another job has its one run from its submit on, under "".
     """
 
@@ -83,6 +84,9 @@ class Job:
     stems: Run | None = None
     waits: bool = False
     explained: list[str] = field(default_factory=list)
+    order_key: str | None = None
+    release_on_dead: bool = False
+    behind_at: datetime = START
     paused: bool = False
     cancelled: bool = False
     over: bool = False
@@ -104,6 +108,15 @@ class Job:
     @property
     def customer(self) -> str | None:
         return self.args.get("customer")
+
+    @property
+    def order(self) -> dict[str, Any]:
+        """The options of its submit that concern its order."""
+        return {"order_key": self.order_key, "release_on_dead": self.release_on_dead} if self.order_key else {}
+
+    @property
+    def blocks(self) -> bool:
+        return bool(self.order_key) and not self.release_on_dead and self.run().state == "dead"
 
     @property
     def bequest(self) -> Run | None:
@@ -130,7 +143,7 @@ class Job:
         return max(self.submitted, self.key_at)
 
     def may_expire(self, now: datetime) -> bool:
-        return self.expires is not None and now >= self.submitted + self.expires
+        return self.expires is not None and now >= max(self.submitted, self.behind_at) + self.expires
 
     def cancel(self) -> None:
         """Ends the runs that wait. No attempt follows those that are running."""
@@ -241,6 +254,7 @@ class Model:
     opened: the breakers that may be open or half open.
     applied: the version whose schedules were stored last.
     tokens: the writes of all steps that were stored, in order.
+    lines: the jobs of each order key in the order of their places, with those that have left.
     """
 
     jobs: dict[str, Job] = field(default_factory=dict)
@@ -254,6 +268,7 @@ class Model:
     opened: set[Scope] = field(default_factory=set)
     flows: dict[tuple[str, str], Flow] = field(default_factory=dict)
     tokens: list[int] = field(default_factory=list)
+    lines: dict[str, list[Job]] = field(default_factory=dict)
     numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
 
     def runs(self, *states: str) -> list[Run]:
@@ -264,6 +279,36 @@ class Model:
 
     def waiters(self, member: Job) -> list[Job]:
         return [job for job in self.jobs.values() if member in job.needs]
+
+    def above(self, member: Job) -> list[Job]:
+        """The jobs that need a job, at all depths."""
+        return list(dict.fromkeys(each for job in self.waiters(member) for each in (job, *self.above(job))))
+
+    def line_up(self, job: Job) -> None:
+        """Gives a job the last place of its order key, if it has one."""
+        if key := job.order_key:
+            self.lines[key] = [*(each for each in self.lines.get(key, ()) if each is not job), job]
+
+    def line(self, key: str | None) -> list[Job]:
+        return [job for job in self.lines.get(key, ()) if job.alive or job.blocks]
+
+    def ahead(self, job: Job) -> list[Job]:
+        line = self.line(job.order_key)
+        return line[: line.index(job)] if job in line else []
+
+    def blockers(self) -> list[Job]:
+        return [job for key in self.lines for job in self.line(key) if job.blocks]
+
+    def redrive_closes_cycle(self, job: Job) -> bool:
+        """Whether a redrive would put a job behind one that waits for it, through members and lines.
+
+        Rota accepts such a redrive, and both jobs then wait for good. The machine leaves it out.
+        """
+        found = self.line(job.order_key) if job.release_on_dead else []
+        for each in found:
+            awaited = (*(each.needs if each.waits and not each.run().ended else ()), *self.ahead(each))
+            found.extend(other for other in dict.fromkeys(awaited) if other not in found)
+        return job in found
 
     def declared(self, job: Job) -> list[Limit]:
         """The limits that the live workers declare for a job's handler. Without such a worker, the last one counts.

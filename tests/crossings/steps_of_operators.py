@@ -12,7 +12,7 @@ from rota import NotFound, Refused, after
 from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import PauseLimit, SetLimit, UnsetLimit, per_second
 
-from tests.crossings.dice import DEPTH, step
+from tests.crossings.dice import DEPTH, Impossible, step
 from tests.crossings.model import NEVER, expect
 
 if TYPE_CHECKING:
@@ -128,10 +128,15 @@ def redrive(world: World, dice: Dice) -> None:
 @step(4, since=DEPTH)
 def redrive_kept_out(world: World, dice: Dice) -> None:
     """Redrives a job that has lost its key to `keep`. It gets the key back, unless the job that has it is alive."""
-    run = dice.one(run for run in world.model.runs("dead") if run.job.kept_out)
+    revive_kept_out(world, dice.one(run for run in world.model.runs("dead") if run.job.kept_out))
+
+
+def revive_kept_out(world: World, run: Run, target: str | None = None) -> None:
+    if world.model.redrive_closes_cycle(run.job):
+        raise Impossible
     job, holder = run.job, world.model.holders[run.job.key]
     world.say(f"redrive {run}, whose key {holder} has")
-    if not world.client.redrive(job.id):
+    if not world.client.redrive(target or job.id):
         expect(holder.alive, f"{job} stays dead, although {holder} has ended")
         return
     expect(not holder.alive, f"{job} is alive again, next to {holder}")
@@ -139,15 +144,21 @@ def redrive_kept_out(world: World, dice: Dice) -> None:
     job.replaces = holder.replaces
     world.model.holders[job.key] = job
     run.state, run.due, run.last, run.losses, run.refused = "pending", world.now, False, 0, []
+    if job.release_on_dead:
+        world.model.line_up(job)
 
 
-def revive(world: World, run: Run, from_step: str | None = None) -> None:
+def revive(world: World, run: Run, from_step: str | None = None, target: str | None = None) -> None:
+    if world.model.redrive_closes_cycle(run.job):
+        raise Impossible
     world.say(f"redrive {run}" + (f" from step {from_step}" if from_step else ""))
-    world.client.redrive(run.job.id + (run.tick and f"@{run.tick}"), from_step=from_step)
+    world.client.redrive(target or run.job.id + (run.tick and f"@{run.tick}"), from_step=from_step)
     if run.job.replaced:
         return
     run.state, run.job.paused = "pending", run.job.paused and run.job.recurring
     run.due, run.last, run.losses, run.refused = world.now, False, 0, []
+    if run.job.release_on_dead:
+        world.model.line_up(run.job)
 
 
 @step(3, since=300_000)

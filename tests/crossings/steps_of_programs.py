@@ -8,7 +8,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from rota import Conflict, after, cron
+from rota import Conflict, Submission, after, cron
 
 from tests.crossings.apps import VERSIONS, title
 from tests.crossings.dice import DEPTH, Impossible, step
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 MOST_JOBS = 25
 """Programs submit nothing while this many jobs are alive."""
 KEY_LIFE = timedelta(days=7)
+EXPIRES = timedelta(minutes=5)
 
 
 def draft(world: World, dice: Dice, **fields: Any) -> tuple[Job, Call]:
@@ -35,6 +36,7 @@ def draft(world: World, dice: Dice, **fields: Any) -> tuple[Job, Call]:
     args = {"n": number, "customer": dice.choice(dice.customers)}
     if "memo" in handler.schema["properties"] and dice.chance(0.25):
         args["memo"] = "new"
+    fields |= {} if fields.get("recurring") else dice.order()
     return Job("", f"job-{number}", queue, name, args, world.now, **fields), handler.call(**args)
 
 
@@ -44,6 +46,13 @@ def note(world: World, job: Job, ref: JobRef, delay: timedelta = timedelta()) ->
     world.model.jobs[job.id] = job
     if not job.recurring:
         job.run().due = world.now + delay
+    line_up(world, job)
+
+
+def line_up(world: World, job: Job) -> None:
+    world.model.line_up(job)
+    if job.order_key:
+        world.say(f"  {job} lines up with {job.order}")
 
 
 def delay(dice: Dice) -> timedelta:
@@ -53,15 +62,20 @@ def delay(dice: Dice) -> timedelta:
 @step(2, always=True)
 def submit(world: World, dice: Dice) -> None:
     (job, call), later = draft(world, dice, tenant=dice.choice((None, "acme"))), delay(dice)
-    world.say(f"submit {job} {job.args} for tenant {job.tenant} in {later}")
-    note(world, job, world.client.submit(call, after(later), tenant=job.tenant), later)
+    job.expires = EXPIRES if job.order_key and dice.chance(0.4) else None
+    world.say(f"submit {job} {job.args} for tenant {job.tenant} in {later} with expires={job.expires}")
+    note(
+        world, job, world.client.submit(call, after(later), tenant=job.tenant, expires=job.expires, **job.order), later
+    )
 
 
 @step(2, always=True)
 def submit_many(world: World, dice: Dice) -> None:
     drafts = [draft(world, dice) for _ in range(dice.randint(3, 7))]
     world.say(f"submit {', '.join(f'{job} {job.args}' for job, _ in drafts)}")
-    refs = world.client.submit_many((call, after(timedelta(microseconds=n))) for n, (_, call) in enumerate(drafts))
+    refs = world.client.submit_many(
+        Submission(call, after(timedelta(microseconds=n)), **job.order) for n, (job, call) in enumerate(drafts)
+    )
     world.tick()
     for (job, _), ref in zip(drafts, refs, strict=True):
         note(world, job, ref)
@@ -69,16 +83,20 @@ def submit_many(world: World, dice: Dice) -> None:
 
 @step(3)
 def submit_with_key(world: World, dice: Dice) -> None:
+    submit_under_key(world, dice, dice.choice(("a", "a", "b")), ("refuse", "keep", "replace", "replace"))
+
+
+def submit_under_key(world: World, dice: Dice, key: str, modes: tuple[str, ...]) -> None:
     """Submits under a key that another job may have. Sometimes it does so in a transaction, which may roll back."""
-    (job, call), later = draft(world, dice, key=dice.choice(("a", "a", "b"))), delay(dice)
-    mode = dice.choice(("refuse", "keep", "replace", "replace"))
+    (job, call), later = draft(world, dice, key=key), delay(dice)
+    mode = dice.choice(modes)
     how = dice.choice(("by itself", "by itself", "and commit", "and roll back"))
     other = world.model.holders.get(job.key)
     world.say(f"submit {job} {job.args} in {later} with key {job.key} and on_conflict={mode} {how}")
     try:
         with world.place.engine.connect() as connection:
             options = {"key": job.key, "on_conflict": mode, "connection": None if how == "by itself" else connection}
-            ref = world.client.submit(call, after(later), **options)
+            ref = world.client.submit(call, after(later), **options, **job.order)
             if how == "and roll back":
                 return
             connection.commit()
@@ -95,6 +113,8 @@ def submit_with_key(world: World, dice: Dice) -> None:
         job.replaces = [*other.replaces, other]
         other.replaced = other.alive or world.now < other.keyed_at + KEY_LIFE
         other.cancel()
+        if other.blocks and (other.replaced or not world.client.get(other.id).dead):  # an old key may be forgotten
+            other.run().state = "discarded"
         _replace_members(world, other, sure=other.submitted > world.now - HISTORY)
     elif other is not None:
         other.kept_out = other.run().state == "dead"
@@ -107,7 +127,7 @@ def keep_after_death(world: World, dice: Dice) -> None:
     other = dice.one(job for job in world.model.holders.values() if job.run().state == "dead")
     job, call = draft(world, dice, key=other.key, replaces=other.replaces)
     world.say(f"submit {job} {job.args} with the key of {other}, which is dead, and on_conflict=keep")
-    note(world, job, world.client.submit(call, key=job.key, on_conflict="keep"))
+    note(world, job, world.client.submit(call, key=job.key, on_conflict="keep", **job.order))
     other.kept_out, world.model.holders[job.key] = True, job
 
 
