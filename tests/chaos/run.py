@@ -6,6 +6,7 @@ The seed determines the jobs and the faults (plan.py). If a kind of fault has hi
 After the last fault, the run waits until all jobs have ended, and compares the acknowledged jobs with their effects.
 The exit status is 1 if a job was lost or had its effect twice, if the last step of a batch ran early, or if a member exited unexpectedly.
 It is also 1 if a step lost or doubled its effect, if a run sleeps for good, or if work did not resume within 60 seconds after a silence.
+The same holds if the effects of an order key differ from the order of their commits, or if a key stays blocked.
 In these cases, the logs are kept.
 
 The last line of output is one JSON object. In addition to the demo's figures, it has:
@@ -16,6 +17,10 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     backfills               answered backfills, which added backfilled_ticks. ticks_twice and ticks_never fail the run
     flows                   jobs with steps, a sleep and a wait (flows.py). Their waits are waits_signalled or waits_timed_out
     steps_lost, _twice      effects of their steps. They fail the run, as do results_wrong and asleep_for_good
+    ordered                 committed jobs with an order key (orders.py), of which ordered_redriven died and were redriven
+    ordered_rollbacks       transactions with such jobs that rolled back. ordered_refusals met a member of an older release
+    out_of_order            effects that overtook an earlier commit. They fail the run, as does keys_blocked
+    ordered_lost, _twice    effects of those jobs. They fail the run, as does ordered_unwanted: effects of jobs that rolled back
     faults                  for each kind, the number of faults (n), and of those that hit runs in flight (in_flight)
     most_limited            the most runs that were active at a time under a limit of three
     most_changing           the same under a limit of two or three, which each deploy renames (versions.py)
@@ -58,6 +63,7 @@ from batches import Batches  # noqa: E402
 from faults import Faults  # noqa: E402
 from flows import Flows  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
+from orders import SUBMITTERS, Orders  # noqa: E402
 from plan import JOBS_PER_SECOND, KINDS, OF_ONE_SERVER, OF_RABBITMQ, SHORTEST, SURVIVED, USUAL, Plan, again, draw  # noqa: E402
 from progress import Progress  # noqa: E402
 from releases import Releases  # noqa: E402
@@ -91,6 +97,8 @@ TABLES = {
     "rota.history": "job_id",
     "rota.step": "job_id",
     "rota.signal": "job_id",
+    "rota.order_place": "job_id",
+    "demo_submitted": "job",
     "demo_effect": "job",
     "demo_plain": "job",
     "demo_seen": "job",
@@ -104,7 +112,7 @@ from rota.dead
 ACTIVE = """
 select count(*)::int from rota.run where handler = %s and (state = 'running' or state = 'waiting' and ready_at is null)
 """
-FIXED = ("broken", "poison")
+FIXED = ("broken", "poison", "ordered")
 """Handlers that succeed when they are redriven with `fixed`."""
 RECOVERED = """
 select extract(epoch from e.time - %s)::float8, e.job::text from unnest(%s::uuid[], %s::timestamptz[]) as r (job, tick)
@@ -129,6 +137,7 @@ class Run:
         self.releases = Releases(world, self.acks)
         self.batches = Batches(world.store_url, world.database.rows, plan.seed, plan.seconds)
         self.flows = Flows(world.store_url, world.database.rows, plan.seed)
+        self.orders = Orders(world.database.url, world.database.rows, plan.seed)
         self.faults = Faults(world, self.submit, self.releases.release)
         self.client = Client.open(world.store_url)
         self._redriving: set[str] = set()
@@ -148,6 +157,7 @@ class Run:
             with signals.ignored():
                 self.world.stopping.set()
                 self.flows.end()
+                self.orders.end()
                 self.batches.stop(0.0)
                 for thread in self.threads:
                     thread.join(NOTICE)
@@ -171,6 +181,8 @@ class Run:
         self._thread(self.canceller.run)
         self._thread(self.flows.submit)
         self._thread(self.flows.signal, self.world.stopping)
+        for number in range(SUBMITTERS):
+            self._thread(self.orders.submit, number)
         self._thread(self._watch_limit)
         self._thread(self.faults.silences.watch)
         lanes = {kind.lane for kind in KINDS.values()}
@@ -231,6 +243,7 @@ class Run:
         """Wait until all commands are answered and every schedule has ticked again, then redrive until all jobs have ended."""
         self.progress.log("no more faults: waiting for the remaining jobs")
         self.flows.end()
+        self.orders.end()
         self.batches.stop(ANSWERED)
         if not self._reaches(lambda: all(sender.idle for sender in self.senders.values()), ANSWERED):
             self.acks.errors.append(f"some submissions were not answered within {ANSWERED:.0f} s")
@@ -247,6 +260,7 @@ class Run:
         self._reaches(lambda: self._redrive() and self.batches.settled(), SETTLE)
         self.batches.cancel_schedules()
         self._reaches(lambda: self._redrive() and self.flows.settled(), SETTLE)
+        self._reaches(lambda: self._redrive() and self.orders.settled(), SETTLE)
         self._reaches(lambda: self._redrive() and self.accounts.settled(), SETTLE)
         self._reaches(self.faults.silences.settled, SETTLE)  # the drain would close their connections
         if (paid := self._bonuses()) != 1:
@@ -320,6 +334,7 @@ class Run:
             **self.accounts.figures(),
             **self.batches.figures(),
             **self.flows.figures(),
+            **self.orders.figures(),
             "seed": self.plan.seed,
             "parts": self.accounts.value("select count(*) from demo_part"),
             "ticks": self.accounts.ticks(),
@@ -357,7 +372,8 @@ class Run:
             "select distinct job::text from demo_part group by job, part having count(*) > 1"
         )
         gaps = {job: found for job in self.acks.schedules if (found := self.accounts.gaps(job))}
-        for job in [*self.accounts.lost_jobs(), *(job for (job,) in twice), *gaps, *self.flows.failed_jobs()]:
+        failed = [*self.flows.failed_jobs(), *self.orders.failed_jobs()]
+        for job in [*self.accounts.lost_jobs(), *(job for (job,) in twice), *gaps, *failed]:
             self._print_traces(job)
         for job, found in gaps.items():
             self.progress.console.print(f"job {job}: no trace of the ticks {found[:20]} (epoch us)", soft_wrap=True)
@@ -386,7 +402,9 @@ def main() -> int:
             over = figures["most_limited"] > (service.running or 0) or figures["most_changing"] > MOST
             restarted = {*kinds} <= {*SURVIVED} and figures["restarts"]
             bad = bool(restarted or figures["lost"] or figures["duplicate_effects"] or world.crew.bad_exits or over)
-            problems = [*run.batches.problems(), *run.flows.problems(), *run.faults.silences.problems()]
+            problems = [
+                line for part in (run.batches, run.flows, run.orders, run.faults.silences) for line in part.problems()
+            ]
             bad = bad or bool(problems)
             world.keep_logs = bad or options.keep_logs
             if bad:
