@@ -32,6 +32,16 @@ def die_in_line(world: World, dice: Dice) -> None:
     world.end(attempt, NoRetry("never"))
 
 
+@step(4, always=True, since=ORDER)
+def hand_over(world: World, dice: Dice) -> None:
+    """The first job of a line succeeds, and the scheduler claims at once. No sweep has mended the line in between."""
+    attempt = dice.one(each for each in world.attempts if world.model.line(each.message.run.job.order_key)[1:])
+    world.say("the first job of a line succeeds")
+    world.end(attempt, None)
+    world.tell("stepped")
+    world.publish()
+
+
 @step(1, since=ORDER)
 def cancel_blocker(world: World, dice: Dice) -> None:
     job = dice.one(world.model.blockers())

@@ -45,7 +45,11 @@ SQL_CHECKPOINTS = "sched/store/sql/begin_and_end.py"
 WAITERS = "sched/store/common/needs/waiters.py"
 EDGES = "sched/store/postgres/jobs/needs.py"
 SQL_EDGES = "sched/store/sql/needs.py"
+LINES = "sched/store/common/order.py"
+SQL_LINES = "sched/store/sql/order.py"
+POSTGRES_LINES = "sched/store/postgres/jobs/order.py"
 
+ORDER = "tests/store/test_order.py::"
 ON_SQLITE = "tests/store/test_sqlite.py::"
 CONFORMANCE = "tests/store/test_conformance.py::"
 POSTGRES = "tests/store/test_postgres.py::"
@@ -1536,9 +1540,69 @@ MUTATIONS = (
         (f"{CROSSINGS}[500026]",),
     ),
     Mutation(
+        "crossing-dead-job-lets-the-next-one-go",
+        0,
+        (Edit(SQL_LINES, " if place.release_on_dead or not dead}", "}"),),
+        (f"{CROSSINGS}[700002]",),
+    ),
+    Mutation(
+        "crossing-next-job-never-gets-its-turn",
+        0,
+        (Edit(SQL_LINES, "yield from note_lines(set(leaving.values()))", "pass"),),
+        (f"{CROSSINGS}[700002]",),
+    ),
+    Mutation(
         "message-in-the-former-broker-stays-valid",
         15,
         (Edit(DUTIES, '"moved": event == "moved"', '"moved": False'),),
         ("tests/store/test_one_broker.py",),
+    ),
+    Mutation(
+        "order-dead-job-loses-its-place",
+        0,
+        (Edit(SQL_LINES, " if place.release_on_dead or not dead}", "}"),),
+        (ORDER + "test_a_dead_job_blocks_its_key_until_someone_decides",),
+    ),
+    Mutation(
+        "order-redriven-job-does-not-wait",
+        0,
+        (Edit(SQL_LINES, "values(ready_at=BEHIND, expires_at=None)", "values(expires_at=None)"),),
+        (ORDER + "test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line",),
+    ),
+    Mutation(
+        "order-sweep-ignores-goes-on",
+        0,
+        (Edit(POSTGRES_LINES, "and h.goes_on and", "and false and"),),
+        (ORDER + "test_the_next_job_waits_for_the_code_after_a_transaction",),
+    ),
+    Mutation(
+        "order-end-ignores-goes-on",
+        0,
+        (Edit(SQL_LINES, "not (run.live or run.goes_on)", "not run.live"),),
+        (ORDER + "test_the_next_job_waits_for_the_code_after_a_transaction",),
+    ),
+    Mutation(
+        "order-positions-ignore-the-calls",
+        0,
+        (Edit(LINES, " - left[place.order_key] * GAP", " + left[place.order_key] * GAP"),),
+        (ORDER + "test_the_jobs_of_a_key_run_one_at_a_time_across_queues_and_other_keys_run_beside_them",),
+    ),
+    Mutation(
+        "order-members-line-up-last",
+        0,
+        (Edit(LINES, "for job in _members_first(jobs) if", "for job in reversed(_members_first(jobs)) if"),),
+        (ORDER + "test_members_get_their_places_before_the_job_that_needs_them",),
+    ),
+    Mutation(
+        "order-cancel-spares-the-dead-job",
+        0,
+        (Edit("sched/store/common/changes/__init__.py", "any(place.died for", "any(False for"),),
+        (ORDER + "test_a_dead_job_blocks_its_key_until_someone_decides",),
+    ),
+    Mutation(
+        "order-locked-job-loses-its-turn",
+        0,
+        (Edit(POSTGRES_LINES, "where (job or tick is not null) and", "where false and"),),
+        (ORDER + "test_a_locked_first_job_gets_its_turn_after_the_commit_and_holds_up_no_other_key",),
     ),
 )
