@@ -1543,13 +1543,13 @@ MUTATIONS = (
         "crossing-dead-job-lets-the-next-one-go",
         0,
         (Edit(SQL_LINES, " if place.release_on_dead or not dead}", "}"),),
-        (f"{CROSSINGS}[700002]",),
+        (f"{CROSSINGS}[700020]",),
     ),
     Mutation(
         "crossing-next-job-never-gets-its-turn",
         0,
         (Edit(SQL_LINES, "yield from note_lines(set(leaving.values()))", "pass"),),
-        (f"{CROSSINGS}[700002]",),
+        (f"{CROSSINGS}[700020]",),
     ),
     Mutation(
         "message-in-the-former-broker-stays-valid",
