@@ -1549,7 +1549,7 @@ MUTATIONS = (
         "crossing-next-job-never-gets-its-turn",
         0,
         (Edit(SQL_LINES, "yield from note_lines(set(leaving.values()))", "pass"),),
-        (f"{CROSSINGS}[700020]",),
+        (f"{CROSSINGS}[700024]",),
     ),
     Mutation(
         "message-in-the-former-broker-stays-valid",
