@@ -9,7 +9,7 @@ from tests.crossings.model import Finding
 from tests.schedule import repeat
 
 REPEATS = (100010, 300035, 400100, 400101, 400104, 400111, 400170, 500026, 500017, 500020, 500021)
-REPEATS += (600200, 700002, 700100)
+REPEATS += (600200, 700002, 700024, 700100)
 SQLITE = (6, 118, 319, 884, 12260, 13864, 300013, 400110, 500037, 600101, 700020, *map(repeat, REPEATS))
 POSTGRES = (repeat(118), repeat(200000), 300033, repeat(600400), repeat(700020))
 
