@@ -65,7 +65,7 @@ class ReadMethods(Base):
             state: only jobs in this state.
             limit: read only this many rows, in one request. The next job to run then comes first.
             recent: search only the latest 20,000 rows or so, in one request. This takes a bounded time, however large the store is.
-            queue, handler, tenant: only jobs with these values.
+            queue, handler, tenant, order_key: only jobs with these values.
             job: only this job, by id, unique prefix of the id, name or key.
             arg: only jobs with these arguments, by name. They are compared as text, so "7" finds the number 7, too.
             since, until: only jobs that were submitted in this period.
@@ -115,6 +115,7 @@ class ReadMethods(Base):
                 older history, `searched_since` of the iterator is the earliest time that it covered.
             error: only runs with this text in their reason or errors. Case does not matter.
             backfilled: True selects only the runs of backfills, and False only the others.
+            awaits: only runs that wait for this signal, or were waiting for it when they ended.
             cause: only dead runs with this cause, as `rota dead --causes` prints it.
             since, until: only runs that a scheduler claimed in this period, or for ended runs, that ended in it.
         """

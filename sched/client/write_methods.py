@@ -448,7 +448,8 @@ class WriteMethods(Base):
             dry_run: change nothing, and return what would be done.
             progress: a function that is called after each batch, with the result of the batch and the total number of dead runs
                 to read. If it raises an exception, the redrive stops.
-            queue, handler, tenant: only runs with these values.
+            queue, handler, tenant, order_key: only runs with these values.
+            backfilled, awaits: as for `runs`.
             job, arg: only runs of this job, or with these arguments, as for `jobs`.
             error: only runs with this text in their reason or errors.
             cause: only runs with this cause, as `rota dead --causes` prints it.

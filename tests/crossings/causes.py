@@ -73,8 +73,6 @@ class RunsWaitForACause(Promise):
             reasons.remove(each)
             named = [member for member in _below(run.job) if each.text.startswith(f"It needs job {short(member.id)}")]
             expect(named, f"explain says of {run}, which does not wait for this member: {each}")
-            if each.code == "order_blocked" and self.model.ahead(run.job) and self.model.ahead(named[0]):
-                continue  # Rota names the first job of the waiter's line here, and not that of the member's
             true = each.code not in CAUSES or self._causes(named[0].run()) & CAUSES[each.code] or named[0].waits
             expect(true or named[0].run().state == "running", f"explain says of {run}: {each}, but that is not true")
         self._check_place(run.job, reasons)

@@ -82,6 +82,8 @@ def _wait(world: World, attempt: Open, part: Wait) -> None:
             wait.value, signal.taken = (signal.name, signal.value), True
         elif wait.until <= now:
             wait.value = LATE
+        if wait.value is not Suspend:
+            flow.renewed, run.losses, run.job.expires = True, 0, None
     got = _call(attempt.ctx, part)
     world.say(f"  wait {part.name} of {run} gives {got}")
     expect(got == wait.value, f"wait {part.name} of {run} ends at {wait.until}, and has to give {wait.value}")
@@ -178,7 +180,8 @@ def redrive_from_step(world: World, dice: Dice) -> None:
     first = dice.randrange(len(names))
     revive(world, run, from_step=names[first])
     for name in names[first:]:
-        del flow(run).steps[name]
+        value = flow(run).steps.pop(name).value
+        flow(run).signals[:] = [each for each in flow(run).signals if (each.name, each.value) != value]
 
 
 @step(1, since=TRIP)

@@ -96,7 +96,7 @@ def _clear_the_way(world: World, apps: list[str]) -> None:
         steps_of_operators.end_pause(world, scope)
     for run in model.runs("dead"):
         if run.job.blocks or any(job.alive and run.job in job.needs for job in model.jobs.values()):
-            stays_out = run.job.key or run.job.doubtful or model.redrive_closes_cycle(run.job)
+            stays_out = run.job.key or run.job.doubtful
             stays_out = stays_out or (run.job.blocks and run.job.replaced)
             (batches.discard if stays_out else steps_of_operators.revive)(world, run)
 

@@ -299,17 +299,6 @@ class Model:
     def blockers(self) -> list[Job]:
         return [job for key in self.lines for job in self.line(key) if job.blocks]
 
-    def redrive_closes_cycle(self, job: Job) -> bool:
-        """Whether a redrive would put a job behind one that waits for it, through members and lines.
-
-        Rota accepts such a redrive, and both jobs then wait for good. The machine leaves it out.
-        """
-        found = self.line(job.order_key) if job.release_on_dead else []
-        for each in found:
-            awaited = (*(each.needs if each.waits and not each.run().ended else ()), *self.ahead(each))
-            found.extend(other for other in dict.fromkeys(awaited) if other not in found)
-        return job in found
-
     def declared(self, job: Job) -> list[Limit]:
         """The limits that the live workers declare for a job's handler. Without such a worker, the last one counts.
 

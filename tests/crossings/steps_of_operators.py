@@ -12,7 +12,7 @@ from rota import NotFound, Refused, after
 from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import PauseLimit, SetLimit, UnsetLimit, per_second
 
-from tests.crossings.dice import DEPTH, Impossible, step
+from tests.crossings.dice import DEPTH, step
 from tests.crossings.model import NEVER, expect
 
 if TYPE_CHECKING:
@@ -131,26 +131,34 @@ def redrive_kept_out(world: World, dice: Dice) -> None:
     revive_kept_out(world, dice.one(run for run in world.model.runs("dead") if run.job.kept_out))
 
 
+def _line_up_again(world: World, job: Job) -> None:
+    """A redriven job goes to the end of its line. If others need it, it stops in front of the first job that waits for members."""
+    model = world.model
+    model.line_up(job)
+    line = model.lines[job.order_key]
+    waiters = (each for each in model.ahead(job) if each.needs and world.client.get(each.id).needs)
+    if model.waiters(job) and (first := next(waiters, None)):
+        line.insert(line.index(first), line.pop())
+
+
 def revive_kept_out(world: World, run: Run, target: str | None = None) -> None:
-    if world.model.redrive_closes_cycle(run.job):
-        raise Impossible
     job, holder = run.job, world.model.holders[run.job.key]
     world.say(f"redrive {run}, whose key {holder} has")
+    in_front = job in world.model.ahead(holder)  # their order key keeps the two apart, so the holder keeps the key
     if not world.client.redrive(target or job.id):
-        expect(holder.alive, f"{job} stays dead, although {holder} has ended")
+        expect(holder.alive and not in_front, f"{job} stays dead, although {holder} has ended or is behind it")
         return
-    expect(not holder.alive, f"{job} is alive again, next to {holder}")
-    holder.kept_out, job.kept_out, job.key_at = holder.run().state == "dead", False, world.now
-    job.replaces = holder.replaces
-    world.model.holders[job.key] = job
+    expect(in_front or not holder.alive, f"{job} is alive again, next to {holder}")
+    if not in_front:
+        holder.kept_out, job.kept_out, job.key_at = holder.run().state == "dead", False, world.now
+        job.replaces = holder.replaces
+        world.model.holders[job.key] = job
     run.state, run.due, run.last, run.losses, run.refused = "pending", world.now, False, 0, []
     if job.release_on_dead:
-        world.model.line_up(job)
+        _line_up_again(world, job)
 
 
 def revive(world: World, run: Run, from_step: str | None = None, target: str | None = None) -> None:
-    if world.model.redrive_closes_cycle(run.job):
-        raise Impossible
     world.say(f"redrive {run}" + (f" from step {from_step}" if from_step else ""))
     world.client.redrive(target or run.job.id + (run.tick and f"@{run.tick}"), from_step=from_step)
     if run.job.replaced:
@@ -158,7 +166,7 @@ def revive(world: World, run: Run, from_step: str | None = None, target: str | N
     run.state, run.job.paused = "pending", run.job.paused and run.job.recurring
     run.due, run.last, run.losses, run.refused = world.now, False, 0, []
     if run.job.release_on_dead:
-        world.model.line_up(run.job)
+        _line_up_again(world, run.job)
 
 
 @step(3, since=300_000)

@@ -116,6 +116,10 @@ def submit_under_key(world: World, dice: Dice, key: str, modes: tuple[str, ...])
         if other.blocks and (other.replaced or not world.client.get(other.id).dead):  # an old key may be forgotten
             other.run().state = "discarded"
         _replace_members(world, other, sure=other.submitted > world.now - HISTORY)
+        for member in world.model.blockers():
+            if member.own and (member.replaced or member.doubtful) and not world.client.get(member.id).dead:
+                member.run().state = "discarded"
+            expect(not (member.own and member.replaced and member.blocks), f"{member} is replaced, but blocks its key")
     elif other is not None:
         other.kept_out = other.run().state == "dead"
     note(world, job, ref, later)

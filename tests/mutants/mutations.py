@@ -1414,7 +1414,7 @@ MUTATIONS = (
     Mutation(
         "backfill-ignores-the-pause",
         0,
-        (Edit("sched/store/postgres/jobs/held.py", " or r.backfill is not null)", ")"),),
+        (Edit("sched/store/postgres/jobs/held.py", " or r.backfill is not null)", " and r.backfill is null)"),),
         ("tests/store/test_one_gate.py::test_the_backfill_of_a_paused_schedule_waits_for_the_resume",),
     ),
     Mutation(
@@ -1444,7 +1444,13 @@ MUTATIONS = (
     Mutation(
         "stuck-thread-gives-up-its-slot",
         0,
-        (Edit("workers/pipeline.py", "if attempt.given_up and attempt.run.limited:", "if False:"),),
+        (
+            Edit(
+                "workers/pipeline.py",
+                "if attempt.given_up and (attempt.run.limited or attempt.run.order_key):",
+                "if False:",
+            ),
+        ),
         (
             "tests/unit/test_pipeline.py::test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not_in_the_worker",
         ),
@@ -1482,7 +1488,7 @@ MUTATIONS = (
     Mutation(
         "crossing-backfill-ignores-the-pause",
         0,
-        (Edit("sched/store/sql/held.py", " or run.backfill)", ")"),),
+        (Edit("sched/store/sql/held.py", " or run.backfill)", " and not run.backfill)"),),
         (f"{CROSSINGS}[400170]",),
     ),
     Mutation(

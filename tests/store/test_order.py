@@ -210,6 +210,15 @@ def test_a_submit_that_has_waited_too_long_for_its_key_says_so(line):
 
 
 @on_every_store
+def test_the_replacement_of_a_batch_frees_the_key_of_its_dead_member(line):
+    line.submit(2, order_key=None, key="batch", needs=[Submission(event.call(1), order_key="a")])
+    line.submit(3)
+    assert (line.begin(), line.after(1, "dead")) == ([1], [])
+    line.submit(4, order_key=None, key="batch", on_conflict="replace")
+    assert line.drain() == [[3, 4]]
+
+
+@on_every_store
 def test_a_cancel_in_the_middle_lets_no_job_overtake(line):
     line.submit(1, 2, 3, 4)
     assert line.begin() == [1]

@@ -145,8 +145,8 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
     if gates := [gate for run in view.runs[:MOST] for gate in full_gates(run)]:
         running = yield store.find("run", Filter(state="running", limit=SEARCHED))
         reasons += islice(stuck_before(gates, running.rows), MOST)
-    reasons += yield from _of_members(store, view, status)
     reasons = yield from _with_first_job(store, view, status, reasons)
+    reasons += yield from _of_members(store, view, status)
     for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
         member = yield from _judged(store, (yield store.show(job_id, None, 1)))
         reasons = [with_dead_member(each, member) for each in reasons]

@@ -103,6 +103,7 @@ def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
         done = yield from store.cancel(part, None, change)
         if not (done.job or done.runs) and (yield from store.is_there(part)):
             yield from store.note_replaced(part, replacement)
+            yield from discard_if_blocking(store, part, None, change.why)
     if store.keeps_needs:
         yield from pass_on_end(store, [known])
 

@@ -204,7 +204,7 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     }
     rows = yield Query(FIRE, params)
     if not rows:
-        raise Superseded(f"scheduler {me.member} was taken for dead: it claims nothing")
+        raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
     now, *_ = rows[0]
     rows = [(queue, *rest) for _, queue, *rest in rows if queue is not None]
     if me.any_free:
