@@ -196,10 +196,11 @@ def pause_with_members(world: World, dice: Dice) -> None:
     world.wait(timedelta(seconds=2))
     world.publish()
     world.tell("stepped")
-    world.say(f"resume {job}")
-    world.tick()
-    world.client.resume(job.id)
-    note_pause(paused=False)
+    if job.alive:  # otherwise, the attempt that has just ended has cancelled the job
+        world.say(f"resume {job}")
+        world.tick()
+        world.client.resume(job.id)
+        note_pause(paused=False)
 
 
 @step(1, since=SINCE)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import importlib
 import itertools
+import pkgutil
 import random
-import sys
 import time
 from contextlib import ExitStack, closing, contextmanager
 from types import SimpleNamespace
@@ -14,6 +15,7 @@ from unittest.mock import patch
 from rota.sched.base import ids
 from rota.sched.base.chance import CHANCE
 from rota.sched.store import open_store
+from rota.sched.store.postgres import jobs
 from rota.sched.store.postgres.jobs.lanes import START as LONG_AGO
 from rota.sched.store.sql.store import SqlStore
 from rota.workers.commits.connection_pools import Pools
@@ -52,8 +54,10 @@ class Postgres:
         self._clock.sql("grant usage on schema clock to public; grant select on clock.time to public")  # for triggers
         self.store = stack.enter_context(closing(open_store(self._clock.url)))
         virtual = SimpleNamespace(monotonic=self._seconds)
-        for name, module in list(sys.modules.items()):
-            if name.startswith("rota.sched.store.postgres.jobs.") and vars(module).get("time") is time:
+        # The store loads these modules at their first use. One that is not loaded yet would keep the real clock.
+        for found in pkgutil.walk_packages(jobs.__path__, f"{jobs.__name__}."):
+            module = importlib.import_module(found.name)
+            if vars(module).get("time") is time:
                 stack.enter_context(patch.object(module, "time", virtual))
 
     def _seconds(self) -> float:
