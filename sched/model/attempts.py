@@ -207,11 +207,11 @@ class Death(NamedTuple):
 # The errors of a run.
 
 KEPT = 20
-"""The most errors that a run keeps. Beyond that, each new error replaces the second oldest."""
+"""The most errors that a run keeps. Beyond that, each new one replaces the oldest, except for the first failure."""
 LOG = "log"
 """The key of an attempt's log in its error.
 
-Adding an error with a log drops the logs of all but the first and the previous error.
+Adding an error with a log drops all earlier logs, except for the first and the latest.
 """
 
 
@@ -234,9 +234,9 @@ def with_error(errors: str | None, error: str | None, now: str) -> str | None:
     if "interruption" in new and kept and kept[-1].get("type") == new["type"]:
         del kept[-1]
     if len(kept) >= KEPT:
-        del kept[1]
-    for each in kept[1:-1] if LOG in new else ():
-        each.pop(LOG, None)
+        del kept[0 if "interruption" in kept[0] else 1]
+    for logged in [each for each in kept if LOG in each][1:-1] if LOG in new else ():
+        del logged[LOG]
     return json.dumps([*kept, {**new, "at": now}], ensure_ascii=False)
 
 

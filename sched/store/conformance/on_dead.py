@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from rota.sched.model.attempts import KEPT, End
+from rota.sched.model.attempts import KEPT, End, entry
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import Policy
@@ -98,6 +98,21 @@ def test_three_errors_keep_their_logs_and_the_job_gets_the_last(house: House) ->
     assert report["args"]["dead"]["log"] == error["log"]
     house.run(house.store.discard(DeadFilter(keys=[begun.key]), "ann@here"))
     assert [len(house.find("history", error=text)) for text in ("KeyError", "line 0")] == [1, 0]
+
+
+def test_interruptions_take_neither_the_place_nor_the_log_of_a_failure(house: House) -> None:
+    scheduler, worker = house.join(), _declare(house, own="alert")
+    house.submit(job := house.job())
+    for n in range(2 * KEPT):
+        (begun,) = house.begin(worker, *house.claim(scheduler))
+        error = json.dumps({"attempt": n, "type": "KeyError", "message": "x", "log": [{"message": f"line {n}"}]})
+        end = End(
+            begun.key, begun.fence, "retry", "x", error=error if n % 2 else entry(n, "Snooze", "x"), redispatch=True
+        )
+        house.run(house.store.settle([end]))
+    (run,) = house.shown(job.id).runs
+    assert len(run["errors"]) == KEPT
+    assert [each["attempt"] for each in run["errors"] if "log" in each] == [1, 2 * KEPT - 3, 2 * KEPT - 1]
 
 
 def test_poison_stores_the_job_too(house: House) -> None:

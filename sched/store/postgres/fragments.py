@@ -134,17 +134,18 @@ DIED_AGAIN = f"""on conflict (job_id, scheduled_for) do update
 
 
 def with_error(errors: str, entry: str) -> str:
-    """SQL that adds `entry`, with the current time, to a run's errors. Keeps the first error and the latest, KEPT in total.
+    """SQL that adds `entry`, with the current time, to a run's errors. Keeps the first failure and the latest, KEPT in total.
 
     An interruption replaces one of the same type just before it. Three errors at most keep their logs.
     """
     stamped = f"{entry} || jsonb_build_object('at', {tick('clock_timestamp()')})"
+    shortened = f"{errors} - case when {errors} -> 0 ? 'interruption' then 0 else 1 end"
     return f"""case when {entry} is null then {errors}
     when {entry} ? 'interruption' and {errors} -> -1 ->> 'type' = {entry} ->> 'type'
       then ({errors} - -1) || jsonb_build_array({stamped})
     when {entry} ? '{LOG}' and {errors} is not null then rota.with_few_logs(
-      case when jsonb_array_length({errors}) >= {KEPT} then {errors} - 1 else {errors} end) || jsonb_build_array({stamped})
-    when jsonb_array_length({errors}) >= {KEPT} then ({errors} - 1) || jsonb_build_array({stamped})
+      case when jsonb_array_length({errors}) >= {KEPT} then {shortened} else {errors} end) || jsonb_build_array({stamped})
+    when jsonb_array_length({errors}) >= {KEPT} then ({shortened}) || jsonb_build_array({stamped})
     else coalesce({errors}, '[]') || jsonb_build_array({stamped}) end"""
 
 

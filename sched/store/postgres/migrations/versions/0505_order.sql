@@ -227,3 +227,14 @@ begin
 end $$;
 
 drop function rota.former_submit;
+
+create or replace function rota.with_few_logs(errors jsonb) returns jsonb language plpgsql immutable parallel safe as $$
+declare
+  logged constant text[] := array(
+    select (place - 1)::text from jsonb_array_elements(errors) with ordinality e(entry, place) where entry ? 'log' order by place);
+begin
+  for n in 2 .. cardinality(logged) - 1 loop
+    errors := errors #- array[logged[n], 'log'];
+  end loop;
+  return errors;
+end $$;
