@@ -1,7 +1,7 @@
 """The handler of the jobs with an order key in a chaos run.
 
 Each job writes one row into `demo_ordered`, whose serial number shows the order of the effects. The submitters write the other two
-tables (orders.py).
+tables (ordering.py).
 """
 
 import time

@@ -17,7 +17,7 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     backfills               answered backfills, which added backfilled_ticks. ticks_twice and ticks_never fail the run
     flows                   jobs with steps, a sleep and a wait (flows.py). Their waits are waits_signalled or waits_timed_out
     steps_lost, _twice      effects of their steps. They fail the run, as do results_wrong and asleep_for_good
-    ordered                 committed jobs with an order key (orders.py), of which ordered_redriven died and were redriven
+    ordered                 committed jobs with an order key (ordering.py), of which ordered_redriven died and were redriven
     ordered_rollbacks       transactions with such jobs that rolled back. ordered_refusals met a member of an older release
     out_of_order            effects that overtook an earlier commit. They fail the run, as does keys_blocked
     ordered_lost, _twice    effects of those jobs. They fail the run, as does ordered_unwanted: effects of jobs that rolled back
@@ -63,7 +63,7 @@ from batches import Batches  # noqa: E402
 from faults import Faults  # noqa: E402
 from flows import Flows  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
-from orders import SUBMITTERS, Orders  # noqa: E402
+from ordering import SUBMITTERS, Orders  # noqa: E402
 from plan import JOBS_PER_SECOND, KINDS, OF_ONE_SERVER, OF_RABBITMQ, SHORTEST, SURVIVED, USUAL, Plan, again, draw  # noqa: E402
 from progress import Progress  # noqa: E402
 from releases import Releases  # noqa: E402

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import flow_app
 import order_app
-import orders
+import ordering
 import psycopg
 import pytest
 from accounts import Accounts, Acknowledged
@@ -194,28 +194,28 @@ def test_steps_that_are_lost_doubled_or_differ_from_their_results_and_runs_that_
 @pytest.fixture
 def ordered(store, store_url):
     store.execute(";".join(order_app.TABLES))
-    return orders.Orders(store_url, lambda sql: store.execute(sql).fetchall(), 1)
+    return ordering.Orders(store_url, lambda sql: store.execute(sql).fetchall(), 1)
 
 
 def test_ordered_effects_that_are_lost_doubled_unwanted_or_early_and_blocked_keys_are_found(store, store_url, ordered):
     jobs = {token: new_job_id() for token in ("good", "lost", "twice", "late", "early", "other")}
     for token, job in jobs.items():
-        store.execute(orders.RECORD, {"key": "b" if token == "other" else "a", "token": token, "job": job})
+        store.execute(ordering.RECORD, {"key": "b" if token == "other" else "a", "token": token, "job": job})
     effects = [("a", "good"), ("b", "other"), *(("a", each) for each in ("twice", "twice", "early", "undone", "late"))]
     store.cursor().executemany("insert into demo_ordered (key, token) values (%s, %s)", effects)
     assert ordered.settled()
     with Client.open(store_url) as client:
         client.submit(Call("ordered", {}, "demo"), order_key="c")
     cases = ["lost", "twice", "undone", "early before late", "c"]
-    assert ordered.findings() == {name: [case] for name, case in zip(orders.FAILURES, cases, strict=True)}
+    assert ordered.findings() == {name: [case] for name, case in zip(ordering.FAILURES, cases, strict=True)}
     assert ordered.failed_jobs() == [jobs[token] for token in ("lost", "twice", "late", "early")]
     assert not ordered.settled()
 
 
 def test_submitters_go_on_after_an_older_member_has_made_rota_refuse_their_order_keys(store_url, ordered):
-    with Client.open(store_url) as client, ThreadPoolExecutor(orders.SUBMITTERS) as pool:
+    with Client.open(store_url) as client, ThreadPoolExecutor(ordering.SUBMITTERS) as pool:
         old = client.run(client.store.join(NewMember("worker", "old-host", 7, "0.4.0")))
-        submitters = pool.map(ordered.submit, range(orders.SUBMITTERS))
+        submitters = pool.map(ordered.submit, range(ordering.SUBMITTERS))
         try:
             assert wait_until(lambda: ordered.figures()["ordered_refusals"] > 0, BOUND, 0.05)
             assert ordered.figures()["ordered"] == 0

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import flows
-import orders
+import ordering
 import pytest
 from batches import FAILURES
 from plan import SHORTEST, USUAL
@@ -55,7 +55,7 @@ def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds, alone):
     assert figures["effects"] >= figures["submitted"] > 100
     assert figures["parts"] > 100
     assert figures["ticks"] > 10
-    assert [name for name in (*FAILURES, *flows.FAILURES, *orders.FAILURES) if figures[name]] == []
+    assert [name for name in (*FAILURES, *flows.FAILURES, *ordering.FAILURES) if figures[name]] == []
     assert figures["waits_signalled"] + figures["waits_timed_out"] == figures["flows"] > 0
     assert figures["ordered"] > 0
     assert figures["last_steps"] > 0

@@ -266,6 +266,7 @@ def test_lse_13_a_worker_that_cannot_renew_its_lease_returns_its_messages(field)
         field.env = usual
         field.until_working()
         field.until_connected()
+        field.until("the worker to join", lambda: " joined, queues " in field.log_of(cut))  # else it never consumes
         relay.hold()
         with Client.open(field.store) as client:
             client.submit_many([mends.call(key=f"new-{n}") for n in range(6)])
