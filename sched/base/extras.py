@@ -2,7 +2,7 @@
 
 If an extra is missing, the error suggests a command that installs it. Rota is not on a package index, so the name
 `rota` there may belong to a stranger. The command therefore names the packages that the extra requires, and not
-`rota[extra]`. It leaves Rota itself untouched, whether Rota came from a clone, a git URL or a wheel.
+the extra itself. It leaves Rota itself untouched, whether Rota came from a clone, a git URL or a wheel.
 """
 
 from __future__ import annotations
