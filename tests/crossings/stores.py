@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import importlib
 import itertools
 import pkgutil
@@ -86,8 +87,7 @@ def seeded_store(url: str, seed: int) -> Iterator[Sqlite | Postgres]:
         place.engine = place.store.engine("programs", 1)
         stack.callback(place.engine.dispose)
         place.pools = Pools(place.store, 1)
-        stack.callback(place.pools.write_engine.dispose)
-        stack.callback(place.pools.engine.dispose)
+        stack.callback(lambda: asyncio.run(place.pools.close()))
         with place.engine.begin() as connection:
             connection.exec_driver_sql("create table effect (job text, fence bigint)")
             connection.exec_driver_sql("create table step_effect (token bigint)")
