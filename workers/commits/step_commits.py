@@ -26,6 +26,9 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
 
+GATHER_SECONDS = 0.002
+"""A group waits for the threads of the previous group, but only while another one arrives within this time."""
+
 
 @dataclass(eq=False, slots=True)
 class _Waiting:
@@ -45,6 +48,8 @@ class StepCommits:
         self._pools, self._lock = pools, threading.Lock()
         self._line: list[_Waiting] = []
         """The waiting steps. The thread of the first one commits the group."""
+        self._expected = 0
+        """The number of steps that were waiting or being committed at the end of the last commit."""
 
     def store(self, attempt: Attempt, end: End) -> bool:
         """Commits a step with `attempt.pending`. Returns False if it was already stored. Raises the error of its writes, or Superseded."""
@@ -70,17 +75,25 @@ class StepCommits:
         if waits:
             me.turn.acquire()
         if me.outcome is None:
+            self._gather()
             group = self._group()
             outcome = commit(self._pools, [(each.attempt, each.end) for each in group], IN_GROUP)
             for each in group:
                 each.outcome = outcome
             with self._lock:
+                self._expected = len(self._line)
                 self._line = [each for each in self._line if each.outcome is None]
                 following = self._line[:1]
             for each in (*following, *group[1:]):
                 each.turn.release()
         assert me.outcome is not None
         return me.outcome
+
+    def _gather(self) -> None:
+        """Waits while threads keep arriving. Otherwise they would form two halves that take turns, with twice the commits."""
+        seen = 0
+        while seen < (seen := len(self._line)) < self._expected:
+            time.sleep(GATHER_SECONDS)
 
     def _group(self) -> list[_Waiting]:
         """Returns the next group. It has at most one step of each run, because the store reports its outcomes by run."""
