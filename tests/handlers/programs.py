@@ -89,7 +89,7 @@ class Model:
         for self.number in count(1):
             self.acted = self.renewed = self.strayed = False
             self.writes, self.follows, self.submits = [], [], None
-            lost = killed and self.number == 1
+            lost = self.lost = killed and self.number == 1
             try:
                 self.run(steps)
                 if not (self.completed or lost):
@@ -167,7 +167,8 @@ class Model:
     def wait(self, kind, n):
         self.begin_step()
         if kind != "wait" and n not in self.stored:
-            self.stored.add(n)
+            if not self.lost:  # otherwise the next try begins at once, and has to sleep again
+                self.stored.add(n)
             self.renewed = True
             raise SnoozedError
 
