@@ -1552,10 +1552,10 @@ MUTATIONS = (
         (f"{CROSSINGS}[700020]",),
     ),
     Mutation(
-        "crossing-next-job-never-gets-its-turn",
+        "order-next-job-never-gets-its-turn",
         0,
         (Edit(SQL_LINES, "yield from note_lines(set(leaving.values()))", "pass"),),
-        (f"{CROSSINGS}[700024]",),
+        ("tests/store/test_order.py",),  # in the state machine, a sweep mends the line in time
     ),
     Mutation(
         "message-in-the-former-broker-stays-valid",
