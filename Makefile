@@ -91,7 +91,7 @@ crossings: setup ## test random combinations of features on a virtual clock, wit
 
 handlers: setup ## check that randomly generated handlers commit what the documentation says, with new seeds (ROUNDS=20 SEED=)
 	@ROTA_HANDLERS_ROUNDS=$(or $(ROUNDS),20) ROTA_HANDLERS_SEED=$(or $(SEED),$$(date +%s)) \
-	  $(FOR_TESTS) -- $(VENV)/pytest -n 3 tests/handlers tests/store/test_statements.py
+	  $(FOR_TESTS) -- $(VENV)/pytest -n 3 tests/handlers tests/store/writes/test_sqlalchemy_statements.py
 
 model: python ## check a model of the protocol under every order of steps and crashes (CASES="names", see tests/model)
 	@$(PYTHON) -B tests/model/cases.py $(CASES)
@@ -111,7 +111,7 @@ test-lowest: python ## run all tests with the lowest versions that pyproject.tom
 
 test-oldest-celery: python ## run the tests of Celery's tasks with the oldest Celery that pyproject.toml allows
 	@$(SERVICES) setup --oldest-celery
-	@$(FOR_TESTS) -- .rota/oldest-celery/bin/pytest $(PARALLEL) tests/*/test_celery*.py tests/integration/test_django_project.py -k celery $(TESTS)
+	@$(FOR_TESTS) -- .rota/oldest-celery/bin/pytest $(PARALLEL) tests/*/celery_tasks/test_celery*.py tests/integration/django_projects/test_django_project.py -k celery $(TESTS)
 
 test-newest-postgres: setup ## run all tests with the newest PostgreSQL of conda-forge
 	@$(FOR_TESTS) --newest-postgres -- $(VENV)/pytest $(PARALLEL) $(TESTS)

@@ -6,14 +6,14 @@ import pytest
 from xdist.scheduler import LoadGroupScheduling
 
 FIRST = (
-    "tests/integration/test_web",
-    "tests/integration/test_pages",
+    "tests/integration/console/test_console",
+    "tests/integration/project/test_doc_pages",
     "tests/broker/test_outages",
     "tests/chaos/",
-    "tests/store/test_mariadb",
+    "tests/store/conformance/test_mariadb",
     "tests/examples/",
     "tests/field/",
-    "tests/store/test_machine",
+    "tests/store/conformance/test_state_machine",
     "tests/integration/",
     "tests/crossings/",
     "tests/fuzz/",

@@ -1,6 +1,6 @@
 """Lists the private or undocumented parts of other libraries that Rota uses, and checks at startup that they exist.
 
-The check, `tests/unit/test_private_parts.py` and docs/reference/private-parts.md are all based on PARTS.
+The check, `tests/unit/releases/test_private_parts.py` and docs/reference/private-parts.md are all based on PARTS.
 """
 
 from __future__ import annotations

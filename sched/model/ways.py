@@ -1,7 +1,7 @@
 """The ways in which a run can start, such as a claim, a retry or a redrive, and the rules that each way may skip. Pure.
 
 A rule applies to every way, unless the way lists it in `skips`. Each store's `begin` uses the table WAYS to decide
-which runs it has to check again. `tests/store/test_ways.py` tests each pair of a way and a rule, and
+which runs it has to check again. `tests/store/limits/test_start_rules_table.py` tests each pair of a way and a rule, and
 docs/reference/rules.md shows the table.
 """
 

@@ -1,4 +1,4 @@
-"""A broker with limits and policies, in which things vanish. The tests with whole members are in tests/integration/test_broker_rules.py."""
+"""A broker with limits and policies, in which things vanish. The tests with whole members are in tests/integration/outages/test_broker_rules.py."""
 
 import asyncio
 import contextlib

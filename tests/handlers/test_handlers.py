@@ -16,7 +16,7 @@ from rota.testing import Sandbox
 from tests.handlers import player
 from tests.handlers.programs import Model, draw
 from tests.integration.conftest import fleet_on
-from tests.integration.test_django_project import DJANGO, Till
+from tests.integration.django_projects.test_django_project import DJANGO, Till
 from tests.waiting import BOUND
 
 FIRST, ROUNDS = int(os.environ.get("ROTA_HANDLERS_SEED") or 0), int(os.environ.get("ROTA_HANDLERS_ROUNDS") or 1)

@@ -49,28 +49,28 @@ LINES = "sched/store/common/order.py"
 SQL_LINES = "sched/store/sql/order.py"
 POSTGRES_LINES = "sched/store/postgres/jobs/order.py"
 
-ORDER = "tests/store/test_order.py::"
-ON_SQLITE = "tests/store/test_sqlite.py::"
-CONFORMANCE = "tests/store/test_conformance.py::"
-POSTGRES = "tests/store/test_postgres.py::"
-RETENTION = "tests/store/test_retention.py::"
-AT_ONCE = "tests/store/test_turns.py::"
-MACHINE = "tests/store/test_machine.py"
-EDITS = "tests/store/test_edits.py::"
-CLAIMS = "tests/store/test_claims.py::"
-PLANS = "tests/store/test_plans.py::"
-HANDLERS = "tests/store/test_context.py::"
-WRITES = "tests/store/test_writes.py::"
-WRITE_EDGES = "tests/store/test_write_edges.py::"
-UNIT_WRITES = "tests/unit/test_pipeline_writes.py::"
-PROCESSES = "tests/integration/test_isolated.py::"
-INGEST = "tests/integration/test_ingest.py::"
-UNIT_PIPELINE = "tests/unit/test_pipeline.py::"
-UNIT_DISPATCH = "tests/unit/test_dispatch.py::"
-UNIT_BUNDLES = "tests/unit/test_bundles.py::"
-UNIT_EVENTS = "tests/unit/test_events.py::"
-UNIT_LANES = "tests/unit/test_lanes.py::"
-UNIT_HEARTBEAT = "tests/unit/test_heartbeat.py::"
+ORDER = "tests/store/order/test_order.py::"
+ON_SQLITE = "tests/store/conformance/test_sqlite.py::"
+CONFORMANCE = "tests/store/conformance/test_postgres_conformance.py::"
+POSTGRES = "tests/store/conformance/test_postgres.py::"
+RETENTION = "tests/store/schedulers/test_retention.py::"
+AT_ONCE = "tests/store/schedulers/test_overlap_races.py::"
+MACHINE = "tests/store/conformance/test_state_machine.py"
+EDITS = "tests/store/schedules/test_schedule_edits.py::"
+CLAIMS = "tests/store/schedulers/test_claims.py::"
+PLANS = "tests/store/schema/test_query_plans.py::"
+HANDLERS = "tests/store/writes/test_handler_transaction.py::"
+WRITES = "tests/store/writes/test_writes.py::"
+WRITE_EDGES = "tests/store/writes/test_write_failures.py::"
+UNIT_WRITES = "tests/unit/workers/test_pipeline_writes.py::"
+PROCESSES = "tests/integration/handlers/test_isolated.py::"
+INGEST = "tests/integration/amqp/test_ingest.py::"
+UNIT_PIPELINE = "tests/unit/workers/test_pipeline.py::"
+UNIT_DISPATCH = "tests/unit/schedulers/test_dispatch.py::"
+UNIT_BUNDLES = "tests/unit/workers/test_bundles.py::"
+UNIT_EVENTS = "tests/unit/amqp/test_events.py::"
+UNIT_LANES = "tests/unit/schedulers/test_claim_lanes.py::"
+UNIT_HEARTBEAT = "tests/unit/members/test_heartbeat.py::"
 
 
 class Edit(NamedTuple):
@@ -223,7 +223,7 @@ MUTATIONS = (
         "watermark-moved-early",
         5,
         (Edit(WATERMARK, "next(iter(self._open)) - 1 if self._open else self._highest", "self._highest"),),
-        ("tests/unit/test_watermark.py",),
+        ("tests/unit/schedulers/test_watermark.py",),
     ),
     Mutation(
         "claims-do-not-reach-the-watermark",
@@ -516,7 +516,7 @@ MUTATIONS = (
         "low-watermark-passes-open-claims",
         11,
         (Edit(DUTIES, "interval '5 min'", "interval '0 s'"),),
-        ("tests/store/test_plans.py::test_the_low_watermark_stays_below_claims_that_commit_late",),
+        ("tests/store/schema/test_query_plans.py::test_the_low_watermark_stays_below_claims_that_commit_late",),
     ),
     Mutation(
         "unanswered-begins-are-forgotten",
@@ -908,7 +908,9 @@ MUTATIONS = (
         "a-replaced-job-begins-again",
         0,
         (Edit(WORKING, "or not ({IS_STOPPED} or {IS_NOTED}))", "or not ({IS_NOTED}))"),),
-        ("tests/store/test_ways.py::test_a_replacement_that_commits_after_a_hand_back_stops_the_run",),
+        (
+            "tests/store/limits/test_start_rules_table.py::test_a_replacement_that_commits_after_a_hand_back_stops_the_run",
+        ),
     ),
     Mutation(
         "a-lost-run-keeps-its-message-under-a-limit",
@@ -1161,26 +1163,30 @@ MUTATIONS = (
         "given-up-attempt-submits",
         0,
         (Edit(CONTEXT, "self._request(self._fenced(txn), ", "self._request(txn, "),),
-        ("tests/store/test_handover.py::test_an_attempt_that_was_given_up_submits_nothing[False-postgres]",),
+        ("tests/store/writes/test_handover.py::test_an_attempt_that_was_given_up_submits_nothing[False-postgres]",),
     ),
     Mutation(
         "wait-overtakes-a-failure-after-the-block",
         12,
         (Edit(TRANSACTION, "goes_on=True", "goes_on=False"),),
-        ("tests/store/test_sealed.py::test_the_end_of_each_handler_is_pending_but_only_a_result_can_be_lost",),
+        (
+            "tests/store/writes/test_forbidden_commits.py::test_the_end_of_each_handler_is_pending_but_only_a_result_can_be_lost",
+        ),
     ),
     Mutation(
         "runs-of-a-group-share-their-session",
         12,
         (Edit(GROUP, "writes + reset", "writes"),),
-        ("tests/store/test_handover.py::test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limits",),
+        (
+            "tests/store/writes/test_handover.py::test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limits",
+        ),
     ),
     Mutation(
         "redrive-repeats-a-completed-run",
         0,
         (Edit("sched/store/common/redrive.py", "(row.revived or row.spoiled)", "row.revived"),),
         (
-            "tests/store/test_handover.py::test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats_it[sqlite]",
+            "tests/store/writes/test_handover.py::test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats_it[sqlite]",
         ),
     ),
     # Rule 13: a checkpoint's commit without an answer.
@@ -1291,19 +1297,19 @@ MUTATIONS = (
         "idle-queue-saves-turns",
         0,
         (Edit("workers/inbox/weights.py", "max(due, now)", "due"),),
-        ("tests/unit/test_weights.py::test_backlogs_share_the_turns_whatever_came_before",),
+        ("tests/unit/workers/test_weights.py::test_backlogs_share_the_turns_whatever_came_before",),
     ),
     Mutation(
         "backlog-loses-its-turns",
         0,
         (Edit(PIPELINE, "self.weighted.backlogs = backlogs", "self.weighted.backlogs = set()"),),
-        ("tests/unit/test_weights.py::test_a_queue_is_expected_while_the_broker_has_its_messages",),
+        ("tests/unit/workers/test_weights.py::test_a_queue_is_expected_while_the_broker_has_its_messages",),
     ),
     Mutation(
         "deaths-loop",
         0,
         (Edit("sched/model/request.py", "if inherited and inherited.dead:", "if False:"),),
-        ("tests/unit/test_on_dead.py::test_neither_the_job_for_a_death_nor_its_children_cause_another",),
+        ("tests/unit/failures/test_on_dead.py::test_neither_the_job_for_a_death_nor_its_children_cause_another",),
     ),
     Mutation(
         "last-worker-decides-on-dead",
@@ -1385,7 +1391,9 @@ MUTATIONS = (
         "backfill-trusts-outdated-history",
         0,
         (Edit("sched/store/common/backfill.py", ", kept_from)", ', "")'),),
-        ("tests/store/test_backfill.py::test_a_skipped_row_that_has_outlived_the_later_success_makes_no_gap",),
+        (
+            "tests/store/schedules/test_backfill.py::test_a_skipped_row_that_has_outlived_the_later_success_makes_no_gap",
+        ),
     ),
     Mutation(
         "live-ticks-overlap-a-backfill",
@@ -1403,19 +1411,23 @@ MUTATIONS = (
         "retry-after-a-cancel",
         0,
         (Edit("sched/store/postgres/jobs/changes.py", "from seen where spared union", "from seen where false union"),),
-        ("tests/store/test_one_gate.py::test_after_a_cancel_no_further_attempt_begins",),
+        ("tests/store/limits/test_rules_on_every_start.py::test_after_a_cancel_no_further_attempt_begins",),
     ),
     Mutation(
         "redrive-ignores-the-key",
         0,
         (Edit("sched/store/common/redrive.py", "if going[its_key] != key.job_id:", "if False:"),),
-        ("tests/store/test_one_gate.py::test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives",),
+        (
+            "tests/store/limits/test_rules_on_every_start.py::test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives",
+        ),
     ),
     Mutation(
         "backfill-ignores-the-pause",
         0,
         (Edit("sched/store/postgres/jobs/held.py", " or r.backfill is not null)", " and r.backfill is null)"),),
-        ("tests/store/test_one_gate.py::test_the_backfill_of_a_paused_schedule_waits_for_the_resume",),
+        (
+            "tests/store/limits/test_rules_on_every_start.py::test_the_backfill_of_a_paused_schedule_waits_for_the_resume",
+        ),
     ),
     Mutation(
         "unserved-queue-keeps-its-slots",
@@ -1427,19 +1439,25 @@ MUTATIONS = (
                 "idle = []",
             ),
         ),
-        ("tests/store/test_one_gate.py::test_a_queue_without_workers_gives_its_slots_back_until_it_has_one",),
+        (
+            "tests/store/limits/test_rules_on_every_start.py::test_a_queue_without_workers_gives_its_slots_back_until_it_has_one",
+        ),
     ),
     Mutation(
         "rate-counts-from-the-publish",
         0,
         (Edit("sched/store/common/limits/admission.py", "if each[2] <= 1 / MOMENT", "if False"),),
-        ("tests/store/test_one_gate.py::test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker",),
+        (
+            "tests/store/limits/test_rules_on_every_start.py::test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker",
+        ),
     ),
     Mutation(
         "shared-limit-ignores-weights",
         0,
         (Edit("sched/model/limits/admission.py", "line.weights = weights or {}", "line.weights = {}"),),
-        ("tests/store/test_one_gate.py::test_under_a_shared_limit_queues_get_their_turns_by_weight",),
+        (
+            "tests/store/limits/test_rules_on_every_start.py::test_under_a_shared_limit_queues_get_their_turns_by_weight",
+        ),
     ),
     Mutation(
         "stuck-thread-gives-up-its-slot",
@@ -1452,7 +1470,7 @@ MUTATIONS = (
             ),
         ),
         (
-            "tests/unit/test_pipeline.py::test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not_in_the_worker",
+            "tests/unit/workers/test_pipeline.py::test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not_in_the_worker",
         ),
     ),
     Mutation(
@@ -1555,13 +1573,13 @@ MUTATIONS = (
         "order-next-job-never-gets-its-turn",
         0,
         (Edit(SQL_LINES, "yield from note_lines(set(leaving.values()))", "pass"),),
-        ("tests/store/test_order.py",),  # in the state machine, a sweep mends the line in time
+        ("tests/store/order/test_order.py",),  # in the state machine, a sweep mends the line in time
     ),
     Mutation(
         "message-in-the-former-broker-stays-valid",
         15,
         (Edit(DUTIES, '"moved": event == "moved"', '"moved": False'),),
-        ("tests/store/test_one_broker.py",),
+        ("tests/store/schedulers/test_one_broker.py",),
     ),
     Mutation(
         "order-dead-job-loses-its-place",

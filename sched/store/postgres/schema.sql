@@ -1,5 +1,5 @@
 -- The schema of the Postgres store after all migrations, for reading. `rota migrate` does not use this file: change the schema with a
--- migration (docs/contributing/compatibility.md), and then repeat the change here. tests/store/test_schema.py compares the two.
+-- migration (docs/contributing/compatibility.md), and then repeat the change here. tests/store/schema/test_schema.py compares the two.
 --
 -- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. A column that they share has its
 -- comment only where it first appears. A job id and a `scheduled_for` identify a run.
@@ -811,7 +811,7 @@ grant execute on function rota.notify_at_commit to public;
 -- SUBMITS FROM SQL
 
 -- Submits jobs from SQL: from triggers, psql and programs in other languages (docs/guides/submitting.md). The functions run with the
--- rights of their caller. tests/store/test_sql_submit.py compares their rows with those of the Python client.
+-- rights of their caller. tests/store/submits/test_sql_submit.py compares their rows with those of the Python client.
 
 -- JSON with sorted keys and without spaces, as the client writes it.
 create function rota.canonical_json(value jsonb) returns text language plpgsql immutable strict parallel safe as $$

@@ -1,0 +1,257 @@
+"""Celery's own worker on Rota: its pools, remote control and deaths. Everything else is in tests/unit/celery_tasks/test_celery.py."""
+
+import os
+import random
+import secrets
+import signal
+import subprocess
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+import pytest
+from celery import chord
+from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
+from rota import Call, Client
+from rota.sched.client import default
+
+from tests.conftest import BOUND
+from tests.forks import PYTHON
+from tests.integration.celery_tasks import celery_app as shop
+from tests.integration.conftest import fleet_on
+
+pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+
+
+class Project:
+    def __init__(self, fleet, folder, rabbitmq):
+        self.fleet, self.celery, self.folder = fleet, shop.make(folder, rabbitmq), folder
+        (folder / "results").mkdir()
+        (folder / "notes").touch()
+        fleet.env |= {"FOLDER": str(folder), "PYTHONPATH": str(Path(__file__).parent), "ROTA_UNKNOWN_AFTER": "1s"}
+        fleet.env |= {"ROTA_APP": "celery_app:app,celery_app:native", "RABBITMQ": rabbitmq or ""}
+        fleet.db.execute("create table public.charge (n int); grant all on public.charge to public")
+
+    def start(self, command, *options, pool="prefork"):
+        """Starts `celery worker` or `rota worker`, and waits until Celery is ready."""
+        fleet = self.fleet
+        fleet.env["POOL"] = pool
+        if command == "rota":
+            worker = fleet.start("worker", *options)
+        else:
+            words = [PYTHON, "-m", "celery", "-A", "celery_app", "worker", "--without-mingle", *options]
+            with (path := fleet.logs / f"celery-{len(fleet.members)}.log").open("wb") as log:
+                worker = subprocess.Popen(words, env=fleet.env_of("worker"), stdout=log, stderr=log)
+            fleet.members.append(worker)
+            fleet._log_paths[worker.pid] = path
+        fleet.until("Celery's worker", lambda: [str(worker.pid)] in self.notes("worker_ready"))
+        return worker
+
+    def notes(self, first):
+        lines = map(str.split, (self.folder / "notes").read_text().splitlines())
+        return [words[1:] for words in lines if words[0] == first]
+
+    def ended(self, result):
+        self.fleet.until(f"the end of task {result.id}", result.ready)
+        return result.result
+
+    def hanging(self, **options):
+        result = shop.hang.apply_async(**options)
+        self.fleet.until("the task to begin", lambda: [result.id] in self.notes("began"))
+        return result
+
+    def bridges(self):
+        live = "select pid from rota.member where kind = 'worker' and state = 'live' order by id"
+        return [pid for (pid,) in self.fleet.db.execute(live)]
+
+    def outcome(self, result):
+        with Client.open(self.fleet.store) as client:
+            return self.fleet.until(
+                "the end of the run", lambda: not (view := client.get(result.id)).runs and view.state
+            )
+
+
+@contextmanager
+def project_on(store, broker, folder, monkeypatch, rabbitmq=None):
+    monkeypatch.setenv("ROTA_STORE", store)
+    monkeypatch.setattr(default, "_process", default._Process())
+    with fleet_on(store, broker, folder) as fleet:
+        made = Project(fleet, folder, rabbitmq)
+        with made.celery:
+            made.celery.finalize()
+            yield made
+        for pid in made.bridges():
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+    default.close()
+
+
+@pytest.fixture
+def project(store_url, broker_url, tmp_path, monkeypatch):
+    with project_on(store_url, broker_url, tmp_path, monkeypatch) as made:
+        made.fleet.start("scheduler")
+        yield made
+
+
+@pytest.fixture
+def rabbitmq(management, broker_url):
+    """The URL of a user who may declare Celery's queues in the test's vhost."""
+    name, rights = f"celery-{secrets.token_hex(4)}", dict.fromkeys(("configure", "write", "read"), ".*")
+    yield management.create_user(name, unquote(urlsplit(broker_url).path[1:]), **rights)
+    management.delete_user(name)
+
+
+@pytest.mark.empty_vhost
+@pytest.mark.parametrize("way", ["celery on RabbitMQ", "celery on Rota", "rota on Rota"])
+def test_a_project_sees_the_same_as_on_rabbitmq(store_url, broker_url, rabbitmq, tmp_path, monkeypatch, way):
+    on_rota = way.endswith("Rota")
+    with project_on(store_url, broker_url, tmp_path, monkeypatch, None if on_rota else rabbitmq) as project:
+        if on_rota:
+            project.fleet.start("scheduler")
+        check_queue_length_and_purge(project)
+        worker = project.start(way.split()[0])
+        check_ends(project)
+        check_remote_control(project)
+        check_events(project)
+        last = project.hanging()
+        worker.send_signal(signal.SIGTERM)
+        project.fleet.until("the signal", lambda: project.notes("worker_shutting_down"))
+        (tmp_path / last.id).touch()
+        assert (worker.wait(BOUND), last.state) == (0, "SUCCESS")
+        assert project.notes("bootstep") == project.notes("worker_shutdown") == [[str(worker.pid)]]
+        if on_rota:
+            assert (project.outcome(last), project.bridges()) == ("succeeded", [])
+
+
+def check_queue_length_and_purge(project):
+    shop.crash.delay()
+    shop.crash.delay()
+    with project.celery.connection() as connection:
+        declare = connection.default_channel.queue_declare
+        project.fleet.until("two messages", lambda: declare("celery", passive=True).message_count == 2)
+    assert project.celery.control.purge() == 2
+
+
+def check_ends(project):
+    assert [str(project.ended(shop.pid.delay()))] in project.notes("worker_process_init")
+    route = {"exchange": "", "routing_key": "celery", "priority": 0, "redelivered": False}
+    assert project.ended(shop.look.apply_async(headers={"shop": 7}, argsrepr="(...)")) == [7, "(...)", 2, route]
+    stubborn, soft = shop.stubborn.delay(), shop.soft.delay()
+    failing = {shop.hang.apply_async(time_limit=0.5): TimeLimitExceeded, shop.crash.delay(): WorkerLostError}
+    for result, error in {**failing, project.celery.send_task("shop.gone"): NotRegistered}.items():
+        assert isinstance(project.ended(result), error)
+    assert (project.ended(soft), project.ended(stubborn)) == ("cleaned up", None)
+    assert project.notes("stubborn") == [["0", "False"], ["0", "True"], ["0", "True"], ["1", "False"]]
+
+
+def check_remote_control(project):
+    control, running = project.celery.control, project.hanging()
+    inspect = control.inspect(timeout=BOUND, limit=1)
+    assert list(inspect.ping().values()) == [{"ok": "pong"}]
+    assert running.id in [task["id"] for tasks in inspect.active().values() for task in tasks]
+    running.revoke(terminate=True)
+    project.ended(running)
+    assert running.state == "REVOKED"
+    elsewhere = shop.pid.apply_async(queue="added")
+    control.add_consumer("added", reply=True, timeout=BOUND, limit=1)
+    assert isinstance(project.ended(elsewhere), int)
+    assert isinstance(project.ended(shop.pid.apply_async(queue="everyone")), int)
+
+
+def check_events(project):
+    seen, sent = [], []
+    with project.celery.connection() as connection:
+        receiver = project.celery.events.Receiver(connection, handlers={"*": seen.append})
+        receiver.on_consume_ready = lambda *_, **__: sent.append(shop.pid.delay())
+        for _ in receiver.itercapture(timeout=BOUND, wakeup=False):
+            if len(own := [event["type"] for event in seen if event.get("uuid") == sent[0].id]) == 3:
+                break
+    assert own == ["task-received", "task-started", "task-succeeded"]
+
+
+def test_rota_worker_serves_handlers_too_and_stops_at_its_drain_timeout(project):
+    worker = project.start("rota", "--drain-timeout", "4s")
+    with Client.open(project.fleet.store) as client:
+        assert client.wait(client.submit(Call("greet", {}, "native")), timeout=BOUND) == "hello"
+        cancelled, stopped = project.hanging(), project.hanging()
+        client.cancel(cancelled.id, running=True)
+    project.ended(cancelled)
+    assert (cancelled.state, project.outcome(cancelled)) == ("REVOKED", "cancelled")
+    worker.send_signal(signal.SIGTERM)
+    assert worker.wait(BOUND) == 0
+    threads = project.start("rota", pool="threads")
+    assert "its worker was stopped" in str(project.ended(stopped))
+    assert project.notes("began").count([stopped.id]) == 1
+    assert project.notes("on_failure") == [[stopped.id, "WorkerLostError"]]
+    assert project.ended(shop.pid.delay()) == threads.pid
+
+
+def test_only_a_task_that_has_started_dies_with_its_worker(project):
+    fleet, worker = project.fleet, project.start("celery", "--concurrency", "1")
+    assert project.ended((shop.pay.s() | shop.total.s()).delay()) == 7
+    assert fleet.value("select count(*) from public.charge") == 1
+
+    outliving = project.hanging()
+    os.kill(bridge := project.bridges()[0], signal.SIGKILL)
+    fleet.db.execute("update rota.member set lease_s = 3600 where pid = %s", [bridge])
+    backdate, fleet._backdate = fleet._backdate, lambda _: None
+    fleet.until("another bridge", lambda: len(project.bridges()) == 2)
+    (project.folder / outliving.id).touch()
+    assert project.outcome(outliving) == "succeeded"
+    fleet._backdate = backdate
+
+    started, waiting = project.hanging(), [shop.pid.delay() for _ in range(3)]
+    fleet.until("the note", lambda: fleet.value("select count(*) from rota.run_start join rota.run using (job_id)"))
+    worker.kill()
+    project.start("celery")
+    assert isinstance(project.ended(started), WorkerLostError)
+    assert [type(project.ended(each)) for each in waiting] == [int] * 3
+    assert (project.outcome(started), project.notes("began").count([started.id])) == ("dead", 1)
+
+
+def test_with_each_kind_of_process_killed_under_load_each_write_takes_effect_once_and_a_chord_ends_once(project):
+    fleet, dice = project.fleet, random.Random(os.environ.get("SEED", "1"))
+    worker, result = project.start("celery"), chord([shop.part.s(n) for n in range(80)])(shop.total.s())
+    for victim in dice.sample(["pool", "bridge", "worker"], 3):
+        done = len(project.notes("part")) + dice.randint(3, 20)
+        fleet.until("some parts", lambda done=done: len(project.notes("part")) >= done)
+        pids = {"pool": int(project.notes("part")[-1][1]), "bridge": project.bridges()[-1], "worker": worker.pid}
+        os.kill(pids[victim], signal.SIGKILL)
+        worker = project.start("celery") if victim == "worker" else worker
+    assert project.ended(result) == sum(range(80))
+    live = "select count(*) from rota.run where handler <> 'celery-find-cancels'"
+    fleet.until("all runs to end", lambda: not fleet.value(live))
+    assert fleet.value("select count(*) from rota.history where handler = 'shop-total'") == 1
+    assert fleet.value("select array_agg(n order by n) from public.charge") == list(range(80))
+
+
+def test_on_postgres_alone_a_worker_misses_its_scheduler_and_then_ends_a_chord(store_url, tmp_path, monkeypatch):
+    with project_on(store_url, "store", tmp_path, monkeypatch) as project:
+        worker = project.start("celery", pool="solo")
+        project.fleet.until("the warning", lambda: "start `rota scheduler`" in project.fleet.log_of(worker))
+        project.fleet.start("scheduler")
+        assert project.ended(chord([shop.part.s(n) for n in range(4)])(shop.total.s())) == 6
+
+
+def test_rota_dev_runs_tasks_and_takes_commands(store_url, tmp_path, monkeypatch):
+    with project_on(store_url, "", tmp_path, monkeypatch) as project:
+        monkeypatch.setenv("ROTA_STORE", sqlite := f"sqlite:///{tmp_path}/dev.db")
+        project.fleet.env |= {"ROTA_STORE": sqlite, "ROTA_WEB": "127.0.0.1:0"}
+        dev = project.fleet.start("dev", "celery_app:app")
+        project.fleet.until("the start", lambda: "Ctrl+C stops it" in project.fleet.log_of(dev))
+        assert isinstance(project.ended(shop.pid.delay()), int)
+        assert len(project.celery.control.ping(timeout=BOUND, limit=1)) == 1
+        project.fleet.until("its line", lambda: "shop.pid()  succeeded" in project.fleet.log_of(dev))
+        dev.send_signal(signal.SIGINT)
+        assert dev.wait(BOUND) == 0
+
+
+def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(project):
+    project.start("celery")
+    late, crashed = shop.hang.apply_async(time_limit=2), shop.crash.delay()
+    assert [project.outcome(each) for each in (late, crashed)] == ["dead"] * 2
+    with Client.open(project.fleet.store) as client:
+        timeout, kill = (client.get(each.id).dead[0]["errors"][-1] for each in (late, crashed))
+    assert [line["message"] for line in timeout["log"]] == [f"task {late.id} waits"]
+    assert timeout["traceback"].splitlines()[1].endswith("in hang")
+    assert [line["message"] for line in kill["log"]] == ["about to crash"]

@@ -1,0 +1,274 @@
+"""Upgrades (docs/guides/upgrading.md): from 0.3.0 with a stop, from the previous release without, and to a simulated next one."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import psycopg
+import pytest
+from app import app
+from rota import Client, Refused, __version__
+from rota.sched.store.postgres import versions as schema
+
+from tests import forks, previous, trust
+from tests.conftest import BOUND, ROOT, create_roles, grant_rights
+from tests.integration.conftest import ROTA, fleet_on
+from tests.integration.releases import moved_facts
+from tests.waiting import until
+
+pytestmark = pytest.mark.empty_vhost
+
+HANDLERS = {"effect": {}, "aeffect": {}, "flaky_effect": {"times": 1}}
+SUCCEEDED = """
+select count(*) from rota.history h join rota.member m on m.id = h.owner where m.pid = %s and h.outcome = 'succeeded'
+"""
+LIVE_VERSIONS = "select array_agg(version order by version) from rota.member where state = 'live'"
+TABLES = """
+select array_agg(oid::regclass::text) from pg_class
+where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not relispartition
+"""
+
+
+@pytest.fixture(scope="module")
+def previous_release(tmp_path_factory):
+    """The folder of the previous release."""
+    return install(previous.newest(), tmp_path_factory.mktemp("previous"))
+
+
+@pytest.fixture(scope="module")
+def old_release(tmp_path_factory):
+    """The folder of the last release from which an upgrade needs a stop."""
+    return install("0.3.0", tmp_path_factory.mktemp("old"))
+
+
+def install(version, folder):
+    try:
+        previous.unpack(folder, version)
+    except LookupError as error:
+        pytest.skip(str(error))
+    previous.install(folder)
+    forks.add(folder / ".venv" / "bin")
+    return folder
+
+
+@pytest.fixture
+def previous_fleet(previous_release, services, empty_store_url, broker_url, tmp_path):
+    with fleet_of(previous_release, services, empty_store_url, broker_url, tmp_path) as fleet:
+        yield fleet
+
+
+@pytest.fixture
+def old_fleet(old_release, services, empty_store_url, broker_url, tmp_path):
+    with fleet_of(old_release, services, empty_store_url, broker_url, tmp_path) as fleet:
+        yield fleet
+
+
+@contextmanager
+def fleet_of(release, services, store, broker, logs):
+    """A fleet without members, with the program and the schema of a release."""
+    program = (str(release / ".venv" / "bin" / "rota"),)
+    create_roles(store, services.store)
+    migrate(program, store)
+    with fleet_on(store, broker, logs) as fleet:
+        fleet.program = program
+        fleet.env["PYTHONPATH"] = str(next((release / "compose").rglob("app.py")).parent)
+        assert fleet.value(schema.VERSION) == max(migrations(release))[:4]
+        yield fleet
+
+
+def migrate(program, store):
+    """Migrates as the owner, and runs the grants again. Returns the version of the schema."""
+    done = forks.run([*program, "migrate", "--json", "--store", trust.as_role("owner", store)])
+    assert done.returncode == 0, done.stderr
+    grant_rights(store)
+    return json.loads(done.stdout)["version"]
+
+
+def migrations(checkout):
+    folder = checkout / "sched" / "store" / "postgres" / "migrations" / "versions"
+    return {path.name: path.read_bytes() for path in folder.glob("[0-9]*")}
+
+
+@contextmanager
+def traffic(fleet):
+    """Submits jobs during the block, and then checks that each has had one effect."""
+    keys, stop = [], threading.Event()
+
+    def submit():
+        with psycopg.connect(fleet.store, autocommit=True) as db:
+            while not stop.wait(0.2):
+                for name, args in HANDLERS.items():
+                    keys.append(f"{name} {len(keys)}")
+                    db.execute("select rota.submit(%s, %s::jsonb)", [name, json.dumps({"key": keys[-1], **args})])
+
+    with ThreadPoolExecutor() as pool:
+        submitting = pool.submit(submit)
+        try:
+            yield
+        finally:
+            stop.set()
+            submitting.result()
+    left = "select exists (select from rota.job where schedule is null) or exists (select from rota.run where handler <> 'noop')"
+    fleet.until("the last job", lambda: not fleet.value(left))
+    assert sorted(fleet.value("select array_agg(key) from demo_effect")) == sorted(keys)
+    assert fleet.value("select count(*) from rota.member") == len(fleet.members), fleet.tail()  # none joined again
+
+
+def until_busy(fleet, *workers, runs=6):
+    """Waits until each worker has completed some more runs."""
+    goals = {worker.pid: fleet.value(SUCCEEDED, worker.pid) + runs for worker in workers}
+    fleet.until("runs on each worker", lambda: all(fleet.value(SUCCEEDED, pid) >= goal for pid, goal in goals.items()))
+
+
+def start(fleet, kinds=("scheduler", "worker")):
+    """Starts a member of each kind, and waits until they have joined."""
+    members = [fleet.start(kind) for kind in kinds]
+    fleet.until("the members", lambda: fleet.value("select count(*) from rota.member") >= len(fleet.members))
+    return members
+
+
+def stop(member):
+    member.terminate()
+    assert member.wait(BOUND) == 0
+
+
+def test_released_migrations_are_unchanged_and_members_of_the_previous_release_accept_the_later_ones(previous_release):
+    old, new = migrations(previous_release), migrations(ROOT)
+    assert [name for name in old if new.get(name) != old[name]] == []
+    assert {schema.series(name) for name in new.keys() - old.keys()} <= {schema.series(max(old)) + 1}
+    assert max(old)[:4] >= schema.STOP
+
+
+def test_migrations_before_the_stop_are_unchanged_and_members_of_that_release_refuse_the_later_ones(old_release):
+    old, new = migrations(old_release), migrations(ROOT)
+    assert [name for name in old if new.get(name) != old[name]] == []
+    assert min(schema.series(name) for name in new.keys() - old.keys()) == schema.series(max(old)) + 2
+
+
+def test_each_job_has_one_effect_while_members_of_the_previous_release_are_replaced_one_by_one(previous_fleet):
+    """In this order, each scheduler serves workers of both releases, alone and next to the other scheduler."""
+    fleet = previous_fleet
+    old_scheduler, first_worker, last_worker = start(fleet, ("scheduler", "worker", "worker"))
+    (old_version,) = set(fleet.value(LIVE_VERSIONS))
+    assert old_version != __version__
+    fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
+    with traffic(fleet):
+        until_busy(fleet, first_worker, last_worker)
+        fleet.program = (ROTA,)
+        assert migrate(fleet.program, fleet.store) == schema.LATEST
+        workers = [first_worker, last_worker]
+        for kind, old in (("worker", first_worker), ("scheduler", old_scheduler), ("worker", last_worker)):
+            (new,) = start(fleet, [kind])
+            until_busy(fleet, *workers, runs=3)
+            stop(old)
+            workers = [new if worker is old else worker for worker in workers]
+            until_busy(fleet, *workers)
+    assert fleet.value(LIVE_VERSIONS) == [__version__] * 3
+    assert [member for member in fleet.members if "rejected a statement" in fleet.log_of(member)] == []
+
+
+def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(old_fleet):
+    fleet, old_program = old_fleet, old_fleet.program
+    members = _, old_worker = start(fleet)
+    fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
+    with traffic(fleet):
+        until_busy(fleet, old_worker, runs=20)
+        refused = forks.run([ROTA, "migrate", "--store", trust.as_role("owner", fleet.store)])
+        assert refused.returncode
+        assert all(f":{member.pid} " in refused.stderr for member in members)
+        for member in members:
+            stop(member)
+        fleet.program = (ROTA,)
+        assert migrate(fleet.program, fleet.store) == schema.LATEST
+        until_busy(fleet, start(fleet)[1])
+
+        fleet.program = old_program
+        assert "old client" in fleet.rota("submit", "echo", "--args", '{"value": "old client"}', "--wait", f"{BOUND}")
+        for kind in ("scheduler", "worker"):
+            late = fleet.start(kind)
+            assert late.wait(BOUND) == 3
+            fleet.members.remove(late)
+
+
+@pytest.mark.parametrize("kind", ["postgres", "sqlite", "mariadb"])
+def test_each_fact_moves_to_its_own_place_and_old_programs_can_store_none_in_the_former_one(
+    old_release, kind, request, tmp_path
+):
+    fixture = {"postgres": "empty_store_url", "mariadb": "mariadb_url"}.get(kind)
+    url = request.getfixturevalue(fixture) if fixture else f"sqlite:///{tmp_path}/jobs.db"
+
+    def old(step):
+        done = forks.run([str(old_release / ".venv" / "bin" / "python"), moved_facts.__file__, step, url])
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)
+
+    ids = old("fill")
+    with Client.open(url) as client:
+        with pytest.raises(Refused, match=r"these members are live: scheduler .* worker "):
+            client.store.migrate()
+        old("leave")
+        client.store.migrate()
+        before = moved_facts.everything(client)
+        assert old("refused") == []
+        assert moved_facts.everything(client) == before
+        assert client.get(old("submit")).state == "scheduled"
+        waiter, paused = old("submit_with_needs"), old("pause_successor")
+        assert (waiter and client.get(waiter).needs["members"], paused) == (
+            (1, True) if kind == "postgres" else (None, None)
+        )
+        moved_facts.check(client, ids, until)
+        assert (old("redrive_all"), [run["args"] for run in client.dead()]) == (None, [{"tag": "third"}])
+
+
+SUBMIT_BATCH = f"""
+import sys
+from rota import Call, Client, after
+with Client.open(sys.argv[1]) as client:
+    echo = Call("echo", {{"value": "done"}}, {app.name!r})
+    slow = client.submit(echo, after("1h"))
+    print(slow.id, client.submit(echo, needs=[echo, slow], retry={{"attempts": 2}}).id)
+"""
+
+
+def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(old_release, old_fleet):
+    fleet = old_fleet
+    members = start(fleet)
+    slow, last = subprocess.check_output(
+        [old_release / ".venv/bin/python", "-P", "-c", SUBMIT_BATCH, fleet.store], text=True
+    ).split()
+    with Client.open(fleet.store) as client:
+        fleet.until("a member", lambda: fleet.value("select count(outcome) from rota.need") == 1)
+        for member in members:
+            stop(member)
+        fleet.program = (ROTA,)
+        migrate(fleet.program, fleet.store)
+        start(fleet)
+        assert client.get(last).history == []
+        fleet.rota("update", slow, "--in", "0s")
+        assert client.wait(last, BOUND) == "done"
+
+
+def test_members_keep_working_while_every_table_gets_a_column(fleet):
+    """A prepared statement fails if a new column changes its result, as with `select *`."""
+    _, worker = fleet.members
+    fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
+    with traffic(fleet):
+        until_busy(fleet, worker, runs=40)  # the driver prepares a statement after its fifth use
+        for table in fleet.value(TABLES):
+            fleet.db.execute(f"alter table {table} add column added_later integer")
+        until_busy(fleet, worker, runs=20)
+    assert [member for member in fleet.members if "rejected a statement" in fleet.log_of(member)] == []
+
+
+@pytest.mark.parametrize(("version", "remedy"), [("0007", "run `rota migrate`"), ("9999", "upgrade Rota on this host")])
+def test_members_refuse_a_schema_that_they_cannot_use(store_url, broker_url, tmp_path, version, remedy):
+    with fleet_on(store_url, broker_url, tmp_path) as fleet:
+        fleet.db.execute("update rota.migration set version_num = %s", [version])
+        for member in (fleet.start("scheduler"), fleet.start("worker")):
+            assert member.wait(BOUND) == 3
+            assert remedy in fleet.log_of(member)
+        assert fleet.value("select count(*) from rota.handler") == 0

@@ -1,0 +1,312 @@
+"""On a store with few connections, Rota holds few, a run waits for one, and `rota doctor` names the cause."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+import uuid
+from contextlib import ExitStack, closing
+from functools import partial
+from types import SimpleNamespace
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from rota import AsyncClient, Client
+from rota.cli.commands.doctor import examine
+from rota.sched import watchdog
+from rota.sched.base.errors import Unreachable
+from rota.sched.handlers.context import CURRENT
+from rota.sched.member.settings import Settings
+from rota.sched.model.policy import Policy
+from rota.sched.store import member_links, open_store
+from rota.sched.store.member_links import MemberLinks
+from rota.sched.store.postgres.connections import session
+from rota.sched.store.transaction import Query, transaction
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits import connection_pools, group_commit
+
+from tests.sql_servers import engine_of
+from tests.store.connections.test_silent_connections import FORMS, in_block
+from tests.store.stores import MARIADB, POSTGRES, on, on_servers
+from tests.store.writes.test_writes import INSERT, Worker, send
+from tests.waiting import until, until_async
+
+pytestmark = pytest.mark.slow
+
+LIMIT = 2
+OPEN = "select application_name from pg_stat_activity where datname = current_database() and application_name ~ '^rota {}' order by 1"
+
+
+@pytest.fixture
+def few(place):
+    """The URL of a user who may have LIMIT connections."""
+    name, url = f"few_{uuid.uuid4().hex[:8]}", sa.make_url(place.url)
+    if place.store.dialect == "postgresql":
+        rights = "in role pg_read_all_data, pg_write_all_data"
+        place.sql(f"create role {name} login password 'secret' connection limit {LIMIT} {rights}")
+        place.sql(f"grant execute on all functions in schema rota to {name}")
+        place.sql(f"alter role {name} set search_path = rota, public")  # the administrator's tables are in the first
+        drop = f"drop owned by {name}; drop role {name}"
+    else:
+        for host in ("%", "localhost"):
+            place.sql(f"create user '{name}'@'{host}' identified by 'secret' with max_user_connections {LIMIT}")
+            place.sql(f"grant all on {url.database}.* to '{name}'@'{host}'")
+        drop = f"drop user '{name}'@'%', '{name}'@'localhost'"
+    yield url.set(username=name, password="secret").render_as_string(False)
+    place.sql(drop)
+
+
+@pytest.fixture
+def taken(few):
+    """Other programs have all connections, until the test closes this."""
+    with ExitStack() as stack:
+        for _ in range(LIMIT):
+            stack.enter_context(engine_of(few).connect())
+        yield stack
+
+
+@pytest.fixture
+def worker(place, few):
+    with closing(open_store(few)) as store:
+        yield Worker(SimpleNamespace(house=place.house, store=store))
+
+
+async def write(worker, ctx):
+    ctx.write(INSERT, {"id": 1})
+    await worker.commit([ctx])
+
+
+async def through_client(worker, ctx, kind):
+    CURRENT.set(ctx)
+    if kind is Client:
+        with Client(ctx._pools.store) as client:
+            await asyncio.to_thread(client.submit, send.call(1))
+    else:
+        async with AsyncClient(ctx._pools.store) as client:
+            await client.submit(send.call(1))
+
+
+CALLS = {
+    "client": partial(through_client, kind=Client),
+    "async client": partial(through_client, kind=AsyncClient),
+    "transaction": lambda _, ctx: in_block(ctx, "sync", "insert into charge values (1, 0)"),
+    "async transaction": lambda _, ctx: in_block(ctx, "async", "insert into charge values (1, 0)"),
+    "write": write,
+    "submit": lambda _, ctx: asyncio.to_thread(ctx.submit, send.call(1)),
+    "acheckpoint": lambda _, ctx: ctx.acheckpoint(1),
+}
+
+
+@on_servers
+@pytest.mark.parametrize("call", CALLS)
+async def test_a_run_waits_for_a_connection_and_the_process_names_the_cause(place, worker, taken, call, monkeypatch):
+    monkeypatch.setattr(group_commit, "WAIT_SECONDS", 1.0)
+    (ctx,) = worker.begin()
+    waiting = asyncio.create_task(CALLS[call](worker, ctx))
+    await until_async(lambda: "connection_limit" in watchdog.problems() or waiting.done())
+    assert not waiting.done()
+    assert "connections" in watchdog.problems()["connection_limit"]
+    taken.close()
+    await waiting
+    assert (place.charges(), worker.errors) == ([1] if "transaction" in call or call == "write" else [], {})
+
+
+@on(POSTGRES)
+@FORMS
+async def test_more_runs_than_connections_take_turns(place, worker, form):
+    worker.pools._size = 8
+    runs = worker.begin(8)
+    slow = "select pg_sleep(0.1)"
+    await asyncio.gather(
+        *(in_block(ctx, form, slow, f"insert into charge values ({n}, 0)") for n, ctx in enumerate(runs))
+    )
+    assert place.charges() == list(range(8))
+
+
+@on(POSTGRES)
+@pytest.mark.parametrize("why", ["timeout", "cancel"])
+async def test_a_run_that_cannot_wait_any_longer_spends_no_attempt(worker, taken, why):
+    (ctx,) = worker.begin()
+    attempt = ctx._attempt
+    if why == "timeout":
+        attempt.policy, attempt.began = Policy(timeout=1.0), time.monotonic()
+    attempt.cancelled = why == "cancel"
+    with pytest.raises(Unreachable, match=r"in vain, because the store is out of connections") as raised:
+        await in_block(ctx, "sync")
+    assert judge(attempt, None, raised.value, 0.0).kind == {"timeout": "snooze", "cancel": "cancelled"}[why]
+
+
+@on(POSTGRES)
+async def test_a_blocking_call_does_not_wait_in_the_event_loop(worker, taken):
+    (ctx,) = worker.begin()
+    with pytest.raises(Unreachable, match=r"^the store is out of connections"):
+        ctx.checkpoint(1)
+
+
+@on(POSTGRES)
+@FORMS
+async def test_idle_connections_close_while_another_transaction_stays_open(place, form, monkeypatch):
+    worker = Worker(place)
+    long, short = worker.begin(2)
+    with place.engine.begin() as gate:
+        gate.exec_driver_sql("select pg_advisory_xact_lock(1)")
+        block = asyncio.create_task(in_block(long, form, "select pg_advisory_xact_lock(1)"))
+        await until_async(
+            lambda: place.sql(
+                "select 1 from pg_locks where not granted and database = (select oid from pg_database where datname = current_database())"
+            )
+        )
+        await short.acheckpoint(1)
+        await in_block(short, form)
+        await worker.pools.close_idle()
+        assert len(place.sql(OPEN.format("handlers"))) == 3
+        monkeypatch.setattr(connection_pools, "IDLE_SECONDS", 0.0)
+        await worker.pools.close_idle()
+        await until_async(lambda: len(place.sql(OPEN.format("handlers"))) == 1)
+    await block
+    await until_async(lambda: not place.sql(OPEN.format("handlers")))
+
+
+# The parts of a member.
+
+
+@transaction()
+def own_name(first="select 1"):
+    yield Query(first)
+    ((name,),) = yield Query("select current_setting('application_name')")
+    return name
+
+
+@on(POSTGRES)
+async def test_a_part_has_its_own_connection_only_while_it_is_busy(place, monkeypatch):
+    monkeypatch.setattr(watchdog, "PING_SECONDS", 0.05)
+    monkeypatch.setattr(member_links, "TURN_SECONDS", 60.0)
+    links = MemberLinks(place.store, "part shared")
+    busy, calm = links.link("part busy"), links.link("part calm")
+    async with links.tended():
+        assert await asyncio.gather(busy.run(own_name()), calm.run(own_name())) == ["rota part shared"] * 2
+        monkeypatch.setattr(member_links, "BUSY_RATE", 1)
+        monkeypatch.setattr(member_links, "BUSY_SECONDS", 0.5)
+        assert await busy.run(own_name()) == "rota part busy"
+        await until_async(lambda: place.sql(OPEN.format("part")) == ["rota part shared"])
+    await until_async(lambda: not place.sql(OPEN.format("part")))
+
+
+@on(POSTGRES)
+async def test_a_part_that_waits_for_a_lock_holds_up_no_other(place):
+    links = MemberLinks(place.store, "shared")
+    async with links.tended():
+        with place.engine.begin() as gate:
+            gate.exec_driver_sql("select pg_advisory_xact_lock(1)")
+            waiting = asyncio.create_task(links.link("waiting").run(own_name("select pg_advisory_xact_lock(1)")))
+            await asyncio.sleep(0)
+            assert await links.link("other").run(own_name()) == "rota other"
+        assert await waiting == "rota shared"
+
+
+@on(POSTGRES)
+async def test_a_busy_part_keeps_sharing_if_the_server_refuses_its_connection(few, monkeypatch):
+    links = MemberLinks(open_store(few), "shared")
+    part = links.link("busy")
+    async with links.tended():
+        await part.run(own_name())
+        monkeypatch.setattr(member_links, "BUSY_RATE", 1)
+        with psycopg.connect(few):
+            assert await part.run(own_name()) == "rota shared"
+
+
+@on(POSTGRES)
+def test_the_server_frees_the_sessions_of_a_member_that_a_proxy_has_lost(place, few, monkeypatch):
+    monkeypatch.setattr(session, "FORGOTTEN_SECONDS", 1)
+    store = open_store(few)
+    with closing(store.link("heartbeat")) as lost, closing(store.link("client")) as client:
+        assert (lost.run(own_name()), client.run(own_name())) == ("rota heartbeat", "rota client")
+        until(lambda: not place.sql(OPEN.format("heartbeat")))
+        assert (len(place.sql(OPEN.format("client"))) > 0, lost.run(own_name())) == (True, "rota heartbeat")
+
+
+@on(POSTGRES)
+async def test_explain_names_the_limit_for_a_running_run(place, worker):
+    (ctx,) = worker.begin()
+    with Client(place.store) as client:
+        assert "connection" not in client.explain(ctx.job_id)[0].text
+        (run,) = client.get(ctx.job_id).runs
+        client.run(place.store.beat(run["owner"], {"causes": {"connection_limit": "too many connections"}}))
+        assert "may be waiting for a connection" in client.explain(ctx.job_id)[0].text
+
+
+# rota doctor.
+
+
+def doctor(url, broker=""):
+    return {check.name: check for check in examine(Settings(store=url, broker=broker))}
+
+
+def failures(checks):
+    return [name for name, check in checks.items() if check.state == "failed"]
+
+
+@on_servers
+def test_doctor_says_that_the_store_is_out_of_connections(place, few, taken):
+    checks = doctor(few, "store" if place.store.dialect == "postgresql" else "")
+    assert failures(checks) == ["store"]
+    assert checks["store"].text.startswith("the store is out of connections: ")
+
+
+@on(POSTGRES)
+def test_doctor_compares_the_need_of_the_members_with_the_limit(place, few):
+    member = place.house.join("worker")
+    place.house.run(place.store.beat(member, {"connections": 23}))
+    place.house.close()
+    check = until(lambda: (found := doctor(few)["connections"]).figures["used"] == 0 and found)
+    assert (check.state, check.figures) == ("warning", {"limit": LIMIT, "used": 0, "rota": 0, "need": 23})
+    assert "1 live member needs up to 23" in check.text
+    assert "raise the connection limit of role few_" in check.remedy
+
+
+@on(POSTGRES)
+def test_doctor_sees_the_limit_of_the_workers_role_from_another_one(place, few):
+    with closing(open_store(few).link("shared")) as worker, closing(place.store.link("shared")) as scheduler:
+        worker.run(own_name())
+        scheduler.run(own_name())
+        assert doctor(place.url)["connections"].text.startswith("the connection limit of role few_")
+
+
+@on(POSTGRES)
+def test_doctor_names_a_read_only_database_in_place_of_the_missing_members(place):
+    database = sa.make_url(place.url).database
+    place.house.sql(f"alter database {database} set default_transaction_read_only = on")
+    checks = doctor(place.url, "store")
+    assert failures(checks) == ["store"]
+    assert "is read-only" in checks["store"].text
+    place.house.sql(checks["store"].remedy.split("`")[1])
+    assert doctor(place.url)["store"].state == "ok"
+
+
+@on(POSTGRES)
+def test_doctor_only_warns_if_its_own_role_is_read_only_and_members_work(place, few):
+    place.sql(f"alter role {sa.make_url(few).username} set default_transaction_read_only = on")
+    assert doctor(few)["store"].state == "failed"
+    place.house.join("worker")
+    assert doctor(few)["store"].state == "warning"
+
+
+def test_doctor_names_a_standby(make_postgres):
+    server = make_postgres()
+    open_store(server.url).migrate()
+    server.stop()
+    (server.data / "standby.signal").touch()
+    server.start()
+    login, _, place = server.url.rpartition("@")
+    for url in (server.url, f"{login}@127.0.0.1:1,{place}"):
+        checks = doctor(url, "store")
+        assert failures(checks) == ["store"]
+        assert "is a standby" in checks["store"].text
+
+
+@on(MARIADB)
+def test_doctor_names_a_read_only_mariadb(place):
+    checks = doctor(f"{place.url}?init_command=set session transaction read only")
+    assert failures(checks) == ["store"]
+    assert "is read-only" in checks["store"].text

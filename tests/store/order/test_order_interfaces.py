@@ -1,0 +1,86 @@
+"""Order keys in the commands, in files and on the screens."""
+
+import html
+import shlex
+from contextlib import closing, nullcontext
+
+import pytest
+from rota import after
+from rota.cli import common
+from rota.cli.web.metrics import exposition
+from rota.sched.base.ids import short
+from rota.sched.model.names import HandlerRow
+
+from tests.store.monitoring.test_filters_in_interfaces import COMMANDS, rota
+from tests.store.monitoring.test_screens import page, text
+from tests.store.order.test_order import Line, event
+from tests.store.stores import POSTGRES, on
+
+pytestmark = on(POSTGRES, "sqlite")
+
+KEY = '-<b>Łódź\'s "7" \\ &'
+
+
+@pytest.fixture
+def line(place, monkeypatch):
+    line = Line(place)
+    schema = {"type": "object", "properties": {"n": {"type": "integer"}}, "additionalProperties": False}
+    queue = event.call(0).queue
+    place.house.run(place.store.announce([HandlerRow("event", "accounts", queue, schema)], [queue]))
+    monkeypatch.setattr(common, "client", lambda _: nullcontext(line.client))
+    with closing(line.client):
+        yield line
+
+
+@pytest.fixture
+def blocked(line):
+    line.submit(1, 2, 3, order_key=KEY)
+    assert (line.begin(), line.after(1, "dead", reason="no such account")) == ([1], [])
+    return line
+
+
+def test_the_command_and_a_file_submit_in_order(line, tmp_path):
+    rota("submit", "event", "--args", '{"n": 1}', "--order-key", "a", "--release-on-dead")
+    rows = tmp_path / "events.csv"
+    rows.write_text("n,Order key,release_on_dead\n3,,true\n2,,\n7,b,\n7,c,\n4,a,false\n")
+    for _ in range(2):
+        rota("submit", "event", "--file", str(rows), "--order-key", "a")
+    assert [job["args"]["n"] for job in rota("jobs", "--order-key", "a")] == [1, 3, 2, 4]
+    line.client.cancel(order_key="c")
+    assert (line.begin(), line.after(1, "dead"), line.after(3, "dead"), line.after(2, "dead")) == ([1, 7], [3], [2], [])
+
+
+def test_the_remedies_of_explain_work_when_pasted(blocked):
+    _, listing = rota("explain", blocked.jobs[1])
+    assert "and 2 jobs wait behind it" in listing["text"]
+    assert [job["args"]["n"] for job in rota(*shlex.split(listing["remedy"])[1:])] == [2, 3]
+    (reason,) = rota("explain", blocked.jobs[3])
+    assert f"The first is job {short(blocked.jobs[1])}" in reason["text"]
+    assert "no such account" in reason["text"]
+    rota(*shlex.split(reason["remedy"])[1:])
+    assert blocked.drain() == [[1], [2], [3]]
+
+
+def test_the_status_the_metrics_and_the_console_name_a_blocked_key(blocked, capsys):
+    with pytest.raises(SystemExit):
+        COMMANDS.main(["status"])
+    assert f"blocked {KEY}: 2 jobs wait behind dead job {short(blocked.jobs[1])}" in capsys.readouterr().out
+    metrics = exposition(blocked.client.status(), "")[0].decode()
+    assert "rota_order_keys_blocked 1.0" in metrics
+    assert [row[-4:] for row in metrics.splitlines() if row.startswith("rota_order_key_waiting{")] == [" 2.0"]
+    home = page(blocked.place.url, "/")
+    assert KEY in html.unescape(home)
+    assert "<b>Ł" not in home
+    path, query = html.unescape(home.partition('">2 jobs wait')[0].rpartition('href="')[2]).split("?")
+    assert text(page(blocked.place.url, path, query)).count("waits for its turn") == 2
+
+
+def test_no_screen_shows_the_due_time_that_stands_for_a_turn(blocked, capsys):
+    job = blocked.jobs[3]
+    for words in (["show", job], ["jobs"], ["update", job, "--in", "1h"]):
+        COMMANDS.main(words, standalone_mode=False)
+    shown = capsys.readouterr().out + text(page(blocked.place.url, "/job", f"id={job}"))
+    assert shown.count("2 ahead, 0 behind") == 2
+    assert "9999" not in shown.replace(job, "")
+    blocked.client.update(job, after(0))
+    assert blocked.begin() == []

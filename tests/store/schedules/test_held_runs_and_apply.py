@@ -1,0 +1,128 @@
+"""Changes to held runs and `rota apply`, where they meet other transactions, the command line, and stores with fewer capabilities."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+
+import pytest
+from rota import App, Client, Limit, cron, every, testing
+from rota.cli.main import app as command
+from rota.sched.base.errors import NotFound, Unreachable
+from rota.sched.client.apply import applying
+from rota.sched.model.edits import Pause, Resume
+from rota.sched.model.limits import PauseLimit, SetLimit, UnsetLimit
+from rota.sched.store.conformance.limits import _Gate
+from rota.sched.store.optional import Declarations, HeldChanges
+from typer.testing import CliRunner
+
+from tests.store.conformance.test_optional_capabilities import without
+
+
+def payroll(when):
+    app = App("pay")
+
+    @app.handler
+    def bonus() -> None: ...
+
+    app.schedule("bonus", bonus.call(), when)
+    return app
+
+
+def held_jobs(house, number, **fields):
+    gate = _Gate(house, Limit("bank", running=1000))
+    gate.change(PauseLimit("bank", None, "ops"))
+    jobs = [house.job(**fields) for _ in range(number)]
+    house.submit(*jobs)
+    house.bed.pass_time(3601)
+    assert gate.claim() == []
+    return gate, [job.id for job in jobs]
+
+
+def test_a_held_run_on_postgres_is_listed_with_a_ready_at_as_in_released_versions(house):
+    held_jobs(house, 1)
+    with Client.open(house.store.url) as client:
+        (run,) = client.runs(state="held")
+    assert run["ready_at"] is not None
+
+
+def test_a_pause_that_races_with_admission_either_wins_or_is_refused(house):
+    gate, jobs = held_jobs(house, 40)
+    gate.change(PauseLimit("bank", 0, ""))
+
+    def pause_all():
+        with closing(house.store.link("pauses")) as link:
+            for job in jobs:
+                with suppress(NotFound):
+                    yield link.run(house.store.change(job, Pause("ops"))).id
+
+    with ThreadPoolExecutor(1) as pool:
+        pausing, started = pool.submit(list, pause_all()), []
+        while not pausing.done():
+            started += house.claim(gate.scheduler, limit=1)
+    assert sorted([*pausing.result(), *(run.job_id for run in started)]) == sorted(jobs)
+    assert gate.claim() == []
+
+
+def test_a_paused_tick_stays_paused_when_its_limit_goes(house):
+    gate = _Gate(house)
+    gate.change(SetLimit("queue:mail", running=1))
+    gate.submit(0)
+    gate.begin()
+    (job,) = house.submit(house.job(when=every("1h")))
+    house.bed.pass_time(3601)
+    assert gate.claim() == []
+    house.change(job.id, Pause("ops"))
+    gate.change(UnsetLimit("queue:mail"))
+    assert gate.claim() == []
+    house.change(job.id, Resume("ops"))
+    assert [run.job_id for run in gate.claim()] == [job.id]
+
+
+@pytest.mark.parametrize("fields", [{}, {"when": every("1h", max_runs=1, overlap="skip")}], ids=["once", "last tick"])
+@pytest.mark.parametrize("option", ["--handler=send", "--tenant=acme"])
+def test_filters_pause_and_resume_held_jobs(house, option, fields):
+    _, jobs = held_jobs(house, 2, tenant="acme", **fields)
+    for verb, states in (("pause", {"paused"}), ("resume", {"scheduled", "waiting"})):
+        done = CliRunner().invoke(command, [verb, option, "--store", house.store.url])
+        assert (done.exit_code, done.output.count(f": {verb}d")) == (0, 2)
+        assert {house.shown(job).state for job in jobs} <= states
+
+
+def test_of_concurrent_applies_one_replaces_the_job(store_url):
+    def deploy(app):
+        with Client.open(store_url) as client:
+            return [each.what for each in client.apply(app)]
+
+    deploy(payroll(every("1h")))
+    app = App("pay")
+
+    @app.handler
+    def renamed() -> None: ...
+
+    app.schedule("bonus", renamed.call(), every("1h"))
+    with ThreadPoolExecutor(4) as pool:
+        assert sorted(pool.map(deploy, [app] * 4)) == [[], [], [], ["changed"]]
+
+
+def test_an_apply_whose_answer_is_lost_reports_what_it_has_done(house):
+    plan = applying(house.store, payroll(every("1h")), "deploy", prune=False, dry_run=False)
+    house.run(next(plan))
+    lost = Unreachable("the connection broke.")
+    lost.unknown = True
+    plan.throw(lost)
+    with pytest.raises(StopIteration) as end:
+        plan.send(house.run(next(plan)))
+    assert ([each.what for each in end.value.value], house.stored()) == (["added"], 1)
+
+
+def test_a_store_without_memory_still_applies(monkeypatch):
+    monkeypatch.setattr(testing, "SandboxStore", without(Declarations, HeldChanges, base=testing.SandboxStore))
+    with testing.Sandbox(payroll(every("1h"))) as box:
+        for when, what in (
+            (every("1h"), "added"),
+            (every("2h", max_runs=2), "changed"),
+            (cron("0 9 * * *", end="2020-01-01T00:00:00Z"), "ended"),
+        ):
+            assert [each.what for each in box.client.apply(payroll(when))] == [what]
+        assert list(box.client.jobs()) == []

@@ -1,0 +1,100 @@
+"""Every statement uses the clock that tests set. Otherwise, the other tests with this clock would prove nothing."""
+
+from __future__ import annotations
+
+import re
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+from rota.sched.member.heartbeat import Heartbeat, join
+from rota.sched.member.stats import Stats
+from rota.sched.store import open_store
+from rota.sched.store.conformance import House
+from rota.sched.timing.schedule import Once
+
+from tests.clock import clock_of
+from tests.store.conftest import PostgresTestbed
+
+THEN = datetime(2031, 5, 5, tzinfo=UTC)
+ROOT = Path(__file__).resolve().parents[3]
+
+
+@pytest.fixture
+def clock(store_url):
+    yield from clock_of(store_url, THEN)
+
+
+def test_all_stored_times_come_from_the_test_clock(clock):
+    with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
+        scheduler, worker, dispatch, begun = house.started()
+        house.run(house.store.beat(worker, {}))
+        house.submit(house.job(when=Once(after=60)))
+        assert house.claim(scheduler) == []
+        clock.step(timedelta(seconds=61))
+        (late,) = house.claim(scheduler)
+        assert late.scheduled_for == "2031-05-05T00:01:00.000000Z"
+        house.cancel(late.job_id)
+        assert house.shown(late.job_id).history[0]["ended_at"] == "2031-05-05T00:01:01.000000Z"
+        house.keep_house()
+        found = 0
+        times = """select table_name, column_name from information_schema.columns
+          where table_schema = 'rota' and data_type = 'timestamp with time zone'"""
+        for table, column in clock.sql(times):
+            for (value,) in clock.sql(f"select {column} from rota.{table} where isfinite({column})"):
+                assert (
+                    value == datetime.fromtimestamp(0, UTC)
+                    or value.year == 9999
+                    or abs(value - THEN) < timedelta(days=8)
+                ), (table, column)
+                found += 1
+        assert found > 20
+        assert dispatch.job_id == begun.key.job_id
+
+
+async def test_a_member_logs_a_jump_of_the_stores_clock(clock, caplog):
+    clock.run()
+    store = open_store(clock.url)
+    link = store.async_link("test")
+    member, trust = await join(store, link, "worker", 60)
+    await link.close()
+    heart = Heartbeat(store, member, trust, Stats(), beat=1, figures=lambda: ({}, None))
+    with closing(heart._link):
+        assert heart.beat()
+        clock.step(timedelta(hours=1))
+        assert heart.beat()
+        assert heart.beat()
+    (warning,) = caplog.messages
+    assert warning.startswith("the clock of the store jumped by +3600 s")
+
+
+def test_the_status_counts_runs_that_began_after_the_clock_was_set_back(clock):
+    """Without `turn.low <=` in TURN (sched/store/postgres/upkeep/sweep.py) it misses them until the clock has caught up."""
+    with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
+        scheduler, worker = house.join(), house.join("worker")
+        for running in (1, 2):
+            clock.step(timedelta(days=-1))
+            house.submit()
+            house.begin(worker, *house.claim(scheduler))
+            house.sweep()
+            assert house.run(house.store.status()).runs["running"] == running
+
+
+def test_the_test_clock_can_run(clock):
+    clock.run()
+    first = clock.now
+    assert abs(first - THEN) < timedelta(seconds=60)
+    clock.set(THEN + timedelta(days=7))
+    assert timedelta(0) <= clock.now - THEN - timedelta(days=7) < timedelta(seconds=60)
+    clock.step(timedelta(days=-1))
+    assert clock.now < THEN + timedelta(days=6, minutes=1)
+
+
+def test_statements_read_the_time_only_through_functions_that_tests_replace():
+    """The schema of tests/clock.py replaces only now() and clock_timestamp(), and only without a schema name."""
+    other = re.compile(
+        r"\b(current_timestamp|localtimestamp|current_date|statement_timestamp|transaction_timestamp)\b|pg_catalog\."
+    )
+    for path in (ROOT / "sched" / "store").rglob("*.py"):
+        assert other.search(path.read_text(encoding="utf-8")) is None, path

@@ -1,0 +1,67 @@
+"""A process that only submits imports little. A sender that forks for each batch pays for these imports in every fork."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.unit.project.test_startup_imports import HEAVY
+
+SENDER = """
+import importlib.metadata, sys
+
+importlib.metadata.entry_points = None  # a search would read a file of every installed package
+
+import rota, rota.sched.client.default
+
+with rota.Client.open(sys.argv[1]) as client:
+    client.submit(rota.Call("send", {"to": "ann"}, "mail"), key="first")
+print(*sys.modules)
+"""
+NOT_NEEDED = {
+    *(HEAVY - {"psycopg"}),
+    "difflib",
+    "rota.cli",
+    "rota.workers",
+    *(f"rota.sched.{name}" for name in ("apps", "broker", "gateway", "member", "scheduler", "store.sql")),
+    *(f"rota.sched.client.{name}" for name in ("apply", "backfill", "cancel", "explain", "redrive", "retry")),
+}
+ON_FIRST_USE = {
+    f"rota.sched.{package}.{name}"
+    for package, names in {
+        "client": "lists members show trends wait",
+        "handlers": "signature",
+        "model": "backfill dead edits filters limits names planning",
+        "store": "statements status values views",
+        "store.common": "changes find_job limits needs on_conflict overdue redrive",
+        "store.postgres": "causes filters reading upkeep",
+        "store.postgres.jobs": "admission begin_and_end changes claim fire_schedules handlers limits needs pacing",
+        "timing": "backlog edit plan",
+    }.items()
+    for name in names.split()
+}
+MEMBER = """
+import sys
+from rota.sched.client.default import use_store
+from rota.sched.store import open_store
+from rota.sched.store.member_links import MemberLinks
+
+store = open_store(sys.argv[1])
+{start}
+print(*sys.modules)
+"""
+
+
+def modules_of(program, store_url):
+    done = subprocess.run([sys.executable, "-P", "-c", program, store_url], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return set(done.stdout.split())
+
+
+def test_a_submit_to_postgres_imports_only_what_it_needs(store_url):
+    assert not (NOT_NEEDED | ON_FIRST_USE) & modules_of(SENDER, store_url)
+
+
+@pytest.mark.parametrize("start", ["MemberLinks(store, 'scheduler')", "use_store(sys.argv[1])"])
+def test_a_member_and_a_child_of_a_worker_import_the_rest_at_their_start(store_url, start):
+    assert not ON_FIRST_USE - modules_of(MEMBER.format(start=start), store_url)

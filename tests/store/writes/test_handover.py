@@ -1,0 +1,290 @@
+"""What a run hands over, where only the store can show it. tests/handlers compares the paths on generated handlers."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+
+import pytest
+import sqlalchemy as sa
+from rota import App, Client, Context, DeadRun, RunFailed, Submission, every
+from rota.sched.base.errors import Refused, Superseded
+from rota.sched.model.attempts import End
+from rota.sched.model.names import HandlerRow
+from rota.testing import Sandbox
+from rota.workers.attempts.judge_attempt import judge
+
+from tests.store.stores import MARIADB, POSTGRES, on, on_every_store
+from tests.store.writes.test_writes import INSERT, Worker, send
+
+
+@pytest.fixture
+def worker(place):
+    return Worker(place)
+
+
+def fail_after_completion(worker, ctx):
+    with ctx.transaction():
+        ctx.write(INSERT, {"id": 1})
+    end = judge(ctx._attempt, None, KeyError("late"), 0.5)
+    for _ in range(2):  # the answer may be lost
+        assert worker.house.run(worker.place.store.settle([end])) == {}
+
+
+def begin_tick(worker):
+    house = worker.house
+    house.submit(house.job(when=every(3600), name="hourly"))
+    house.bed.pass_time(3601)
+    return begin_next(worker)
+
+
+def begin_next(worker):
+    house = worker.house
+    assert not worker.running.done()
+    return worker.context(*house.begin(house.join("worker"), *house.claim(house.join())))
+
+
+@on_every_store
+async def test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats_it(worker, place):
+    reaction = {"on_dead": {"app": {"handler": "alert", "queue": "mail", "parameter": "dead"}}}
+    worker.house.run(place.store.announce([HandlerRow("send", "mail", "mail", {}, reaction)], ["mail"]))
+    fail_after_completion(worker, ctx := begin_tick(worker))
+    with closing(Client(place.store)) as client:
+        with pytest.raises(RunFailed, match=r"KeyError.*checkpoint=\.\.\.$"):
+            client.wait(ctx.idempotency_key, 0)
+        assert [job["handler"] for job in client.jobs()].count("alert") == 1
+        assert (len(list(client.dead())), worker.house.shown(ctx.job_id).history) == (1, [])
+        assert f"rota discard {ctx.job_id[:18]}" in str(client.explain(ctx.idempotency_key))
+        with pytest.raises(Refused, match="rota explain"):
+            client.retry(ctx.idempotency_key)
+        (why,) = client.redrive(ctx.idempotency_key).left.values()
+        assert "has committed" in why
+        assert len(client.discard(ctx.idempotency_key)) == 1
+        assert client.backfill("hourly", ctx.scheduled_for, ctx.scheduled_for).runs == []
+
+
+def test_the_sandbox_reports_a_block_in_a_loop(caplog):
+    app, deaths = App("payroll"), []
+
+    @app.on_dead
+    def alert(dead: DeadRun) -> None:
+        deaths.append(dead.reason)
+
+    @app.handler
+    def pay_all(ctx: Context) -> None:
+        for _ in range(2):
+            with ctx.transaction():
+                pass
+
+    with Sandbox(app) as sandbox:
+        sandbox.client.submit(pay_all.call())
+        assert [run.outcome for run in sandbox.run_due()] == ["dead", "succeeded"]
+    assert [reason.count("checkpoint=") for reason in deaths] == [1]
+    assert [record.levelname for record in caplog.records] == ["ERROR"]
+
+
+@on_every_store
+async def test_a_backfill_continues_after_the_committed_portions_of_its_tick(worker, place):
+    ctx, house = begin_tick(worker), worker.house
+    with ctx.transaction(checkpoint=2):
+        pass
+    house.run(place.store.settle([ctx._attempt.end("cancelled", "stopped")]))
+    link = place.store.async_link("test")
+    await place.store.keep_house(link, 1e6, no_queues)
+    await link.close()
+    with closing(Client(place.store)) as client:
+        client.backfill("hourly", ctx.scheduled_for, ctx.scheduled_for)
+    house.bed.pass_time(1)
+    assert begin_next(worker).last_checkpoint == 2
+
+
+async def no_queues(_):
+    return []
+
+
+@on_every_store
+@pytest.mark.parametrize("known", [False, True])
+async def test_an_attempt_that_was_given_up_submits_nothing(worker, place, known):
+    (ctx,) = worker.begin()
+    ctx.submit(send.call(1))
+    if known:
+        ctx._attempt.given_up = True
+    else:
+        worker.house.run(place.store.settle([ctx._attempt.end("release")]))
+    with pytest.raises(Superseded):
+        ctx.submit(send.call(2))
+    with pytest.raises(Superseded):
+        await ctx.asubmit(send.call(3))
+    assert worker.house.stored() == 1
+
+
+@on("sqlite")
+async def test_a_task_can_still_submit_after_its_handler_has_succeeded(worker, place):
+    (ctx,) = worker.begin()
+    ctx._attempt.over = ctx._attempt.returned = True
+    worker.house.run(place.store.settle([ctx._attempt.end("succeeded")]))
+    assert not ctx.submit(send.call(1)).duplicate
+
+
+@on("sqlite")
+async def test_a_submission_is_one_job_for_all_calls_of_a_run_until_it_changes(worker):
+    (ctx,), pay = worker.begin(), Submission(send.call(1))
+    ctx.follow(send.call(2), needs=[pay])
+    ctx.add_members([pay])
+    pay.call = send.call(3)
+    ctx.add_members([pay])
+    waiter, same, changed = ctx._attempt.pending.jobs
+    assert waiter.needs[0].id == same.id != changed.id
+
+
+@on("sqlite")
+async def test_calls_that_the_next_attempt_may_repeat_or_skip_get_one_warning_each(worker, caplog):
+    (ctx,) = worker.begin()
+    ctx.follow(send.call(0))
+    with ctx.transaction(checkpoint=0):
+        ctx.write(INSERT, {"id": 0})
+    assert caplog.messages == []
+    for n in (1, 2):
+        ctx.write(INSERT, {"id": n})
+        with ctx.transaction(checkpoint=n):
+            ctx.follow(send.call(n))
+    doubled, lost = caplog.messages
+    assert ("ctx.write" in doubled, "ctx.submit" in lost, worker.house.stored()) == (True, True, 0)
+
+
+@on("sqlite")
+async def test_a_plain_checkpoint_neither_overtakes_a_job_nor_follows_the_completion(worker):
+    (ctx,) = worker.begin()
+    ctx.follow(send.call(1))
+    with pytest.raises(Refused, match="after the last checkpoint"):
+        ctx.checkpoint(1)
+    with ctx.transaction():
+        pass
+    with pytest.raises(Refused, match="already completed"):
+        ctx.checkpoint(1)
+
+
+def reject_at_commit(place, statement):
+    place.sql(f"create function reject() returns trigger language plpgsql as $$ begin {statement}; return null; end $$")
+    place.sql(
+        "create constraint trigger reject after insert on charge initially deferred for each row execute function reject()"
+    )
+
+
+@on(POSTGRES)
+@pytest.mark.parametrize("code", ["P0001", "08006", "57P01", "58P01"])
+async def test_a_portion_that_the_server_rejects_is_no_outage(worker, place, code):
+    reject_at_commit(place, f"raise exception using errcode = '{code}'")
+    (ctx,) = worker.begin()
+    with pytest.raises(sa.exc.DBAPIError) as raised, ctx.transaction(checkpoint=1):
+        ctx.write(INSERT, {"id": 1})
+    assert judge(ctx._attempt, None, raised.value, 0.5).kind == "retry"
+    with ctx.transaction(checkpoint=2):
+        pass
+    assert judge(ctx._attempt, None, None, 0.5).kind == "succeeded"
+
+
+@on(POSTGRES)
+@pytest.mark.parametrize("options", [None, {}, {"checkpoint": 1}], ids=["group", "block", "portion"])
+async def test_each_commit_is_durable_whatever_the_default(worker, place, options):
+    place.sql(f"alter database {place.engine.url.database} set synchronous_commit = off")
+    reject_at_commit(place, "assert current_setting('synchronous_commit') = 'on'")
+    (ctx,) = worker.begin()
+    ctx.write(INSERT, {"id": 1})
+    if options is None:
+        await worker.commit([ctx])
+    else:
+        with ctx.transaction(**options):
+            pass
+    assert place.charges() == [1]
+
+
+@on(POSTGRES)
+async def test_a_setting_of_one_group_does_not_reach_the_next(worker, place):
+    place.sql("create function choose() returns int return set_config('app.cents', '7', false)::int")
+    first, second = worker.begin(2)
+    first.write("insert into charge values (1, choose())")
+    await worker.commit([first])
+    second.write("insert into charge select 2, nullif(current_setting('app.cents', true), '')::int")
+    await worker.commit([second])
+    assert place.sql("select cents from charge order by id") == [7, None]
+
+
+@on(POSTGRES)
+async def test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limits(worker, place):
+    with worker.pools.write_engine.connect() as connection:
+        assert place.store.between_runs(connection) == [], "without functions of the user, it costs nothing"
+    place.sql("""create function choose() returns int language plpgsql as $$ begin
+        set local app.cents = 7; create temporary table mine (n int); set local lock_timeout = 0; return 7; end $$""")
+    seen = "insert into charge select :id, nullif(current_setting('app.cents', true), '')::int"
+    runs = worker.begin(3)
+    for n in (0, 2):
+        runs[n].write("insert into charge values (:id, choose())", {"id": 10 * n})
+        runs[n].write(seen, {"id": 10 * n + 1})
+    runs[1].write(seen, {"id": 10})
+    runs[1].write("insert into charge select 11, setting::int from pg_settings where name = 'lock_timeout'")
+    await worker.commit(runs)
+    assert (place.sql("select cents from charge order by id"), worker.groups) == ([7, 7, None, 50, 7, 7], [3])
+
+
+@on(MARIADB)
+async def test_a_variable_of_one_run_does_not_reach_the_others_of_its_group(worker, place):
+    runs = worker.begin(3)
+    for n, (ctx, value) in enumerate(zip(runs, ("@cents", "@cents := 7", "@cents"), strict=True)):
+        ctx.write(f"insert into charge values ({n}, {value})")
+    await worker.commit(runs)
+    assert place.sql("select cents from charge order by id") == [None, 7, None]
+
+
+@on(MARIADB)
+@pytest.mark.parametrize("variable", ["@cents", "@`the cents`", "@'cents'"])
+async def test_a_variable_lasts_for_all_writes_of_its_run(worker, place, variable):
+    charge, runs = sa.table("charge", sa.column("id"), sa.column("cents")), worker.begin(2)
+    for n, (ctx, value) in enumerate([(runs[0], f"{variable} := 7"), (runs[0], variable), (runs[1], variable)]):
+        ctx.write(charge.insert().values(id=n, cents=sa.literal_column(value)))
+    await worker.commit(runs)
+    assert place.sql("select cents from charge order by id") == [7, 7, None]
+
+
+@on(MARIADB)
+async def test_a_variable_of_a_trigger_does_not_reach_the_other_runs(worker, place):
+    place.sql("create trigger counted before insert on charge for each row set new.cents = (@n := coalesce(@n, 0) + 1)")
+    runs = worker.begin(2)
+    for n, ctx in enumerate([runs[0], *runs]):
+        ctx.write(f"insert into charge values ({n}, 0)")
+    await worker.commit(runs)
+    assert place.sql("select cents from charge order by id") == [1, 2, 1]
+
+
+@on(POSTGRES)
+@pytest.mark.parametrize("level", ["repeatable read", "serializable"])
+async def test_people_see_the_progress_of_a_block_and_it_still_commits(worker, place, level):
+    (ctx,), house = worker.begin(), worker.house
+    with ctx.transaction() as connection:
+        connection.exec_driver_sql(f"set transaction isolation level {level}; select 1")
+        report = End(ctx._attempt.run.key, ctx.fence, "progress", result='{"fraction": 0.5}')
+        assert house.run(place.store.settle([report])) == {}
+        assert house.shown(ctx.job_id).runs[0]["progress"]["fraction"] == 0.5
+    link = place.store.async_link("test")
+    await place.store.keep_house(link, 1e6, no_queues)
+    await link.close()
+    assert (worker.states([ctx]), place.sql("select count(*) from rota.run_progress")) == (["succeeded"], [0])
+
+
+@on_every_store
+async def test_the_notes_of_a_replaced_job_go_when_it_has_ended(worker, place):
+    async def kept():
+        link = place.store.async_link("test")
+        await place.store.keep_house(link, 1e6, lambda _: asyncio.sleep(0, []))
+        await link.close()
+        prefix = "rota." if place.engine.name == "postgresql" else "rota_"
+        return [place.sql(f"select count(*) from {prefix}{name}")[0] for name in ("replaced_job", "key_runner")]
+
+    house = worker.house
+    house.submit(house.job(key="document", on_conflict="replace"))
+    (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    house.submit(house.job(key="document", on_conflict="replace"))
+    assert await kept() == [1, 1]
+    house.run(place.store.settle([End(run.key, run.fence, "succeeded")]))
+    house.bed.pass_time(60)  # Postgres skips a round that follows another closely
+    assert await kept() == [0, 0]

@@ -1,0 +1,381 @@
+"""The rules for handlers that have steps, in a sandbox. tests/store/steps/test_steps.py tries each store."""
+
+import asyncio
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+
+import pytest
+from rota import App, Context, NoSignal, Retry, UsageError
+from rota.testing import Sandbox
+from rota.workers.running import branches, steps
+
+
+@pytest.fixture
+def start():
+    """Submits a job of a handler, and runs it. Returns the sandbox and the job."""
+    boxes = []
+
+    def start(function, **options):
+        app = App("shop")
+        handler = app.handler(name="flow", retry=Retry(attempts=3), **options)(function)
+        app.handler(name="other")(lambda: None)
+        boxes.append(box := Sandbox(app))
+        job = box.client.submit(handler.call())
+        box.run_due()
+        return box, job
+
+    yield start
+    for box in boxes:
+        box.close()
+
+
+def outcomes(box):
+    return [run.outcome for run in box.runs if run.handler == "flow"]
+
+
+def other(ctx):
+    return ctx.app.handlers["other"].call()
+
+
+@dataclass
+class Price:
+    amount: Decimal
+    day: date
+
+
+def price() -> Price:
+    return Price(Decimal("1.10"), date(2026, 1, 2))
+
+
+def pair():
+    return (1, {"b": 1, "a": 2})
+
+
+def test_the_first_call_and_later_attempts_get_the_same_value(start):
+    seen = []
+
+    def flow(ctx: Context):
+        seen.append(repr([ctx.step("price", price), ctx.step("pair", pair)]))
+        ctx.sleep("rest", "30d")
+
+    box, _ = start(flow)
+    box.advance("31d")
+    assert outcomes(box) == ["sleep", "succeeded"]
+    assert seen == [repr([price(), [1, {"b": 1, "a": 2}]])] * 2
+
+
+def test_a_deploy_may_add_remove_and_reorder_steps_but_not_change_the_type_of_one(start):
+    calls, names = [], ["a", "b", "gone"]
+
+    def number() -> int:
+        return 1
+
+    def text() -> str:
+        return "one"
+
+    def flow(ctx: Context):
+        for name in names:
+            ctx.step(name, calls.append, name)
+        ctx.sleep("first", "1d")
+        ctx.step("typed", text if "changed" in names else number)
+        ctx.sleep("second", "1d")
+
+    box, job = start(flow)
+    names[:] = ["new", "b", "a"]
+    box.advance("25h")
+    names.append("changed")
+    box.advance("1d")
+    assert calls == ["a", "b", "gone", "new", "changed"]
+    assert "step 'typed' does not fit the return annotation" in box.client.get(job).dead[0]["reason"]
+
+
+def in_block(ctx):
+    with ctx.transaction():
+        ctx.step("a", int)
+
+
+def after_portion(ctx):
+    with ctx.transaction(checkpoint=1):
+        pass
+    ctx.step("a", int)
+
+
+async def later():
+    pass
+
+
+@pytest.mark.parametrize(
+    ("flow", "reason"),
+    [
+        (lambda ctx: [ctx.step("a", int) for _ in range(2)], "already used that name"),
+        (lambda ctx: [ctx.wait_for("a", timeout=0, default=1) for _ in range(2)], "already used that name"),
+        (lambda ctx: ctx.step("a", ctx.sleep, "b", 1), "inside another step"),
+        (lambda ctx: [ctx.follow(other(ctx)), ctx.sleep("a", 1)], "each resume would record again"),
+        (lambda ctx: [ctx.submit(other(ctx)), ctx.sleep("a", 1)], "each resume would do again"),
+        (lambda ctx: [ctx.app.client.submit(other(ctx)), ctx.sleep("a", 1)], "each resume would do again"),
+        (after_portion, "each resume would do again"),
+        (in_block, "is open"),
+        (lambda ctx: ctx.step("a", ctx.result, 1), "which a resume skips"),
+        (lambda ctx: ctx.step("a", object), "cannot be stored"),
+        (lambda ctx: ctx.step("a", lambda: "x" * 1_100_000), "the limit is 1048576"),
+        (lambda ctx: ctx.step("a", later), "await ctx.astep"),
+        (lambda ctx: [ctx.step(str(n), int) for n in range(6)], "limit of 5 steps"),
+        (lambda ctx: ctx.wait_for("a", timeout=0), "no signal 'a' has come"),
+    ],
+)
+def test_a_mistake_kills_the_run_at_once_with_a_remedy(start, monkeypatch, flow, reason):
+    monkeypatch.setattr(steps, "MOST_STEPS", 5)
+    box, job = start(flow)
+    assert outcomes(box) == ["dead"]
+    assert reason in box.client.get(job).dead[0]["reason"]
+
+
+@pytest.mark.parametrize("caught", [Exception, BaseException])
+def test_a_handler_cannot_swallow_its_suspension(start, caught):
+    calls = []
+
+    def flow(ctx: Context):
+        with suppress(caught):
+            ctx.sleep("rest", "1d")
+        with suppress(caught):
+            ctx.step("after", calls.append, 1)
+        ctx.follow(other(ctx))
+
+    box, _ = start(flow)
+    assert (outcomes(box), calls, list(box.client.jobs())) == (["sleep"], [], [])
+    box.advance("25h")
+    assert ([run.handler for run in box.runs], calls) == (["flow", "flow", "other"], [1])
+
+
+def test_a_timeout_without_a_default_raises_at_each_resume(start):
+    def flow(ctx: Context):
+        try:
+            return ctx.wait_for("paid", timeout="1d")
+        except NoSignal:
+            ctx.sleep("grace", "1d")
+            return "reminded"
+
+    box, job = start(flow)
+    box.advance("25h")
+    box.client.signal(job, "paid", True)
+    box.advance("1d")
+    assert box.client.wait(job, 0) == "reminded"
+
+
+@pytest.mark.parametrize("group", [False, True], ids=["gather", "TaskGroup"])
+def test_steps_beside_a_wait_end_before_the_run_sleeps_and_each_wait_can_wake_it(start, group):
+    calls = []
+
+    async def slow(n: int) -> int:
+        await asyncio.sleep(0.03)
+        calls.append(n)
+        return n
+
+    async def flow(ctx: Context):
+        async def branch():
+            return [await ctx.astep("a", slow, 1), await ctx.astep("b", calls.append, 2)]
+
+        async def timer():
+            await ctx.asleep("rest", "1d")
+            await ctx.astep("c", slow, 3)
+
+        parts = [ctx.await_for("go"), timer(), branch()]
+        if not group:
+            return await asyncio.gather(*parts)
+        async with asyncio.TaskGroup() as tasks:
+            running = [tasks.create_task(part) for part in parts]
+        return [task.result() for task in running]
+
+    box, job = start(flow)
+    assert calls == [1, 2]
+    box.advance("25h")
+    assert calls == [1, 2, 3]
+    box.client.signal(job, "go", "now")
+    box.run_due()
+    assert (outcomes(box), box.client.wait(job, 0)) == (["sleep", "sleep", "succeeded"], ["now", None, [1, None]])
+
+
+def test_a_worker_that_dies_after_a_step_does_not_repeat_it(start):
+    calls = []
+    box, job = start(lambda ctx: [ctx.wait_for("go"), ctx.step("pay", calls.append, 1)])
+    box.kill_worker()
+    box.client.signal(job, "go")
+    box.run_due()
+    assert (outcomes(box), calls) == (["sleep", "lost", "succeeded"], [1])
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "cause"),
+    [("", 1, "not empty"), ("go ", 1, "no spaces"), ("go", {1}, "JSON"), ("go", "x" * 2**20, "the limit is")],
+    ids=["empty", "space", "set", "large"],
+)
+def test_an_invalid_signal_is_refused(start, name, value, cause):
+    box, job = start(lambda ctx: ctx.wait_for("go"))
+    with pytest.raises(UsageError, match=cause):
+        box.client.signal(job, name, value)
+
+
+@pytest.mark.parametrize("fails", [False, True], ids=["returns", "raises"])
+def test_a_write_from_a_thread_that_is_not_inside_its_step_is_not_dropped_in_silence(start, fails):
+    def fan_out(ctx):
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(ctx.follow, other(ctx)).result()
+        if fails:
+            raise KeyError
+
+    def flow(ctx: Context):
+        with suppress(KeyError):
+            ctx.step("fan out", fan_out, ctx)
+
+    box, job = start(flow)
+    view = box.client.get(job)
+    assert ([(run.handler, run.outcome) for run in box.runs], view.steps) == ([("flow", "dead")], [])
+    assert "copy_context" in view.dead[0]["reason"]
+
+
+def test_a_submit_beside_a_wait_is_not_repeated_in_silence(start):
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.asleep("rest", "1d"), ctx.asubmit(other(ctx)))
+
+    box, job = start(flow)
+    box.advance("2d")
+    assert [run.handler for run in box.runs].count("other") <= 1
+    assert "each resume would do again" in box.client.get(job).dead[0]["reason"]
+
+
+async def after_a_while(value, seconds=0.02):
+    await asyncio.sleep(seconds)
+    if isinstance(value, Exception):
+        raise value
+    return value
+
+
+@pytest.mark.parametrize("way", ["wait first", "step first", "awaited later", "outside a step"])
+def test_an_error_beside_a_wait_fails_the_attempt(start, way):
+    async def flow(ctx: Context):
+        ask = after_a_while(KeyError()) if way == "outside a step" else ctx.astep("ask", after_a_while, KeyError())
+        if way == "awaited later":
+            task = asyncio.create_task(ask)
+            return [await ctx.await_for("answer"), await task]
+        return await asyncio.gather(*[ctx.await_for("answer"), ask][:: 1 if way == "wait first" else -1])
+
+    box, _ = start(flow)
+    box.advance("1d")
+    assert outcomes(box) == ["retry", "retry", "dead"]
+
+
+@pytest.mark.parametrize("join", ["gather", "TaskGroup", "wait", "as_completed"])
+def test_a_run_does_not_sleep_while_a_task_works_outside_the_steps(start, join):
+    calls = []
+
+    async def flow(ctx: Context):
+        async def branch():
+            await asyncio.sleep(0.05)
+            await ctx.astep("ask", calls.append, 1)
+
+        parts = [ctx.await_for("answer"), branch()]
+        if join == "TaskGroup":
+            async with asyncio.TaskGroup() as tasks:
+                return [tasks.create_task(part).get_name() for part in parts]
+        if join == "wait":
+            return len(await asyncio.wait(map(asyncio.create_task, parts)))
+        return (
+            await asyncio.gather(*parts) if join == "gather" else [await each for each in asyncio.as_completed(parts)]
+        )
+
+    box, _ = start(flow)
+    assert (outcomes(box), calls) == (["sleep"], [1])
+
+
+def test_a_task_that_never_lets_its_run_sleep_is_named(start, monkeypatch):
+    monkeypatch.setattr(branches, "PATIENCE", 0.05)
+
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.await_for("answer"), after_a_while(1, 3))
+
+    box, job = start(flow)
+    assert "after_a_while has worked outside the steps" in box.client.get(job).dead[0]["reason"]
+
+
+@pytest.mark.parametrize("kind", ["signals", "steps"])
+def test_a_race_has_the_same_winner_at_each_resume(start, kind):
+    winners = []
+
+    async def flow(ctx: Context):
+        if kind == "signals":
+            parts = [ctx.await_for("yes"), ctx.await_for("no")]
+        else:
+            parts = [ctx.astep("slow", after_a_while, "yes", 0.3), ctx.astep("fast", after_a_while, "no", 0)]
+        tasks = [asyncio.create_task(part) for part in parts]
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        winners.append([task.result() for task in done])
+        await ctx.asleep("rest", "2d")
+
+    box, job = start(flow)
+    for name in ("no", "yes"):
+        box.client.signal(job, name, name)
+        box.advance("1h")
+    box.advance("2d")
+    assert outcomes(box)[-1] == "succeeded"
+    assert winners == [["no"]] * max(2, len(winners))
+
+
+def test_a_step_that_ends_after_its_sibling_has_failed_is_stored(start):
+    calls = []
+
+    async def charge():
+        calls.append(await after_a_while(1, 0.05))
+
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.astep("charge", charge), ctx.astep("bad", after_a_while, KeyError(), 0))
+
+    box, _ = start(flow)
+    box.advance("1d")
+    assert (outcomes(box), calls) == (["retry", "retry", "dead"], [1])
+
+
+def test_no_step_begins_after_a_cancel(start):
+    calls = []
+
+    def flow(ctx: Context):
+        ctx.step("first", calls.append, 1)
+        ctx._whole.cancelled = True  # as the worker does when it hears of the cancel
+        ctx.step("second", calls.append, 2)
+
+    box, _ = start(flow)
+    assert (outcomes(box), calls) == (["cancelled"], [1])
+
+
+def test_no_step_begins_after_the_timeout(start):
+    calls = []
+
+    def flow(ctx: Context):
+        ctx.step("first", time.sleep, 0.02)
+        ctx.step("second", calls.append, 2)
+
+    box, job = start(flow, timeout=0.01)
+    assert (outcomes(box), calls) == (["retry"], [])
+    assert "did not end within its timeout" in box.client.get(job).runs[0]["errors"][0]["message"]
+
+
+@pytest.mark.parametrize("way", ["step", "sleep", "wait", "task", "sync handler"])
+def test_a_handler_that_forgets_to_await_a_step_does_not_succeed(start, way):
+    forgotten = []
+
+    def forget(ctx: Context):
+        calls = {"sleep": lambda: ctx.asleep("a", "1d"), "wait": lambda: ctx.await_for("a")}
+        forgotten.append(calls.get(way, lambda: ctx.astep("a", int))())
+
+    async def flow(ctx: Context):
+        forget(ctx)
+        if way == "task":
+            asyncio.create_task(forgotten.pop()).add_done_callback(lambda task: task.cancelled() or task.exception())
+
+    box, job = start(forget if way == "sync handler" else flow)
+    for coroutine in forgotten:
+        coroutine.close()
+    assert "step 'a' has not begun: await it" in box.client.get(job).dead[0]["reason"]

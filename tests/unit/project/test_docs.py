@@ -1,0 +1,77 @@
+"""The documentation agrees with the code: its states, links, paths, rules and examples."""
+
+import re
+from pathlib import Path
+
+import pytest
+from rota.sched.model.states import TRANSITIONS
+from rota.sched.store.status import DEGRADED
+
+ROOT = Path(__file__).resolve().parents[3]
+MOVES = [(source, target, event) for event, (sources, target) in TRANSITIONS.items() for source in sources]
+PROTOCOL = ROOT / "docs" / "explanation" / "protocol.md"
+PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "tests").rglob("*.md")])
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda p: p.name)
+def test_links_between_pages_resolve(page):
+    for target, anchor in re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", page.read_text(encoding="utf-8")):
+        path = page.parent / target if target else page
+        assert path.exists(), target
+        assert not anchor or anchor in anchors(path), f"{target}#{anchor}"
+
+
+def anchors(page: Path) -> set[str]:
+    """The anchors that Markdown renderers give to the headings of a page."""
+    headings = re.findall(r"^#+ (.+)$", page.read_text(encoding="utf-8"), re.MULTILINE)
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def test_the_diagram_in_the_protocol_page_shows_exactly_the_transitions():
+    text = PROTOCOL.read_text(encoding="utf-8")
+    drawn = re.findall(r"^    (\w+) --> (\w+): (.+)$", text, re.MULTILINE)
+    events = {(source, target, event) for source, target, found in drawn for event in found.split(", ")}
+    assert events == {(source, target.removeprefix("history:"), event) for source, target, event in MOVES}
+
+
+def test_the_protocol_page_explains_every_event():
+    text = PROTOCOL.read_text(encoding="utf-8")
+    rows = re.findall(r"^\| ([a-z, ]+) \|", text, re.MULTILINE)
+    assert TRANSITIONS.keys() <= {event for row in rows for event in row.split(", ")}
+
+
+def test_the_status_page_explains_every_problem():
+    text = (ROOT / "docs" / "reference" / "status.md").read_text(encoding="utf-8")
+    problems = text.split("## Problems")[1].split("\n## ")[0]
+    assert set(re.findall(r"^\| `(\w+)` \|", problems, re.MULTILINE)) == DEGRADED.keys()
+
+
+def test_every_alert_leads_to_its_section():
+    text = (ROOT / "deploy" / "monitoring" / "alerts.yml").read_text(encoding="utf-8")
+    alerts, books = (re.findall(rf"{name}: (.+)$", text, re.MULTILINE) for name in ("alert", "runbook_url"))
+    assert books == [f"docs/guides/alerts.md#{alert.lower()}" for alert in alerts]
+    assert {alert.lower() for alert in alerts} <= anchors(ROOT / "docs" / "guides" / "alerts.md")
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda p: p.name)
+def test_paths_that_pages_mention_exist(page):
+    named = re.findall(
+        r"`((?:sched|workers|cli|compose|tests|docs|bench|tools|deploy)/[\w./]+)`", page.read_text(encoding="utf-8")
+    )
+    assert [name for name in named if not (ROOT / name).exists()] == []
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda p: p.name)
+def test_make_targets_that_pages_mention_exist(page):
+    targets = set(re.findall(r"^([a-z0-9-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
+    assert set(re.findall(r"(?:^|`)make ([a-z0-9-]+)", page.read_text(encoding="utf-8"), re.MULTILINE)) <= targets
+
+
+def test_the_protocol_rules_that_the_code_cites_exist():
+    text = PROTOCOL.read_text(encoding="utf-8")
+    numbers = re.findall(r"^(\d+)\. ", text.split("## Rules")[1], re.MULTILINE)
+    code = "".join(
+        path.read_text(encoding="utf-8") for folder in ("sched", "workers") for path in (ROOT / folder).rglob("*.py")
+    )
+    assert numbers == [str(n) for n in range(1, 16)]
+    assert set(re.findall(r"rule (\d+) of docs/explanation/protocol", code)) <= set(numbers)
