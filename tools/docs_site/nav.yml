@@ -17,9 +17,7 @@ nav:
           - docs/guides/fastapi.md
           - docs/guides/flask.md
           - docs/guides/anywhere.md
-          - docs/guides/hooks.md
           - docs/guides/layout.md
-          - docs/guides/packages.md
           - docs/guides/files.md
           - docs/guides/amqp.md
       - Move from another system:
@@ -29,8 +27,6 @@ nav:
           - docs/guides/crontab.md
       - Control when jobs run:
           - docs/guides/limits.md
-          - docs/guides/breakers.md
-          - docs/guides/priorities.md
           - docs/guides/needs.md
           - docs/guides/order.md
           - docs/guides/steps.md
@@ -38,7 +34,6 @@ nav:
       - Go to production:
           - docs/guides/postgres-alone.md
           - docs/guides/deploying.md
-          - docs/guides/containers.md
           - docs/guides/sizing.md
           - docs/guides/broker.md
           - docs/guides/permissions.md
@@ -54,7 +49,6 @@ nav:
           - docs/guides/dead-runs.md
           - docs/guides/backfill.md
           - docs/guides/alerts.md
-          - docs/guides/reading.md
           - docs/guides/history.md
           - docs/guides/upgrading.md
           - docs/guides/*
