@@ -1,4 +1,4 @@
-# Rota's image, on which you build the image of your own app (docs/guides/containers.md):
+# Rota's image, on which you build the image of your own app (docs/guides/deploying.md#containers):
 #
 #   docker build --file compose/Dockerfile --target rota --tag rota .
 

@@ -21,7 +21,6 @@ _RENAMED = {
     "sched.client.explain_live": "sched.client.explain.live",
     "sched.client.explain_needs": "sched.client.explain.needs",
     "sched.client.explain_next": "sched.client.explain.upcoming",
-    "sched.client.explain.ended": "sched.client.explain.ended",
     "sched.client.targets": "sched.client.show",
     "sched.client.waiting": "sched.client.wait",
     "sched.handlers.unannotated_args": "sched.handlers.signature",

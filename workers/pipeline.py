@@ -24,7 +24,6 @@ of services.
 from __future__ import annotations
 
 import asyncio
-import inspect
 import json
 import logging
 import time
@@ -46,6 +45,7 @@ from rota.sched.model.attempts import SPOILED, WORKS_ON, Begins, End, entry
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.states import is_idle, of_later_release
 from rota.sched.store.common.limits.admission import keeps_others_out
+from rota.sched.store.optional import SuspectRuns, lacks
 from rota.workers.attempts.attempt import NOT_REPEATED, Attempt, Bundle, DeliveredRun
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import after_lost_commit, has_failed, judge
@@ -122,7 +122,7 @@ class Pipeline:
         self._inbox = FairQueue() if self.weighted is None else self.weighted
         self.messages = Messages(self.consumer, self.publisher, self.stats, self._inbox)
         self._suspects = Suspects(self.slots, self.messages, self.locks)
-        self._knows_suspects = "suspects" in inspect.signature(self.store.begin).parameters
+        self._knows_suspects = not lacks(self.store, SuspectRuns)
         self._breakers = BreakerReports(self.member)
         self.writes = WriteLanes(self.pools, self._written, self._write_failed)
         self._beginning = asyncio.Lock()
@@ -176,7 +176,7 @@ class Pipeline:
             except Unreachable as error:  # some of the ends may have been stored anyway
                 log.warning("the ends of %s runs are waiting for the store: %s", len(batch), error)
                 for attempt, _ in batch:
-                    attempt.sent = True
+                    attempt.end_sent = True
                 await asyncio.sleep(backoff.pause())
             else:
                 backoff.reset()
@@ -292,10 +292,10 @@ class Pipeline:
     def _judge(self, ended: list[Ended]) -> None:
         """Turns the results and exceptions of handlers into ends of attempts."""
         now = time.monotonic()
-        ended = [each for each in ended if not each[0].released]
+        ended = [each for each in ended if each[0].ownership != "released"]
         for attempt, value, error in ended:
             average(self.stats.run_seconds, attempt.delivered.queue, attempt.took)
-            attempt.over, attempt.returned = True, error is None
+            attempt.handler_ended(error)
             if value is None and error is None and attempt.plain:  # a shortcut that saves a short run 10% of its time
                 self._outbox.append((attempt, End(attempt.run.key, attempt.run.fence, "succeeded")))
                 self._filled.set()
@@ -304,7 +304,7 @@ class Pipeline:
                 end = value  # judged by the process of an isolated handler
             else:
                 end = judge(attempt, value, error, CHANCE.random(), now - attempt.began)
-            if attempt.given_up and (attempt.run.limited or attempt.run.order_key):
+            if attempt.phase == "given_up" and (attempt.run.limited or attempt.run.order_key):
                 self._stuck[attempt], attempt.progress = (end, error), _WORKS_ON
             else:
                 self._pass_on(attempt, end, error)
@@ -314,14 +314,14 @@ class Pipeline:
     def _pass_on(self, attempt: Attempt, end: End, error: BaseException | None) -> None:
         failure_log.log_attempt(attempt, end := attempt.logged(end))
         attempt.result = None
-        if has_failed(end, error) and not attempt.dropped:
+        if has_failed(end, error) and attempt.ownership != "dropped":
             self.stats.trends.failed(attempt.run.handler, dead=end.dies)
-        if end.dies and not attempt.dropped:
+        if end.dies and attempt.ownership != "dropped":
             attempt.error = error
         elif error is not None:
             attempt.variables = None  # the variables refer to the attempt, which would be a cycle
             failure_log.release(error)
-        if attempt.dropped:
+        if attempt.ownership == "dropped":
             self._count_refused(attempt, end)
         elif attempt.pending is not NOTHING and end.kind == "succeeded":
             self.writes.put(attempt, end)
@@ -364,7 +364,7 @@ class Pipeline:
             if len(batch) > 1:
                 refused: dict[RunKey, Standing] = {}
                 for each in batch:
-                    each[0].sent = True
+                    each[0].end_sent = True
                     refused |= await self._write([each])
                 return refused
             ((attempt, end),) = batch
@@ -444,11 +444,11 @@ class Pipeline:
         if standing.fence == end.fence:
             self._end(attempt, attempt.end("cancelled", "cancelled while it ran", error=end.error))
             return
-        if standing.state is None and attempt.committing:
+        if standing.state is None and attempt.commit != "none":
             self._end(attempt, after_lost_commit(attempt, end))
             return
         self.slots.free([attempt])
-        if standing.state is None and attempt.sent:  # an earlier try has ended the run, but the answer was lost
+        if standing.state is None and attempt.end_sent:  # an earlier try has ended the run, but the answer was lost
             self.stats.ended(end.kind)
         else:
             self._count_refused(attempt, end)
@@ -534,7 +534,7 @@ class Pipeline:
     async def end_stuck(self) -> None:
         """Stores the end of each attempt that was given up, once its handler has ended or its run blocks no other run."""
         for attempt in list(self._stuck):
-            if attempt in self.executor.stuck and not attempt.dropped:
+            if attempt in self.executor.stuck and attempt.ownership != "dropped":
                 if attempt.run.order_key:
                     continue
                 counts = self.end_link.run(keeps_others_out(self.store, attempt.run.key))
@@ -568,7 +568,7 @@ class Pipeline:
             if attempt in self._stuck:  # it has failed, and its handler ends with this process
                 self._pass_on(attempt, *self._stuck.pop(attempt))
             elif not attempt.completed and attempt not in ended:
-                attempt.released = True
+                attempt.ownership = "released"
                 note = entry(attempt.run.attempt, kind, f"worker {self.member} {why}")
                 if attempt.started and not attempt.handler.repeatable:
                     self._end(attempt, attempt.end("dead", f"its worker {why}, {NOT_REPEATED}", error=note))
@@ -581,7 +581,7 @@ class Pipeline:
         self._suspects.end_turn()
         self.messages.return_waiting()
         for attempt in self.running.values():
-            attempt.dropped = True
+            attempt.drop()
             self.executor.abandon(attempt)
             if attempt.delivered.delivery is not None:
                 self.messages.give_back([attempt.delivered])
@@ -592,7 +592,7 @@ class Pipeline:
 def _log_death(attempt: Attempt, end: End, refusal: Standing | None) -> None:
     """Logs a dead run, unless the store has rejected its end. An earlier try may have stored the end, if its answer was lost."""
     error, attempt.error = attempt.error, None
-    if refusal is None or (refusal.state is None and attempt.sent):
+    if refusal is None or (refusal.state is None and attempt.end_sent):
         failure_log.log_death(attempt, end, error)
     attempt.variables = None
     failure_log.release(error)

@@ -107,7 +107,8 @@ class SimulatedWorker:
 
         defers: the caller can deliver a message again later, as a broker does. Otherwise each retry waits in the store.
         """
-        attempt.over, attempt.returned, attempt.error = True, error is None, error
+        attempt.handler_ended(error)
+        attempt.error = error
         end = judge(attempt, value, error, 0.5)
         if attempt.pending:
             assert self._pools is not None

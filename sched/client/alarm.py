@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -45,12 +45,3 @@ class Nap:
 
     seconds: float
     alarm: Alarm
-
-
-class Watcher:
-    """A watcher that does nothing, for a store without an `end_watcher`, which would notify clients when a run ends."""
-
-    def watching(self, job_id: str, hear: Callable[[], None]) -> AbstractContextManager[None]:  # noqa: ARG002 - as in a store
-        return nullcontext()
-
-    def close(self) -> None: ...

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
-from rota.sched.client.alarm import Watcher
 from rota.sched.client.shared_commits import SharedCommits
 from rota.sched.model import request as requests
 from rota.sched.store import open_store
@@ -23,6 +22,7 @@ if TYPE_CHECKING:
     from rota.sched.client.lists import AsyncRows, Listing, Rows
     from rota.sched.client.plans import Plan
     from rota.sched.model.policy import Duration
+    from rota.sched.store.optional import Watcher
     from rota.sched.store.protocol import Store
 
 P = ParamSpec("P")
@@ -87,7 +87,7 @@ class Base:
         """Whether lists omit large arguments. Set it to save memory if you collect many rows, as the console does."""
         self.name = name or f"client@{socket.gethostname()}"
         self._timeout = seconds(timeout, "timeout")
-        self._ends: PerProcess[Watcher] = PerProcess(getattr(store, "end_watcher", Watcher))
+        self._ends: PerProcess[Watcher] = PerProcess(store.end_watcher)
         self._commits: PerProcess[SharedCommits] | None = PerProcess(partial(SharedCommits, store, self._timeout))
         if not self._timeout:
             raise UsageError(f"timeout is {quoted(timeout)}: give more than 0 seconds, or leave it out")

@@ -21,6 +21,7 @@ from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.store.common.needs.graph import above, top_down
+from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import JOB_STATES, Filter
 
@@ -138,7 +139,11 @@ def _walk(  # noqa: PLR0913 - the fields of the request
             page: Page = yield store.find(kind, rest)
             rest = None if page.after is None else replace(rest, after=page.after)
             results = []
-            rows = (yield _waiters_first(store, page.rows, which)) if kind == "job" and store.keeps_needs else page.rows
+            rows = (
+                (yield _waiters_first(store, page.rows, which))
+                if kind == "job" and not lacks(store, Needs)
+                else page.rows
+            )
             for row in [row for row in rows if _passes(row, which)]:
                 if row["id" if kind == "job" else "job_id"] in taken:  # the cancel of a job includes its runs
                     continue

@@ -18,12 +18,12 @@ from rota.sched.client.lists import by_task_name
 from rota.sched.client.members import dead_below
 from rota.sched.client.show import named, naming
 from rota.sched.model import request as requests
-from rota.sched.model.attempts import is_spoiled
-from rota.sched.model.dead import PORTION, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
+from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import check_new_args
 from rota.sched.model.filters import RUN_FILTERS, Which, checked
 from rota.sched.model.job import JobRef
 from rota.sched.store.common.redrive import with_refusals
+from rota.sched.store.optional import RedriveArguments, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
 
@@ -107,8 +107,8 @@ def selecting(
 
 def judging(store: Any, runs: Sequence[Row]) -> Plan[list[Row]]:
     """Adds `refusal` to each dead run: the reason why a redrive would fail now, or None (see `with_refusals`)."""
-    if not runs or not hasattr(store, "key_holders"):
-        return [run | {"refusal": TOOK_EFFECT if is_spoiled(run["errors"]) else None} for run in runs]
+    if not runs:
+        return []
     judged: list[Row] = yield transaction(reads=True)(with_refusals)(store, runs)
     return judged
 
@@ -173,7 +173,7 @@ def redriving(
     store: Store, which: DeadFilter, how: Redrive, *, progress: Progress | None = None, dry_run: bool = False
 ) -> Plan[DeadResult]:
     """Runs dead runs again. Raises UsageError if no handler accepts the new arguments."""
-    if how.arg and not getattr(store, "redrives_arg", False):
+    if how.arg and lacks(store, RedriveArguments):
         raise UsageError("this store cannot change single arguments in a redrive: give all of them, with args")
     rate = how.per_second
     if rate:

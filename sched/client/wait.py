@@ -16,7 +16,7 @@ from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import NotMigrated, RotaError, TimedOut, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, check_target, short
 from rota.sched.base.shell import argument
-from rota.sched.client.alarm import Alarm, Nap, Watcher
+from rota.sched.client.alarm import Alarm, Nap
 from rota.sched.client.show import naming, showing
 from rota.sched.model.attempts import NEVER_CAME, is_spoiled, result_of
 from rota.sched.model.job import JobRef
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.job import ResultType
     from rota.sched.model.policy import Duration
+    from rota.sched.store.optional import Watcher
     from rota.sched.store.protocol import Store
     from rota.sched.store.views import Row
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 from abc import abstractmethod
 from dataclasses import replace
 from importlib import import_module
@@ -44,6 +45,11 @@ if not TYPE_CHECKING:
 
 class BaseStore(Capabilities):
     """The base class of stores. It has none of the optional capabilities."""
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        if "begin" in vars(cls) and "holds_suspects" not in vars(cls):
+            cls.holds_suspects = "suspects" in inspect.signature(cast("Any", cls).begin).parameters
 
     @transaction()
     def change(self: Statements, target: str, change: Change[T]) -> Steps[T]:
@@ -184,8 +190,7 @@ class FullStore(BaseStore, _Checked):
 
     masked_url: str
     dead_filters = on_first_use(_run_filters)
-    keeps_needs = True
-    reacts_to_deaths = True
+    keeps_needs = reacts_to_deaths = redrives_arg = True
     swept_line = ""
 
     @abstractmethod

@@ -250,6 +250,45 @@ class DeadFilters(Protocol):
     dead_filters: frozenset[str] = frozenset({"queue", "handler", "tenant", "error", "cause", "since", "until"})
 
 
+class RedriveArguments(Protocol):
+    """Changes single arguments in a redrive (`Redrive.arg`). Without this capability, a redrive can only replace them all."""
+
+    redrives_arg: bool = False
+
+
+class SuspectRuns(Protocol):
+    """Lets workers keep suspects apart from other runs. A suspect is a run that has lost two workers."""
+
+    holds_suspects: bool = False
+    """Whether `begin` takes the keyword `suspects`. If that is False, `begin` refuses suspects, and marks them as `suspect`.
+
+    `BaseStore` sets this for each subclass that defines `begin`, unless the subclass sets it.
+    """
+
+
+class Watcher:
+    """Notifies a client of the ends of runs. This base class never hears of one."""
+
+    def watching(self, job_id: str, hear: Callable[[], None]) -> AbstractContextManager[None]:
+        """Calls `hear` whenever a run of the job ends during the block."""
+        return nullcontext()
+
+    def close(self) -> None: ...
+
+
+class EndNotifications(Protocol):
+    """Notifies clients when a run ends. Without this capability, `wait` finds the end with its next poll."""
+
+    def end_watcher(self) -> Watcher:
+        return Watcher()
+
+
+class Throwaway(Protocol):
+    """The store of a sandbox, which is a temporary file and never a database of the application."""
+
+    throwaway: bool = False
+
+
 class KeptTrends(Protocol):
     """The figures that workers have counted for each handler and queue (`rota.sched.model.trends`)."""
 
@@ -494,6 +533,10 @@ class Capabilities(
     Needs,
     Backfilling,
     DeadFilters,
+    RedriveArguments,
+    SuspectRuns,
+    EndNotifications,
+    Throwaway,
     KeptTrends,
     WorkerLimits,
     MemberFigures,
@@ -513,6 +556,7 @@ class Capabilities(
 
 
 def lacks(store: object, capability: type) -> bool:
-    """Whether a store has kept all defaults of a capability."""
+    """Whether a store has kept all defaults of a capability. A wrapper has its store in the attribute `wrapped`."""
+    store = getattr_static(store, "wrapped", store)
     names = [name for name in vars(capability) if name[0] != "_"]
     return all(getattr_static(store, name) is getattr_static(capability, name) for name in names)

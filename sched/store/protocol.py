@@ -167,8 +167,7 @@ class Working(Protocol):
         Ends runs that are too late to begin, and runs whose handler no worker has had for `unknown_after` seconds. Raises
         Superseded if the worker is no longer a live member.
 
-        A store may take the further keyword `suspects`, which is True by default. With False, it refuses the runs that have lost two
-        workers, and marks them as `suspect`. Without this keyword, workers cannot keep such runs apart from others.
+        A store with the capability `SuspectRuns` takes the further keyword `suspects`, which is True by default.
 
         With more than FEW `refs`, a store may refuse the runs that have large arguments, and mark them as `large`.
         """

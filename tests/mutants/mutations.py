@@ -709,7 +709,7 @@ MUTATIONS = (
     Mutation(
         "isolated-processes-do-not-report-commits",
         0,
-        (Edit(CHILD, '("completed", "committing", "kept", "superseded", "progress", ', '("progress", '),),
+        (Edit(CHILD, '("commit", "result_stored", "superseded", "progress", ', '("progress", '),),
         (PROCESSES + "test_the_worker_knows_whether_a_dead_process_had_committed",),
     ),
     Mutation(
@@ -1131,7 +1131,7 @@ MUTATIONS = (
     Mutation(
         "success-beside-an-open-block",
         12,
-        (Edit("workers/attempts/judge_attempt.py", "(attempt.unsure or attempt.block):", "attempt.unsure:"),),
+        (Edit("workers/attempts/judge_attempt.py", "(attempt.in_doubt or attempt.block):", "attempt.in_doubt:"),),
         (WRITES + "test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block",),
     ),
     Mutation(
@@ -1193,19 +1193,19 @@ MUTATIONS = (
     Mutation(
         "lost-portion-is-not-noted",
         13,
-        (Edit(TRANSACTION, "attempt.unsure = not last and", "attempt.unsure = False and"),),
+        (Edit(TRANSACTION, "attempt.in_doubt = not last and", "attempt.in_doubt = False and"),),
         (LOST_PORTION,),
     ),
     Mutation(
-        "transaction-after-lost-portion", 13, (Edit(TRANSACTION, "if attempt.unsure:", "if False:"),), (LOST_PORTION,)
+        "transaction-after-lost-portion", 13, (Edit(TRANSACTION, "if attempt.in_doubt:", "if False:"),), (LOST_PORTION,)
     ),
     Mutation(
-        "checkpoint-after-lost-portion", 13, (Edit(TRANSACTION, "if attempt.unsure:", "if False:"),), (LOST_PORTION,)
+        "checkpoint-after-lost-portion", 13, (Edit(TRANSACTION, "if attempt.in_doubt:", "if False:"),), (LOST_PORTION,)
     ),
     Mutation(
         "success-after-lost-portion",
         13,
-        (Edit("workers/attempts/judge_attempt.py", "(attempt.unsure or attempt.block):", "attempt.block:"),),
+        (Edit("workers/attempts/judge_attempt.py", "(attempt.in_doubt or attempt.block):", "attempt.block:"),),
         (LOST_PORTION,),
     ),
     # Committed checkpoints, and the values of writes.
@@ -1465,7 +1465,7 @@ MUTATIONS = (
         (
             Edit(
                 "workers/pipeline.py",
-                "if attempt.given_up and (attempt.run.limited or attempt.run.order_key):",
+                'if attempt.phase == "given_up" and (attempt.run.limited or attempt.run.order_key):',
                 "if False:",
             ),
         ),
@@ -1527,7 +1527,7 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/common/changes/__init__.py",
-                "if (done.job or done.runs) and store.keeps_needs:",
+                "if (done.job or done.runs) and not lacks(store, Needs):",
                 "if False:",
             ),
         ),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar
 
 from rota.sched.base.storable import loads, loads_by_name
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
@@ -28,6 +28,22 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Transaction
 
 T = TypeVar("T")
+
+Phase = Literal["active", "returned", "raised", "given_up"]
+"""How far the handler is.
+
+active: it is running, or waits for a thread.
+returned, raised: it has ended, so nothing more can become pending.
+given_up: its thread or coroutine did not end in time, and may still be running. The store rejects its later writes.
+"""
+Commit = Literal["none", "sent", "confirmed"]
+"""How far the commit is with which the handler's own transaction completes the run. A commit that is `sent` may have succeeded."""
+Ownership = Literal["owned", "dropped", "released"]
+"""Whether the run still belongs to this worker.
+
+dropped: this worker was declared dead, so other workers take its runs.
+released: this worker has handed the run back, for example in a drain. It ignores how the handler ends.
+"""
 
 NOT_REPEATED = "and it may have done a part of its work, which must not be repeated without a redrive"
 
@@ -71,25 +87,19 @@ class Attempt:
     started: when the handler was called.
     took: how long the handler ran, in seconds.
     stopped: when the coroutine was cancelled.
+    phase, commit, ownership: the three states of the attempt. Their types say what each value means.
     cancelled: a user has requested a cancel.
-    given_up: the thread or coroutine did not end in time. The store rejects its later writes.
-    committing: the handler's transaction has sent the commit that completes the run.
-    completed: the store has confirmed that commit, so the run has succeeded.
-    kept: that commit included a result.
+    result_stored: the commit of the handler's transaction included a result.
     superseded: the store has rejected a write of the handler.
-    released: a drain has handed the run back.
-    dropped: this worker was declared dead.
-    sent: the worker has tried to store the end before. That try may have succeeded without an answer.
+    end_sent: the worker has tried to store the end before. That try may have succeeded without an answer.
     result: the value that the handler has passed to `ctx.result`, in a tuple because it can be None.
     error: the exception that made the run dead. It is logged once the store has recorded the death.
     variables: the context variables of the run, in which the worker logs the run's errors.
     progress, checkpoint: JSON text.
     pending: the writes and jobs that commit with the run's completion.
     block: the `ctx.transaction()` that is open.
-    over: the handler has ended, so nothing more can become pending.
-    returned: the handler has ended without an error.
     warned: the warnings that the attempt has logged.
-    unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
+    in_doubt: the answer to the commit of a checkpoint or step was lost. Only the next attempt can know where to continue.
     unknown_after: the run is dead if no worker has known its arguments for this many seconds.
     unreadable: why this worker cannot read the job's policy. The worker then leaves the run to a newer worker.
     to_await: the names and coroutines of the steps and waits that the handler has to await.
@@ -108,15 +118,13 @@ class Attempt:
     started: float | None = None
     took: float = 0.0
     stopped: float | None = None
+    phase: Phase = "active"
+    commit: Commit = "none"
+    ownership: Ownership = "owned"
     cancelled: bool = False
-    given_up: bool = False
-    committing: bool = False
-    completed: bool = False
-    kept: bool = False
+    result_stored: bool = False
     superseded: bool = False
-    released: bool = False
-    dropped: bool = False
-    sent: bool = False
+    end_sent: bool = False
     result: tuple[Any] | None = None
     error: BaseException | None = None
     variables: Variables | None = None
@@ -125,10 +133,8 @@ class Attempt:
     unknown_after: float = 3600.0
     pending: Pending = NOTHING
     block: Block | None = None
-    over: bool = False
-    returned: bool = False
     warned: tuple[str, ...] = ()
-    unsure: bool = False
+    in_doubt: bool = False
     unreadable: str | None = None
     provisional: Callable[[], str] | None = None
     log: LogBuffer | ReadLog | None = None
@@ -186,16 +192,35 @@ class Attempt:
         """Whether the attempt needs no thread."""
         return self.handler.is_async and self.handler.thread_hook is None
 
+    def handler_ended(self, error: BaseException | None) -> None:
+        if self.phase == "active":
+            self.phase = "returned" if error is None else "raised"
+
+    def drop(self) -> None:
+        if self.ownership == "owned":
+            self.ownership = "dropped"
+
+    @property
+    def over(self) -> bool:
+        """Whether the handler has ended, or was given up."""
+        return self.phase != "active"
+
+    @property
+    def completed(self) -> bool:
+        """Whether the handler's own transaction has completed the run."""
+        return self.commit == "confirmed"
+
     @property
     def lost(self) -> bool:
         """Whether the worker knows that this attempt may no longer write for its run."""
-        return (self.given_up or self.dropped or self.released) and not self.completed
+        return (self.phase == "given_up" or self.ownership != "owned") and not self.completed
 
     @property
     def plain(self) -> bool:
         """Whether the attempt has nothing to store or report besides its end."""
-        used = self.completed or self.unsure or self.block or self.superseded or self.dropped or self.result
-        return not (used or self.asleep) and self.pending is NOTHING and self.handler.limit is None
+        used = self.in_doubt or self.block or self.superseded or self.result or self.asleep
+        untouched = not used and self.commit != "confirmed" and self.ownership == "owned"
+        return untouched and self.pending is NOTHING and self.handler.limit is None
 
     @property
     def inheritance(self) -> Inheritance | None:

@@ -56,10 +56,10 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
         return _after_commit(attempt, value, error)
     if attempt.asleep:  # also if the handler has caught Suspend
         return _sleep(attempt)
-    if error is None and not (attempt.unsure or attempt.block):
+    if error is None and not (attempt.in_doubt or attempt.block):
         return success(attempt, value)
     if error is None:
-        error = unsure(attempt) if attempt.unsure else Refused(_STILL_OPEN)
+        error = unsure(attempt) if attempt.in_doubt else Refused(_STILL_OPEN)
     if isinstance(error, Superseded):
         return attempt.end("release")  # the store rejects this too, unless the handler raised Superseded for no reason
     if isinstance(error, Cancel):
@@ -158,7 +158,7 @@ def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> 
         why = f"it failed after its transaction had completed it, with {_summary(error)}"
         why += "" if ONE_BLOCK in why else f"; {ONE_BLOCK}"
         return attempt.end("completed", why, error=entry, spoiled=True, policy=attempt.run.policy)
-    if attempt.kept:
+    if attempt.result_stored:
         return attempt.end("completed", error=entry)
     if error is not None and attempt.result is None:
         why = f"its handler ended with {_name(error)} after its transaction had committed"
@@ -169,7 +169,7 @@ def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> 
 
 def after_lost_commit(attempt: Attempt, end: End) -> End:
     """Returns the end that adds the result to a run which the handler's transaction has completed, though the answer was lost."""
-    if attempt.kept:
+    if attempt.result_stored:
         return attempt.end("completed")
     if end.kind == "succeeded":
         return end._replace(kind="completed", result=end.result or NO_RESULT)

@@ -74,13 +74,13 @@ class Slots:
             self._short.popleft()
         self._threshold.follow(len(self._short))
         spared = len(self.locked) + self.spared()
-        self._paced = [each for each in self._paced if not (each.started or each.released)]
+        self._paced = [each for each in self._paced if not (each.started or each.ownership == "released")]
         ahead = 0 if self._paced else len(self._short)
         return min(self._most(), max(0, self.concurrency + ahead + spared - len(self.running)))
 
     def _most(self) -> int:
         """The size limit of the next batch."""
-        self._large = [each for each in self._large if not (each.over or each.released)]
+        self._large = [each for each in self._large if not (each.over or each.ownership == "released")]
         if self._large and (left := self.concurrency - len(self._large)) < FEW:
             return max(0, left)
         return FEW if self.small_batches else BATCH
@@ -108,7 +108,7 @@ class Slots:
         if freed := [each for each in attempts if self.running.pop((each.run.key, each.run.fence), None)]:
             now = time.monotonic()
             if self.ahead:
-                self._short.extend([now for each in freed if now - each.began < 1.0 and not each.released])
+                self._short.extend([now for each in freed if now - each.began < 1.0 and each.ownership != "released"])
             self._stir(now)
             self.wake.set()
 

@@ -117,16 +117,17 @@ def end_alone(pools: Pools, attempt: Attempt, end: End, random: float) -> End:
     """
     if end.kind != "succeeded" or not attempt.pending:
         return end
-    attempt.kept, end, began, in_doubt = True, end._replace(waits=True), time.monotonic(), False
+    attempt.result_stored, end, began, in_doubt = True, end._replace(waits=True), time.monotonic(), False
     while True:
-        waited, attempt.committing = time.monotonic() - began, True
+        waited, attempt.commit = time.monotonic() - began, "sent"
         outcome = commit(pools, [(attempt, end)], Patience(lock_seconds(waited), WAIT_SECONDS))
         if not isinstance(outcome, Failure):
             if not outcome or (in_doubt and outcome[end.key].state is None):
-                attempt.completed = True
+                attempt.commit = "confirmed"
                 return end._replace(kind="completed")
             outcome, in_doubt = Failure(superseded(attempt)), False
-        attempt.committing = in_doubt = in_doubt or (outcome.away and not outcome.at_limit)
+        in_doubt = in_doubt or (outcome.away and not outcome.at_limit)
+        attempt.commit = "sent" if in_doubt else "none"
         if not outcome.may_repeat(attempt, began):
             attempt.error = outcome.error
             return judge(attempt, None, outcome.error, random, time.monotonic() - attempt.began)

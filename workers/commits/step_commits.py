@@ -56,13 +56,13 @@ class StepCommits:
         began, outcome = time.monotonic(), self._in_group(_Waiting(attempt, end))
         alone = False
         while isinstance(outcome, Failure):
-            attempt.unsure |= outcome.away and not outcome.at_limit
+            attempt.in_doubt |= outcome.away and not outcome.at_limit
             if alone and (attempt.cancelled or attempt.lost or not outcome.may_repeat(attempt, began)):
                 raise outcome.error
             patience = Patience(lock_seconds(time.monotonic() - began), WAIT_SECONDS)
             time.sleep(patience.lock / 4 * alone)
             outcome, alone = commit(self._pools, [(attempt, end)], patience), True
-        attempt.unsure = False
+        attempt.in_doubt = False
         if (standing := outcome.get(end.key)) and (standing.state, standing.fence) != ("running", end.fence):
             raise superseded(attempt)
         return standing is None

@@ -196,20 +196,22 @@ class HandlerTransaction:
                     error = raised
                     raise
                 finally:
-                    self._takes_calls, attempt.committing = False, last and error is None
+                    self._takes_calls = False
+                    if not attempt.completed:  # a step can end while one of its threads still has a block open
+                        attempt.commit = "sent" if last and error is None else "none"
                     details = (None, None, None) if error is None else (type(error), error, error.__traceback__)
                     if self._connection is not None:
                         yield self._in_sync(lambda _: self._endings.__exit__(*details))
             committed = error is None
         except BaseException as raised:
             rejected = any(kind.__name__ == "DatabaseError" for kind in type(raised).__mro__)  # of any library
-            attempt.unsure = not last and error is None and not rejected
+            attempt.in_doubt = not last and error is None and not rejected
             raise
         finally:
             if not committed:
                 attempt.result, attempt.checkpoint, attempt.pending = self._before
             elif last:
-                attempt.completed, attempt.pending = True, NOTHING
+                attempt.commit, attempt.pending = "confirmed", NOTHING
             attempt.block = None
 
     def _complete(self) -> Work[None]:
@@ -223,7 +225,7 @@ class HandlerTransaction:
             end = attempt.end("succeeded")  # so its jobs are stored
             settle = store.commit_checkpoint(attempt.end("checkpoint", result=attempt.provisional(), waits=True))
         elif self._checkpoint is None:
-            attempt.kept, end = attempt.result is not None, success(attempt)
+            attempt.result_stored, end = attempt.result is not None, success(attempt)
             settle = store.settle([end := end._replace(goes_on=True, waits=True)])
         else:
             self._warn_of_portion()
@@ -315,7 +317,7 @@ def refuse_if_over(attempt: Attempt, pools: Pools) -> None:
             f"the handler of run {attempt.run.key} has ended, so this call cannot commit with it: "
             "let the handler wait for its threads and tasks"
         )
-    if attempt.unsure:
+    if attempt.in_doubt:
         raise unsure(attempt)
 
 

@@ -166,7 +166,7 @@ class WriteLanes:
         outcome = await _in_thread(lambda: commit(self.pools, group, patience))
         if isinstance(outcome, Failure):
             for attempt, _ in group:
-                attempt.sent = attempt.sent or outcome.away
+                attempt.end_sent = attempt.end_sent or outcome.away
             return outcome
         done = []
         for attempt, end in group:
@@ -201,10 +201,10 @@ class WriteLanes:
 
         The release races with the commit, and the fence lets only one of them win.
         """
-        if attempt.released:
-            attempt.sent = True
+        if attempt.ownership == "released":
+            attempt.end_sent = True
             self._remove(attempt)
-        return not attempt.released
+        return attempt.ownership != "released"
 
 
 async def _in_thread(call: Callable[[], Outcome]) -> Outcome:

@@ -153,7 +153,9 @@ def execute(attempt: Attempt) -> End:
         value, error = None, raised
     finally:
         INHERITANCE.reset(before)
-        attempt.over = True
+        attempt.phase = (
+            "raised"  # also after a return: a leftover thread may submit only while the attempt holds its run
+        )
         here.reporting.discard(attempt)
     if here.pools.most:
         here.tend()

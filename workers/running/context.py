@@ -127,7 +127,7 @@ class RunContext:
     @property
     def cancelled(self) -> bool:
         late = time.monotonic() > self._limit
-        return self._attempt.cancelled or self._attempt.released or late or not self._trust.valid
+        return self._whole.cancelled or self._whole.ownership == "released" or late or not self._trust.valid
 
     def write(self, statement: str | sa.Executable, parameters: Parameters = None) -> None:
         if isinstance(statement, str):
@@ -295,7 +295,8 @@ class RunContext:
 
         def steps() -> Steps[T]:
             holds = yield from self._pools.store.holds(attempt.run.key, attempt.run.fence)
-            if not (holds or attempt.returned or attempt.committing):
+            succeeded = attempt.phase == "returned" or self._whole.commit != "none"
+            if not (holds or succeeded):
                 raise superseded(attempt)
             return (yield from txn.steps())
 

@@ -118,11 +118,11 @@ class Executor:
         """
         now = time.monotonic()
         for attempt in [*self._called.copy(), *(a for a in self._tasks if not a.isolated)]:
-            error = None if attempt.given_up else _overdue(attempt, now)
+            error = None if attempt.phase == "given_up" else _overdue(attempt, now)
             with self._giving_up:
                 if error is None or not (attempt in self._called or attempt in self._tasks):
                     continue
-                attempt.given_up = True
+                attempt.phase = "given_up"
                 attempt.took = now - (attempt.started or attempt.began)
                 self.stuck.add(attempt)
             why = "run %s: giving up on its handler, which does not end after its timeout or cancel"
@@ -155,7 +155,7 @@ class Executor:
     @property
     def ending(self) -> bool:
         """Whether any coroutine may still end, because it has not been given up."""
-        return not all(attempt.given_up for attempt in self._coroutines())
+        return not all(attempt.phase == "given_up" for attempt in self._coroutines())
 
     def _coroutines(self) -> list[Attempt]:
         return [a for a, task in self._tasks.items() if not (a.isolated or task.done())]
@@ -166,7 +166,7 @@ class Executor:
             while (attempt := self._next()) is not None:
                 self._call_thread()
                 self._report(self._call(attempt))
-                if attempt.given_up:  # another thread has replaced this one
+                if attempt.phase == "given_up":  # another thread has replaced this one
                     return
 
     def _next(self) -> Attempt | None:
@@ -192,7 +192,7 @@ class Executor:
     def _report(self, ended: Ended) -> None:
         """Passes an ended attempt to the event loop, unless it was given up before."""
         attempt = ended[0]
-        if attempt.given_up:
+        if attempt.phase == "given_up":
             self.stuck.discard(attempt)
             release(ended[2])
             return
@@ -223,7 +223,7 @@ class Executor:
             assert task is not None
             self._tasks[attempt] = task
             WAITING.set(thread)
-            if attempt.cancelled or attempt.released or attempt.dropped:
+            if attempt.cancelled or attempt.ownership != "owned":
                 self.abandon(attempt)
             return await self._in_time(attempt, lambda _: coroutine)
 
@@ -263,11 +263,7 @@ async def _outlast_threads(attempt: Attempt) -> None:
 
     The next run must not start while those threads still work. `give_up_overdue` limits this wait.
     """
-    while (
-        works_for(attempt)
-        and (attempt.run.limited or attempt.run.order_key)
-        and not (attempt.dropped or attempt.released)
-    ):
+    while works_for(attempt) and (attempt.run.limited or attempt.run.order_key) and attempt.ownership == "owned":
         with suppress(asyncio.CancelledError):
             await asyncio.sleep(0.05)
 

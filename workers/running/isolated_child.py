@@ -60,7 +60,7 @@ if TYPE_CHECKING:
 
 LENGTH = struct.Struct(">I")
 """The length of a JSON message in bytes, which precedes the message."""
-REPORTED = ("completed", "committing", "kept", "superseded", "progress", "renewed")
+REPORTED = ("commit", "result_stored", "superseded", "progress", "renewed")
 """The fields of an attempt that are reported to the worker as soon as they change, because the process may die at any time."""
 
 
@@ -196,7 +196,8 @@ class _Child:
             value, error = None, raised
         printed_lines.flush(attempt.log)
         log_capture.only = None
-        attempt.over, attempt.returned, jitter = True, error is None, CHANCE.random()
+        attempt.handler_ended(error)
+        jitter = CHANCE.random()
         end = end_alone(
             self._pools, attempt, judge(attempt, value, error, jitter, time.monotonic() - attempt.began), jitter
         )

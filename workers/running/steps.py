@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import End
     from rota.sched.model.policy import Duration
     from rota.sched.store.transaction import Work
-    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.attempts.attempt import Attempt, Commit
     from rota.workers.commits.connection_pools import Pools
     from rota.workers.running.branches import Branches
 
@@ -60,13 +60,19 @@ class StepAttempt:
     close_block: commits or rolls back a `ctx.transaction()` whose `with` block the function has left.
     """
 
-    __slots__ = ("block", "close_block", "committing", "completed", "pending", "step", "step_end", "unsure", "whole")
+    __slots__ = ("block", "close_block", "commit", "in_doubt", "pending", "step", "step_end", "whole")
 
     def __init__(self, whole: Attempt, step: str) -> None:
         self.whole, self.step, self.pending = whole, step, NOTHING
-        self.committing = self.completed = self.unsure = False
+        self.commit: Commit = "none"
+        self.in_doubt = False
         self.block: Any = None
         self.close_block = self.step_end = self.block
+
+    @property
+    def completed(self) -> bool:
+        """Whether the step has ended."""
+        return self.commit == "confirmed"
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.whole, name)
@@ -133,7 +139,7 @@ class Steps:
                     ending.begin()
                 new = yield from self._commit(own, awaited=awaited)
             finally:
-                own.completed = True  # for the threads and tasks that the function has left behind
+                own.commit = "confirmed"  # for the threads and tasks that the function has left behind
                 IN_STEP.reset(before)
             self._attempt.renewed = time.monotonic()
             if not new:
@@ -230,9 +236,7 @@ class Steps:
             store = partial(self._pools.step_commits.store, own, own.step_end)
             new: bool = yield asyncio.to_thread(store) if awaited else store()
         except BaseException as error:
-            self._attempt.unsure |= (
-                own.unsure or (own.committing and not own.completed) or isinstance(error, asyncio.CancelledError)
-            )
+            self._attempt.in_doubt |= own.in_doubt or own.commit == "sent" or isinstance(error, asyncio.CancelledError)
             raise
         return new
 

@@ -166,7 +166,7 @@ def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: li
 def _judged(store: Any, view: JobView) -> Plan[JobView]:
     """Adds `refusal` (why a redrive would fail) to dead runs, and `replaced_by` to live and dead runs."""
     view = replace(view, dead=(yield from judging(store, view.dead)))
-    if not (view.runs or view.dead) or not hasattr(store, "replacements"):
+    if not (view.runs or view.dead):
         return view
     by = {"replaced_by": (yield transaction(reads=True)(store.replacements)([view.id])).get(view.id)}
     return replace(view, runs=[run | by for run in view.runs], dead=[run | by for run in view.dead])

@@ -23,7 +23,7 @@ from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, replacing
 from rota.sched.store.common.changes import Changing, discard_if_blocking
 from rota.sched.store.common.needs.graph import Edges, parts_of, pass_on_end
-from rota.sched.store.optional import FormerKeys
+from rota.sched.store.optional import FormerKeys, Needs, lacks
 
 if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
@@ -97,14 +97,17 @@ def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None
 
 def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
     """Cancels a job and the members that exist only for it. Neither a retry nor a redrive brings one of these back."""
-    parts, change = (yield from parts_of(store, known)) if store.keeps_needs else [], Cancel(*replacing(replacement))
+    parts, change = (
+        (yield from parts_of(store, known)) if not lacks(store, Needs) else [],
+        Cancel(*replacing(replacement)),
+    )
     yield from store.cancel(known, None, change)
     for part in parts:
         done = yield from store.cancel(part, None, change)
         if not (done.job or done.runs) and (yield from store.is_there(part)):
             yield from store.note_replaced(part, replacement)
             yield from discard_if_blocking(store, part, None, change.why)
-    if store.keeps_needs:
+    if not lacks(store, Needs):
         yield from pass_on_end(store, [known])
 
 

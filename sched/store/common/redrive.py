@@ -28,6 +28,7 @@ from rota.sched.store.common.needs.graph import after_death, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
 from rota.sched.store.common.order import after_redrive, is_ahead
 from rota.sched.store.common.steps import keeping_steps
+from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -170,7 +171,7 @@ def _take(
     yield from after_redrive(
         store, {row.job_id: row.order_key for row in rows if row.order_key and how and row[:2] in written}
     )
-    if written and store.keeps_needs:
+    if written and not lacks(store, Needs):
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from pass_on_end(store, ids if alive else [])
     batch.left |= dict.fromkeys([key for key in batch.runs if key not in written], ELSEWHERE)

@@ -174,7 +174,6 @@ class PostgresStore(Base):
     note_replaced = staticmethod(on_conflict.note_replaced)
     note_runner = staticmethod(on_conflict.note_runner)
     note_former = staticmethod(on_conflict.note_former)
-    redrives_arg = True
     replacements = staticmethod(on_conflict.replacements)
     key_holders = staticmethod(on_conflict.key_holders)
     lock_former_keys = staticmethod(on_conflict.lock_former_keys)
@@ -211,6 +210,7 @@ class PostgresStore(Base):
     free_jobs = staticmethod(admission.free_jobs)
 
     begin = staticmethod(begin_and_end.begin)
+    holds_suspects = True
     settle = staticmethod(begin_and_end.settle)
     holds = staticmethod(begin_and_end.holds)
     commit_checkpoint = staticmethod(begin_and_end.commit_checkpoint)

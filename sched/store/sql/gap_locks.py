@@ -43,34 +43,34 @@ def latest(store: Base) -> Base:
     return cast("Base", _Latest(store))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class _Latest:
-    store: Base
+    wrapped: Base
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self.store, name)
+        return getattr(self.wrapped, name)
 
     def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
         if not (yield from _lock_job(job_id)):
             return None
-        row = yield from self.store.lock_job(job_id, sender)
+        row = yield from self.wrapped.lock_job(job_id, sender)
         return row and row._replace(live=len((yield from _live_ticks(job_id))))
 
     def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
-        yield from add_queues_apart(self.store, {columns["queue"]})
-        yield from self.store.redefine(job_id, columns)
+        yield from add_queues_apart(self.wrapped, {columns["queue"]})
+        yield from self.wrapped.redefine(job_id, columns)
 
     def note_replaced(self, job_id: str, replacement: str) -> Steps[None]:
         yield from insert_missing(t.replaced_job, [{"job_id": job_id}])
-        yield from self.store.note_replaced(job_id, replacement)
+        yield from self.wrapped.note_replaced(job_id, replacement)
 
     def note_runner(self, job: NewJob, runner: str) -> Steps[None]:
         yield from insert_missing(t.key_runner, [{"id": t.runner_id(str(job.key), job.scope)}])
-        yield from self.store.note_runner(job, runner)
+        yield from self.wrapped.note_runner(job, runner)
 
     def runner(self, job: NewJob) -> Steps[str | None]:
         yield from insert_missing(t.key_runner, [{"id": (id_ := t.runner_id(str(job.key), job.scope))}])
-        if (job_id := (yield from self.store.runner(job))) is None:
+        if (job_id := (yield from self.wrapped.runner(job))) is None:
             yield Query(sa.delete(t.key_runner).where(t.key_runner.c.id == id_))
         return job_id
 
@@ -84,16 +84,18 @@ class _Latest:
         return (yield from _lock_job(job_id)) or bool((yield from _live_ticks(job_id)))
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        now = yield from self.store.now()
+        now = yield from self.wrapped.now()
         job = (
             tick is None
             and (yield from _lock_job(job_id))
-            and (yield from cancel_job(self.store, job_id, change.why, now))
+            and (yield from cancel_job(self.wrapped, job_id, change.why, now))
         )
         counts = [(0, 0, 0)]
         for each in (yield from _live_ticks(job_id)):
             if tick in {None, each}:
-                counts += [(yield from cancel_runs(self.store, job_id, change.why, now, each, running=change.running))]
+                counts += [
+                    (yield from cancel_runs(self.wrapped, job_id, change.why, now, each, running=change.running))
+                ]
         runs, asked, running = map(sum, zip(*counts, strict=True))
         return Cancelled(job, runs, asked, running)
 

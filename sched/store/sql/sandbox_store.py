@@ -38,6 +38,7 @@ class SandboxStore(SqlStore):
     """An SQLite store in `file`, which need not survive a power failure."""
 
     durable = paces = False
+    throwaway = True
     committed: Callable[[], None] | None = None
     """A callback for the commit of a connection that a request has used. An eager sandbox sets it."""
 

@@ -156,7 +156,6 @@ class SqlStore(Base):
     note_replaced = staticmethod(on_conflict.note_replaced)
     note_runner = staticmethod(on_conflict.note_runner)
     note_former = staticmethod(on_conflict.note_former)
-    redrives_arg = True
     replacements = staticmethod(on_conflict.replacements)
     key_holders = staticmethod(on_conflict.key_holders)
     lock_former_keys = staticmethod(on_conflict.lock_former_keys)
@@ -191,6 +190,7 @@ class SqlStore(Base):
     outdated = limits.outdated
 
     begin = begin_and_end.begin
+    holds_suspects = True
     latest_starts = begin_and_end.latest_starts
     settle = begin_and_end.settle
     commit_checkpoint = begin_and_end.commit_checkpoint

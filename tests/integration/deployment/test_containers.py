@@ -141,8 +141,8 @@ def blocks(page: str, language: str) -> list[str]:
 
 
 def test_an_app_runs_in_an_image_that_is_built_as_the_guide_says(stack, tmp_path):
-    build, settings, commands = blocks("containers.md", "text")
-    (dockerfile,) = blocks("containers.md", "dockerfile")
+    build, settings, commands = blocks("deploying.md", "text")[:3]
+    (dockerfile,) = blocks("deploying.md", "dockerfile")
     example = re.search(
         r"```python\n(# billing.py\n.*?)```", (ROOT / "README.md").read_text(encoding="utf-8"), re.DOTALL
     )

@@ -408,7 +408,7 @@ async def test_the_worker_knows_whether_a_dead_process_had_committed(house, stor
     async with pool(store_url) as found:
         with pytest.raises(ProcessDied):
             await found.run(attempt)
-    assert attempt.completed == attempt.kept == (count == 1)
+    assert attempt.completed == attempt.result_stored == (count == 1)
     assert effects(house) == count
 
 

@@ -15,6 +15,7 @@ from rota.sched.store.optional import (
     Notifications,
     SqlConnections,
     Starts,
+    SuspectRuns,
     WorkerLimits,
     lacks,
 )
@@ -87,3 +88,14 @@ def test_the_suite_checks_events_only_if_the_store_has_them(kind, tmp_path):
     with closing(SqlTestbed(f"sqlite:///{tmp_path}/jobs.db", kind)) as bed, closing(conformance.House(bed)) as house:
         assert house.has_events == (kind is SqlStore)
         conformance.test_a_schedule_without_a_success_is_overdue_until_a_run_succeeds(house)
+
+
+def test_a_store_holds_suspects_if_its_begin_takes_the_keyword():
+    class Older(SqlStore):
+        def begin(self, member, refs, handlers=None, unknown_after=3600.0): ...
+
+    class Newer(Older):
+        def begin(self, member, refs, handlers=None, unknown_after=3600.0, *, suspects=True): ...
+
+    kinds = SqlStore, SandboxStore, Older, Newer
+    assert [lacks(kind, SuspectRuns) for kind in kinds] == [False, False, True, False]

@@ -215,11 +215,11 @@ async def test_only_a_lost_commit_response_leaves_the_outcome_unknown(house, for
         monkeypatch.setattr(sa.Connection, "commit", lose)
         with pytest.raises(Unreachable):
             await write(ctx, form)
-        assert (attempt.committing, attempt.completed, effects(house)) == (True, False, 1)
+        assert (attempt.commit, effects(house)) == ("sent", 1)
         attempt.run = attempt.run._replace(fence=attempt.run.fence + 1)
         with pytest.raises(Superseded):
             await write(ctx, form)
-        assert not attempt.committing
+        assert attempt.commit == "none"
 
 
 async def test_a_run_can_have_only_one_transaction(house):

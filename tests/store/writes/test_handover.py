@@ -108,7 +108,7 @@ async def test_an_attempt_that_was_given_up_submits_nothing(worker, place, known
     (ctx,) = worker.begin()
     ctx.submit(send.call(1))
     if known:
-        ctx._attempt.given_up = True
+        ctx._attempt.phase = "given_up"
     else:
         worker.house.run(place.store.settle([ctx._attempt.end("release")]))
     with pytest.raises(Superseded):
@@ -121,7 +121,7 @@ async def test_an_attempt_that_was_given_up_submits_nothing(worker, place, known
 @on("sqlite")
 async def test_a_task_can_still_submit_after_its_handler_has_succeeded(worker, place):
     (ctx,) = worker.begin()
-    ctx._attempt.over = ctx._attempt.returned = True
+    ctx._attempt.phase = "returned"
     worker.house.run(place.store.settle([ctx._attempt.end("succeeded")]))
     assert not ctx.submit(send.call(1)).duplicate
 

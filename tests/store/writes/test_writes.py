@@ -184,7 +184,7 @@ async def test_a_group_is_repeated_without_effect_if_the_answer_to_its_commit_is
         ctx.write(ADD, {"id": 0})
     await worker.commit(runs)
     assert (place.sql("select cents from charge"), worker.errors) == ([3], {})
-    assert [(run.state, ctx._attempt.sent) for run, ctx in zip(worker.refused.values(), runs, strict=True)] == [
+    assert [(run.state, ctx._attempt.end_sent) for run, ctx in zip(worker.refused.values(), runs, strict=True)] == [
         (None, True)
     ] * 3
 
@@ -411,7 +411,7 @@ async def test_nothing_is_stored_ahead_of_pending_writes_and_no_write_follows_th
         ctx.checkpoint(1)
     with pytest.raises(Refused, match=r"ctx\.follow"):
         ctx.submit(send.call(1))
-    ctx._attempt.over = True
+    ctx._attempt.phase = "returned"
     with pytest.raises(Refused, match="has ended"):
         ctx.write(INSERT, {"id": 2})
 

@@ -116,7 +116,7 @@ def test_the_last_attempt_can_still_snooze():
 
 @pytest.mark.parametrize("error", [ValueError("late"), NoRetry("late"), Superseded("late")])
 def test_an_error_after_the_commit_kills_the_run_and_names_the_remedy(error):
-    verdict = judge(an_attempt(completed=True), None, error, 0)
+    verdict = judge(an_attempt(commit="confirmed"), None, error, 0)
     assert (verdict.kind, verdict.result, verdict.dies, "checkpoint=" in verdict.reason) == (
         "completed",
         None,
@@ -129,7 +129,7 @@ def test_an_error_after_the_commit_kills_the_run_and_names_the_remedy(error):
 
 @pytest.mark.parametrize("error", [Cancel("late"), asyncio.CancelledError()])
 def test_a_cancel_after_the_commit_is_no_failure(error):
-    assert not judge(an_attempt(completed=True), None, error, 0).dies
+    assert not judge(an_attempt(commit="confirmed"), None, error, 0).dies
 
 
 def test_the_error_behind_retry_after_is_in_the_reason_and_in_the_entry():
@@ -141,8 +141,12 @@ def test_the_error_behind_retry_after_is_in_the_reason_and_in_the_entry():
 
 
 def test_a_value_returned_after_the_commit_is_the_result_unless_the_transaction_set_one():
-    assert judge(an_attempt(completed=True), 1, None, 0)[2:5] == ("completed", None, "1")
-    assert judge(an_attempt(completed=True, kept=True, result=(2,)), 1, None, 0)[2:5] == ("completed", None, None)
+    assert judge(an_attempt(commit="confirmed"), 1, None, 0)[2:5] == ("completed", None, "1")
+    assert judge(an_attempt(commit="confirmed", result_stored=True, result=(2,)), 1, None, 0)[2:5] == (
+        "completed",
+        None,
+        None,
+    )
 
 
 class UnprintableError(Exception):

@@ -22,7 +22,8 @@ THREADS = 4
 class Attempt:
     """The attributes of an attempt that the executor uses."""
 
-    cancelled = given_up = isolated = False
+    cancelled = isolated = False
+    phase, ownership = "active", "owned"
     started = stopped = None
     run = SimpleNamespace(key="run", attempt=1, paced=False)
     timed_out = attempts_module.Attempt.timed_out
@@ -77,7 +78,6 @@ async def test_a_run_that_keeps_others_out_outlasts_the_thread_of_its_cancelled_
 
     attempt = Attempt(handler, is_async=True, timeout=0.2 if end == "timeout" else None)
     attempt.run = SimpleNamespace(**vars(attempt.run), limited=False, order_key="a" if ordered else None)
-    attempt.dropped = attempt.released = False
     async with Bench() as bench:
         bench.executor.submit([attempt])
         await until_async(working.is_set)

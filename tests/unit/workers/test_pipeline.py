@@ -100,7 +100,7 @@ def clock(monkeypatch):
 async def test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not_in_the_worker(until):
     bench = Bench()
     pipeline, attempt = bench.pipeline, bench.attempt
-    attempt.run, attempt.given_up = attempt.run._replace(limited=True), True
+    attempt.run, attempt.phase = attempt.run._replace(limited=True), "given_up"
     bench.run(attempt)
     pipeline.executor.stuck, pipeline.end_link = {attempt}, SimpleNamespace(run=AsyncMock(return_value=True))
     pipeline._judge([(attempt, attempt.end("retry"), None)])
@@ -119,7 +119,7 @@ async def test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not
 async def test_a_run_keeps_its_order_key_until_its_handler_has_really_ended():
     bench = Bench()
     pipeline, attempt = bench.pipeline, bench.attempt
-    attempt.run, attempt.given_up = attempt.run._replace(order_key="a"), True
+    attempt.run, attempt.phase = attempt.run._replace(order_key="a"), "given_up"
     bench.run(attempt)
     pipeline.executor.stuck = {attempt}
     pipeline._judge([(attempt, attempt.end("retry"), None)])
@@ -162,10 +162,10 @@ async def test_large_arguments_come_back_in_a_small_batch_and_none_begins_ahead_
         attempt.run = attempt.run._replace(args=json.dumps({"text": "x" * LARGE}))
     free.fill(large)
     assert free.room() == 0
-    large[0].over = True
+    large[0].phase = "returned"
     assert free.worth_beginning() == 1
     for attempt in large:
-        attempt.over = True
+        attempt.phase = "returned"
     free.fill([bench.attempt])
     assert free.room() > 400
 
@@ -319,7 +319,7 @@ async def test_nothing_is_acknowledged_while_the_store_is_unreachable():
     bench = Bench(settle=Unreachable("away"))
     task = asyncio.create_task(bench.pipeline.end_runs())
     bench.pipeline._end(bench.attempt, bench.attempt.end("succeeded"))
-    await until_async(lambda: bench.attempt.sent)
+    await until_async(lambda: bench.attempt.end_sent)
     assert (bench.consumer.settled, bench.publisher.published) == ([], [])
     assert not bench.pipeline.written
     bench.link.answers["settle"] = {}
@@ -389,7 +389,7 @@ async def test_a_handler_whose_commit_got_no_answer_has_succeeded_if_its_run_is_
     """The lost answer raises an error, and the retry finds no run. This does not count as a refused write."""
     bench = Bench()
     bench.link.answers["settle"] = bench.stands(None)
-    bench.attempt.committing = True
+    bench.attempt.commit = "sent"
     bench.attempt.handler = Handler(lambda: None, "tests", name="work")
     await bench.end("retry", seconds=5.0)
     ((_, late),) = bench.pipeline._outbox  # without it, `wait` would wait for a result as long as the worker lives
@@ -519,7 +519,7 @@ def test_stored_arguments_with_text_after_the_object_are_rejected():
 @pytest.mark.parametrize("answer", ["stored", "stored earlier", "superseded"])
 async def test_a_run_is_logged_as_dead_only_if_the_store_has_that_end(caplog, answer):
     bench, error = Bench(), NoRetry("never")
-    bench.attempt.handler.retry, bench.attempt.sent = Retry(), answer == "stored earlier"
+    bench.attempt.handler.retry, bench.attempt.end_sent = Retry(), answer == "stored earlier"
     bench.pipeline._judge([(bench.attempt, None, error)])
     refused = {"stored": {}, "stored earlier": bench.stands(None, 0), "superseded": bench.stands("running", 1, fence=9)}
     bench.pipeline._acknowledge(bench.pipeline._outbox, refused[answer])

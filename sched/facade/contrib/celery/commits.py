@@ -138,7 +138,7 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
     def failure(task_id: str, exc: BaseException, *args: Any, **more: Any) -> None:
         if sender := _sender_of(task_id):
             attempt = sender.attempt
-            sender.resumes |= attempt.committing and not attempt.completed and isinstance(exc, Unreachable)
+            sender.resumes |= attempt.commit == "sent" and isinstance(exc, Unreachable)
             if sender.resumes or attempt.lost or attempt.superseded:
                 return
         mark_as_failure(task_id, exc, *args, **more)

@@ -196,7 +196,8 @@ class Taken:
     def abandon(self, why: str) -> None:
         """Ends the attempt now, and kills its process."""
         if not self.over:
-            self.silent = self.ticket.attempt.dropped = True
+            self.silent = True
+            self.ticket.attempt.drop()
             self._kill()
             self._died(WorkerLostError(why), "error_callback")
 

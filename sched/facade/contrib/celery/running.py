@@ -29,8 +29,7 @@ from rota.sched.base.least_size import least_size
 from rota.sched.base.storable import clean
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
-from rota.workers.attempts.handover import NOTHING
-from rota.workers.attempts.judge_attempt import success
+from rota.workers.running.adapters import AdaptedRun
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -78,7 +77,7 @@ def run(task: Any, ctx: Any) -> Any:
     if (traced := TRACED.get()) is not None:
         return _run(task, ctx, traced)
     # A sandbox has no Celery worker, so the rest of this function does the worker's part.
-    attempt, client, requeued = ctx._attempt, default.clients_of(None).blocking, []  # noqa: SLF001 - no part of the public interface
+    attempt, client, requeued = AdaptedRun(ctx).attempt, default.clients_of(None).blocking, []
     number = attempt.run.key, attempt.run.attempt
     started = bool(attempt.run.losses) or (attempt.run.returned and client.run(client.store.has_started(*number)))
     message = delivery.message_of(task, attempt, started=started)
@@ -99,9 +98,10 @@ def run(task: Any, ctx: Any) -> Any:
 
 
 def _run(task: Any, ctx: Any, traced: Traced) -> Any:
-    sender = Sender(ctx, ctx._attempt, traced.args[2])  # noqa: SLF001 - as above
+    adapted = AdaptedRun(ctx)
+    sender = Sender(ctx, adapted.attempt, traced.args[2])
     attempt, before = sender.attempt, SENDER.set(sender)
-    attempt.provisional = partial(commits.checkpoint, sender, task.backend)
+    adapted.defer_completion(partial(commits.checkpoint, sender, task.backend))
     commits.watch(task.backend)
     try:
         if done := commits.committed(attempt.checkpoint):
@@ -115,27 +115,27 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
         traced.escaped = error
         if not attempt.completed:
             raise
-        attempt.completed = False
+        adapted.reopen()
         raise Snooze(REQUEUE_SECONDS) from error
     finally:
         SENDER.reset(before)
     try:
-        return _end(task, sender, traced.outcome)
+        return _end(task, sender, adapted, traced.outcome)
     except BaseException:
         # The writes have committed: store the success, to which the error is then added, as for any handler.
         if attempt.completed:
-            ctx._pools.run(ctx._pools.store.settle([success(attempt)._replace(goes_on=True, waits=True)]))  # noqa: SLF001
+            adapted.complete()
         raise
 
 
-def _end(task: Any, sender: Sender, outcome: Sequence[Any]) -> Any:
+def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any]) -> Any:
     attempt, (failed, value, _) = sender.attempt, outcome
     error = ends.error_of(value) if failed else None
     if error is not None and sender.resumes:
-        attempt.completed = False
+        adapted.reopen()
         raise Unreachable(f"the task may have committed, and the next attempt does the rest: {error!r}") from error
     if failed and not isinstance(error, Ignore) and sender.pending:
-        attempt.pending = NOTHING  # discard a failed task's writes. As in Celery, its messages are still sent
+        adapted.discard_pending()  # as in Celery, the messages of a failed task are still sent
     again = _same_run(task, sender, attempt.arguments()) if isinstance(error, Retry) else None
     _send_rest(sender, [each for each in sender.own if each is not again])
     if again is not None:
@@ -147,7 +147,7 @@ def _end(task: Any, sender: Sender, outcome: Sequence[Any]) -> Any:
             NoRetry(f"the task failed with {type(error).__name__}: {error}") if isinstance(error, _SIGNALS) else error
         )
         raise ends.reported(final) if sender.heard or isinstance(error, Reject) else final
-    attempt.completed = False  # a task's commit has stored only a checkpoint, so the run is not complete yet
+    adapted.reopen()  # a task's commit has stored only a checkpoint, so the run is not complete yet
     if isinstance(error, Retry):
         return f"retried as another job, with the key {sending.key_of(sender.task_id)} or that key and #2"
     if error is not None:

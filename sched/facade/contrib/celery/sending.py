@@ -223,8 +223,11 @@ def transaction() -> tuple[object, ...]:
 
 def _block() -> Any:
     """Returns the open `ctx.transaction()` block, if there is one."""
-    run: Any = current_run()
-    return run and run._attempt.block  # noqa: SLF001 - no part of the public interface
+    if (ctx := current_run()) is None:
+        return None
+    from rota.workers.running.adapters import AdaptedRun  # noqa: PLC0415 - a process that only sends imports no worker
+
+    return AdaptedRun(ctx).attempt.block
 
 
 def submit(batch: Sequence[Sent], *, repeated: bool = False) -> None:

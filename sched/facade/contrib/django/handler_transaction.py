@@ -24,8 +24,10 @@ from rota.sched.model.sql_text import SqlText
 from rota.sched.store import user_writes
 from rota.sched.store.common.connection_limit import refusal_in, refused
 from rota.sched.store.common.forbid_commit import causes, forbidden
+from rota.sched.store.optional import Throwaway, lacks
 from rota.sched.store.postgres.connections.find_commit import ending
 from rota.workers.commits.transaction import HandlerTransaction
+from rota.workers.running.adapters import AdaptedRun
 from rota.workers.running.context import RunContext
 
 if TYPE_CHECKING:
@@ -126,12 +128,12 @@ class Atomic:
 
 
 def open_transaction(ctx: Context) -> Block | None:
-    return ctx._attempt.block if isinstance(ctx, RunContext) else None  # noqa: SLF001
+    return AdaptedRun(ctx).attempt.block if isinstance(ctx, RunContext) else None
 
 
 def in_sandbox(ctx: Context) -> bool:
     """Whether a sandbox runs the handler. Its store is a temporary file, and never a database of Django."""
-    return not getattr(ctx._pools.store, "durable", True)  # type: ignore[attr-defined]  # noqa: SLF001
+    return not lacks(AdaptedRun(ctx).pools.store, Throwaway)
 
 
 def execute(database: Any, writes: Iterable[Write]) -> None:
@@ -151,7 +153,8 @@ class DjangoTransaction(HandlerTransaction):
     """The transaction of a handler, on Django's connection of this thread."""
 
     def __init__(self, ctx: RunContext, using: str | None, checkpoint: Any) -> None:
-        super().__init__(ctx._attempt, ctx._pools, checkpoint)  # noqa: SLF001
+        run = AdaptedRun(ctx)
+        super().__init__(run.attempt, run.pools, checkpoint)
         if (alias := using or config.store_alias()) is None:
             raise UsageError(
                 "atomic() needs Rota's tables in Django's database, but Rota has a database of its own: "

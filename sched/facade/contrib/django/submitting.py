@@ -17,6 +17,7 @@ from rota.sched.client import default
 from rota.sched.handlers.context import CURRENT, REPORTING
 from rota.sched.model.policy import given
 from rota.sched.timing.schedule import Once
+from rota.workers.running.adapters import AdaptedRun
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -103,7 +104,7 @@ def joins(ctx: Context) -> bool:
     False if the attempt has lost its run. The submit then goes through the run's context, which refuses it.
     """
     plain = open_transaction(ctx) is None and bool(_open_transactions()) and not in_sandbox(ctx)
-    return plain and not ctx._attempt.lost  # type: ignore[attr-defined]  # noqa: SLF001
+    return plain and not AdaptedRun(ctx).attempt.lost
 
 
 def depth() -> int:

@@ -15,7 +15,8 @@ from rota.sched.base.errors import Superseded
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.policy import Retry
 from rota.workers.attempts import results
-from rota.workers.attempts.judge_attempt import DETAILS, judge
+from rota.workers.attempts.judge_attempt import DETAILS
+from rota.workers.running.adapters import AdaptedRun
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -68,21 +69,22 @@ def _handler(name: str, alias: str) -> Callable[..., Any]:
 
 
 def _run(ctx: RunContext, task: Any, alias: str) -> Any:
-    attempt, pools = ctx._attempt, ctx._pools  # noqa: SLF001
-    row = pools.run(task_results.find(pools.store, ctx.job_id, ("run",), attempt.run.key.scheduled_for))
+    run = AdaptedRun(ctx)
+    key = run.attempt.run.key
+    row = run.request(task_results.find(run.pools.store, ctx.job_id, ("run",), key.scheduled_for))
     if row is None or row["fence"] != ctx.fence:
-        raise Superseded(f"run {attempt.run.key} was taken from attempt {ctx.attempt}")
+        raise Superseded(f"run {key} was taken from attempt {ctx.attempt}")
     result = task_results.result_of(task, row, alias)
     sender = type(backends[result.backend if result.backend in backends else alias])
     try:
         send("task_started", sender, result)
         context = [base.TaskContext(task_result=result)] if task.takes_context else []
-        value = _storable(ctx, task.call(*context, *result.args, **result.kwargs))
+        value = _storable(run, task.call(*context, *result.args, **result.kwargs))
     except BaseException as error:
         cause = error.__cause__ if isinstance(error, _UnstorableError) else error
         path = f"{type(cause).__module__}.{type(cause).__qualname__}"
         vars(error)[DETAILS] = {"class": path, "worker": str(row["owner"]), "begun_at": row["begun_at"]}
-        if judge(attempt, None, error, 0.5).kind in {"dead", "cancelled", "completed"}:
+        if run.ends_run(error):
             trace = "".join(traceback.format_exception(error))
             result.errors.append(base.TaskError(exception_class_path=path, traceback=trace))
             _finish(sender, result, base.TaskResultStatus.FAILED)  # inside `except`, where receivers find the error
@@ -99,10 +101,10 @@ class _UnstorableError(NoRetry):
     """
 
 
-def _storable(ctx: RunContext, value: Any) -> Any:
+def _storable(run: AdaptedRun, value: Any) -> Any:
     try:
         value = value if results.far_too_large(value) else normalize_json(value)
-        if reason := results.stored(ctx._attempt.handler.returns, value)[1]:  # noqa: SLF001
+        if reason := run.why_not_storable(value):
             raise ValueError(reason)  # noqa: TRY301 - as the errors of `normalize_json`
     except (TypeError, ValueError, RecursionError) as error:
         raise _UnstorableError(f"the task has returned a value that cannot be stored: {error}") from error

@@ -16,6 +16,7 @@ from rota.sched.store.common.changes.statements import Changing, Paused, StoredJ
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits.held import pause_runs, take_back
 from rota.sched.store.common.needs.graph import Edges, pass_on_end
+from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> S
         done = yield from store.cancel(job_id, tick, change)
     if done.nothing and (yield from discard_if_blocking(store, job_id, tick, change.why)):
         return replace(done, runs=1)
-    if (done.job or done.runs) and store.keeps_needs:
+    if (done.job or done.runs) and not lacks(store, Needs):
         yield from pass_on_end(cast("Edges", store), [job_id])
     return done
 

@@ -23,6 +23,7 @@ import psycopg
 from psycopg import sql
 from rota.sched import watchdog
 from rota.sched.base.errors import RotaError
+from rota.sched.store.optional import Watcher
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ _FORGET = sql.SQL("unlisten {}; select pg_advisory_unlock_shared(1919906913, uui
 _CHANNEL = "rota_"
 
 
-class EndWatcher:
+class EndWatcher(Watcher):
     """Watches the jobs of one client in one process."""
 
     def __init__(self, link: Callable[[], Link]) -> None:

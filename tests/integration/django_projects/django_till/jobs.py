@@ -77,7 +77,7 @@ def plain_transactions() -> None:
 
 @app.handler(retry=ONCE)
 def given_up(ctx) -> str:
-    with mock.patch.object(ctx._attempt, "given_up", new=True), transaction.atomic():
+    with mock.patch.object(ctx._attempt, "phase", new="given_up"), transaction.atomic():
         try:
             return note.call("lost with the run").submit().id
         except Superseded:

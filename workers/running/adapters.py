@@ -1,0 +1,55 @@
+"""The interface through which the adapters for Celery and Django work with the run behind a `ctx`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from rota.workers.attempts import results
+from rota.workers.attempts.handover import NOTHING
+from rota.workers.attempts.judge_attempt import judge, success
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.store.transaction import Transaction
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.commits.connection_pools import Pools
+
+T = TypeVar("T")
+
+
+class AdaptedRun:
+    """An adapter's view of a running handler. The adapter may read `attempt`, and changes it only through these methods."""
+
+    def __init__(self, ctx: Any) -> None:
+        self.attempt: Attempt = ctx._attempt  # noqa: SLF001 - users must not see these on their `ctx`
+        self.pools: Pools = ctx._pools  # noqa: SLF001
+
+    def request(self, txn: Transaction[T]) -> T:
+        """Runs a transaction of the store on a connection of its own."""
+        return self.pools.run(txn)
+
+    def why_not_storable(self, value: Any) -> str | None:
+        """The reason why `value` cannot be the run's result, or None if it can."""
+        return results.stored(self.attempt.handler.returns, value)[1]
+
+    def ends_run(self, error: BaseException) -> bool:
+        """Whether no further attempt would follow if the handler raised `error` now."""
+        return judge(self.attempt, None, error, 0.5).kind in {"dead", "cancelled", "completed"}
+
+    def defer_completion(self, checkpoint: Callable[[], str]) -> None:
+        """Makes the handler's transaction commit this checkpoint, so that the adapter can finish its own work afterwards."""
+        self.attempt.provisional = checkpoint
+
+    def reopen(self) -> None:
+        """Lets the worker store the run's end, although the handler's transaction has committed (see `defer_completion`)."""
+        if self.attempt.completed:
+            self.attempt.commit = "sent"
+
+    def complete(self) -> None:
+        """Stores the success of a run whose completion was deferred."""
+        self.request(self.pools.store.settle([success(self.attempt)._replace(goes_on=True, waits=True)]))
+
+    def discard_pending(self) -> None:
+        """Discards what the handler has recorded with `ctx.write` and `ctx.follow`."""
+        self.attempt.pending = NOTHING
