@@ -21,6 +21,7 @@ _RENAMED = {
     "sched.client.explain_live": "sched.client.explain.live",
     "sched.client.explain_needs": "sched.client.explain.needs",
     "sched.client.explain_next": "sched.client.explain.upcoming",
+    "sched.client.explain_past": "sched.client.explain.ended",
     "sched.client.targets": "sched.client.show",
     "sched.client.waiting": "sched.client.wait",
     "sched.handlers.unannotated_args": "sched.handlers.signature",
@@ -52,6 +53,8 @@ _RENAMED = {
     "workers.message_upkeep": "workers.inbox.messages",
     "workers.parent_link": "workers.processes.worker_processes",
     "workers.turns": "workers.inbox.weights",
+    "workers.commits.write_lanes": "workers.commits.committers",
+    "workers.write_lanes": "workers.commits.committers",
     "workers.wear": "workers.processes.recycling",
 }
 _IN_OTHER_FOLDERS = {
@@ -65,7 +68,7 @@ _IN_OTHER_FOLDERS = {
     (
         "workers",
         "workers.commits",
-    ): "connection_pools group_commit orm_sessions transaction transaction_guard write_lanes writes",
+    ): "connection_pools group_commit orm_sessions transaction transaction_guard writes",
     ("workers", "workers.runtime"): "event_loop forks garbage lazy_results",
     ("workers", "workers.inbox"): "messages",
     ("workers", "workers.processes"): "process_metrics worker_processes",

@@ -14,7 +14,7 @@ batch after the other. A task or a statement for each single run would cost most
 succeeded although its answer was lost, and this message may be the only one that the run has. So the store returns the current
 state of such a run, and `_explain` decides about the message.
 
-Ends with the writes of `ctx.write` take another way to the store (`write_lanes.py`).
+Ends with the writes of `ctx.write` take another way to the store (`committers.py`).
 
 `slots.py` decides how many runs may begin. `suspects.py` separates runs that may crash their worker from all others.
 `messages.py` settles messages, that is, acknowledges, returns or defers them. `breaker_reports.py` reports the failures
@@ -41,7 +41,7 @@ from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, tolerant, until_first
 from rota.sched.member.stats import Stats, average
-from rota.sched.model.attempts import SPOILED, WORKS_ON, Begins, End, entry
+from rota.sched.model.attempts import AFTER_COMMIT, WORKS_ON, Begins, End, entry
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.states import is_idle, of_later_release
 from rota.sched.store.common.limits.admission import keeps_others_out
@@ -51,7 +51,7 @@ from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import after_lost_commit, has_failed, judge
 from rota.workers.attempts.slots import BATCH, Slots
 from rota.workers.breaker_reports import BreakerReports
-from rota.workers.commits.write_lanes import WriteLanes
+from rota.workers.commits.committers import Committers
 from rota.workers.inbox.messages import FairQueue, Messages, WeightedQueue
 from rota.workers.processes.locks import Locks
 from rota.workers.running import failure_log
@@ -124,7 +124,7 @@ class Pipeline:
         self._suspects = Suspects(self.slots, self.messages, self.locks)
         self._knows_suspects = not lacks(self.store, SuspectRuns)
         self._breakers = BreakerReports(self.member)
-        self.writes = WriteLanes(self.pools, self._written, self._write_failed)
+        self.writes = Committers(self.pools, self._written, self._write_failed)
         self._beginning = asyncio.Lock()
         """Locked from a begin until its runs are in `running`."""
         self._doubtful: dict[RunKey, float] = {}
@@ -257,7 +257,7 @@ class Pipeline:
                     self._doubt(batch)
                 raise
             self._execute(batch, begins.begun)
-        self._bury(begins)
+        self._report_refused(begins)
         if large := [batch[key] for key, standing in begins.refused.items() if standing.large]:
             self._inbox.put_back(large)
             self._refund(large)
@@ -370,8 +370,8 @@ class Pipeline:
             ((attempt, end),) = batch
             log.error("run %s: the store rejects its end: %s", end.key, error)  # noqa: TRY400 - the message is enough
             reason = f"the handler's result or error cannot be stored: {error}"
-            mark = json.dumps({"attempt": attempt.run.attempt, "type": "StoreFault", "message": "", SPOILED: True})
-            plain = end._replace(reason=reason, result=None, error=mark if end.spoiled else None)
+            mark = json.dumps({"attempt": attempt.run.attempt, "type": "StoreFault", "message": "", AFTER_COMMIT: True})
+            plain = end._replace(reason=reason, result=None, error=mark if end.failed_after_commit else None)
             return await self.end_link.run(self.store.settle([plain]))
 
     def _acknowledge(self, batch: list[tuple[Attempt, End]], refused: Mapping[RunKey, Standing]) -> None:
@@ -394,7 +394,7 @@ class Pipeline:
                 self.messages.reject(attempt.delivered)
             else:
                 self.messages.ack(attempt.delivered)
-        kinds: Counter[str] = Counter(["dead" if end.spoiled else end.kind for _, end in stored])
+        kinds: Counter[str] = Counter(["dead" if end.failed_after_commit else end.kind for _, end in stored])
         kinds["succeeded"] += kinds.pop("completed", 0)
         for kind, number in kinds.items():
             self.stats.ended(kind, number)
@@ -456,7 +456,7 @@ class Pipeline:
 
     def _count_refused(self, attempt: Attempt, end: End) -> None:
         if attempt.completed:
-            if end.spoiled:
+            if end.failed_after_commit:
                 log.error(
                     "run %s counts as succeeded, because this worker was declared dead, but %s", end.key, end.reason
                 )
@@ -468,7 +468,7 @@ class Pipeline:
         self.stats.superseded(what)
         log.warning("run %s has continued without attempt %s, whose %s is rejected", end.key, attempt.run.attempt, what)
 
-    def _bury(self, begins: Begins) -> None:
+    def _report_refused(self, begins: Begins) -> None:
         """Reports runs that have expired or died, and runs whose handler this worker does not have."""
         self.stats.ended("expired", begins.expired)
         for death in begins.deaths:

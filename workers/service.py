@@ -53,7 +53,7 @@ from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
 from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
-from rota.workers.processes.recycling import resident_memory, why_worn
+from rota.workers.processes.recycling import recycle_reason, resident_memory
 from rota.workers.processes.worker_processes import State
 from rota.workers.running import log_capture
 from rota.workers.running.blocked_loop import WorkerHeartbeat
@@ -62,7 +62,7 @@ from rota.workers.running.executor import PATIENCE, Executor
 from rota.workers.running.isolated import Isolated, until
 from rota.workers.runtime import event_loop, run_threads
 from rota.workers.runtime.forks import separate_forks
-from rota.workers.undo_losses import pardon
+from rota.workers.undo_losses import undo_losses
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
@@ -196,7 +196,7 @@ class Worker:
         )
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
-        """By member id, the runs of earlier memberships that ended because the store was unreachable. `_pardon` reports them."""
+        """By member id, the runs of earlier memberships that ended because the store was unreachable. `_undo_losses` reports them."""
         self._limited = "limit" in options
         self._clashes: set[str] = set()
         """The clashes of handler names that this worker has logged."""
@@ -248,7 +248,7 @@ class Worker:
                 self._figures(prefetch.trust, prefetch.pipeline)
         return State(
             serving=prefetch is not None and prefetch.consuming and self._consumer.up,
-            worn=why_worn(settings, runs, resident_memory() if settings.max_memory else 0),
+            recycle_reason=recycle_reason(settings, runs, resident_memory() if settings.max_memory else 0),
             finished=self._finished,
             health=monitor.health(self._stats) if settings.metrics else {},
         )
@@ -316,7 +316,7 @@ class Worker:
         await until_first(stop.wait(), self._server.admit(settings.beat, settings.lease))
         member, trust = await join(store, self._begin_link, "worker", settings.lease, self._broker)
         await self._declare(member)
-        await self._pardon()
+        await self._undo_losses()
         self._stats.rejoin()
         queues = [f"{queue}:{weight}" for queue, weight in self._weights.items()] or self._queues
         log.info("worker %s joined, queues %s", member, ", ".join(queues))
@@ -385,7 +385,7 @@ class Worker:
             await asyncio.to_thread(heart.stop)
             if heart.cut_off and pipeline.lost:
                 self._cut_off[member] = [run for run in pipeline.lost if pipeline.handlers[run.handler].repeatable]
-                await self._pardon()
+                await self._undo_losses()
         for half in (beginning, ending):
             if not half.cancelled():
                 half.result()  # raises the error that ended it
@@ -410,11 +410,11 @@ class Worker:
         self._finished = True
         stop.set()
 
-    async def _pardon(self) -> None:
+    async def _undo_losses(self) -> None:
         """Tells the store which runs were lost only because it was unreachable. If it still is, the next join tries again."""
         for member, runs in list(self._cut_off.items()):
             try:
-                await pardon(self._store, self._end_link, member, runs)
+                await undo_losses(self._store, self._end_link, member, runs)
             except Unreachable:
                 return
             except RotaError as error:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _POISON = cause_of(f"poison: {LOSSES_LIMIT} workers were lost while they ran it")
 
 
-async def pardon(store: Store, link: AsyncLink, member: int, runs: Sequence[Begun]) -> None:
+async def undo_losses(store: Store, link: AsyncLink, member: int, runs: Sequence[Begun]) -> None:
     """Takes back the losses of the runs that `member` had.
 
     Hands back the runs that no sweep has recovered yet, and redrives the runs that this loss has made dead.
@@ -34,7 +34,7 @@ async def pardon(store: Store, link: AsyncLink, member: int, runs: Sequence[Begu
     ]
     taken = await link.run(store.settle(releases))
     lost = [run for run in runs if run.key in taken]
-    await link.run(store.settle([End(run.key, run.fence, "pardon", waits=True) for run in lost]))
+    await link.run(store.settle([End(run.key, run.fence, "undo_loss", waits=True) for run in lost]))
     if any(taken[run.key].state is None for run in lost):
         which: DeadFilter | None = DeadFilter(cause=_POISON, error=f"worker {member} was lost")
         while which is not None:

@@ -18,7 +18,7 @@ from rota.sched.base.ids import RunKey, check_target, short
 from rota.sched.base.shell import argument
 from rota.sched.client.alarm import Alarm, Nap
 from rota.sched.client.show import naming, showing
-from rota.sched.model.attempts import NEVER_CAME, is_spoiled, result_of
+from rota.sched.model.attempts import NEVER_CAME, has_failed_after_commit, result_of
 from rota.sched.model.job import JobRef
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
@@ -131,8 +131,10 @@ def _typed(row: Row, submitted: ResultType | None, handler: Handler[..., Any] | 
 def _result(row: Row) -> Any:
     reason = row["reason"] or (NEVER_CAME if row.get("late_result") else None)
     run = RunKey(row["job_id"], row["scheduled_for"])
-    spoiled = is_spoiled(row.get("errors"))
-    return result_of(str(run), row.get("outcome", "dead"), reason, row.get("result"), spoiled=spoiled)
+    failed_after_commit = has_failed_after_commit(row.get("errors"))
+    return result_of(
+        str(run), row.get("outcome", "dead"), reason, row.get("result"), failed_after_commit=failed_after_commit
+    )
 
 
 def _late(store: Store, name: str, timeout: Duration | None, *, succeeded: bool) -> Plan[TimedOut]:

@@ -384,7 +384,7 @@ class Sandbox:
         self._worker.leave()
         self._duties.sweep()
         self._worker = SimulatedWorker(self._own_client, self.app, limits=self._limits, pools=self._pools)
-        return end._replace(spoiled=False) if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
+        return end._replace(failed_after_commit=False) if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
 
     def _ran(self, begun: Begun, at: datetime, outcome: str, end: End, error: BaseException | None) -> Ran:
         tick, result = datetime.fromisoformat(begun.key.scheduled_for), end.result and loads(end.result)

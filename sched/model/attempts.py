@@ -116,7 +116,7 @@ It cannot be confused with a result of None, which the store keeps as no text at
 
 WORKS_ON = "its handler works on after its timeout or cancel"
 """The progress note of a failed attempt whose handler is still running. It counts for `overlap` and for limits."""
-SPOILED = "after_commit"
+AFTER_COMMIT = SPOILED = "after_commit"
 """The key that marks an error which the handler raised after its transaction had already completed the run."""
 
 EndKind = Literal[
@@ -129,7 +129,7 @@ EndKind = Literal[
     "checkpoint",
     "progress",
     "completed",
-    "pardon",
+    "undo_loss",
     "step",
 ]
 
@@ -149,8 +149,8 @@ class End(NamedTuple):
     progress: the attempt continues. `result` is a progress report for people.
     completed: the handler's transaction has already completed the run, and now the handler has returned or raised. The
         store replaces the placeholder NO_RESULT with `result`, adds `error`, and clears `goes_on`. A `result` of
-        NO_RESULT means that the handler returned None. With `spoiled`, the run becomes dead.
-    pardon: a scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
+        NO_RESULT means that the handler returned None. With `failed_after_commit`, the run becomes dead.
+    undo_loss: a scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
         store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
     step: the attempt continues. The step named `reason` has this `result` and `number`, and took `seconds`. The store
         resets the run's count of attempts, and with `redispatch` also restarts its `retry_for`. It rejects a step that
@@ -165,9 +165,9 @@ class End(NamedTuple):
         it does not delay the rest of its batch.
     hold_key: `hold` applies only to this key of the limit.
     hold_again: the run has failed several times before, so the run may have caused the error, and not the service.
-    spoiled: the handler raised after its transaction had completed the run. The error has the key SPOILED, which keeps
+    failed_after_commit: the handler raised after its transaction had completed the run. The error has the key AFTER_COMMIT, which keeps
         retries and redrives from repeating the committed work.
-    policy: the job's own policy. A spoiled run moves from history to the dead runs, and history keeps no policy.
+    policy: the job's own policy. Such a run moves from history to the dead runs, and history keeps no policy.
     goes_on: the handler's transaction has completed the run, but the handler is still running and can still fail. So
         `wait`, and the jobs that need this one, wait until the handler returns.
     sleeps: for a snooze, the names of steps that wait, as a JSON list. The run sleeps until one of these waits ends.
@@ -185,7 +185,7 @@ class End(NamedTuple):
     waits: bool = False
     hold_key: str | None = None
     hold_again: bool = False
-    spoiled: bool = False
+    failed_after_commit: bool = False
     policy: str | None = None
     goes_on: bool = False
     number: int = 0
@@ -194,7 +194,12 @@ class End(NamedTuple):
     @property
     def dies(self) -> bool:
         """Whether the run is dead after this end."""
-        return self.kind == "dead" or self.spoiled
+        return self.kind == "dead" or self.failed_after_commit
+
+    @property
+    def spoiled(self) -> bool:
+        """The former name of `failed_after_commit`."""
+        return self.failed_after_commit
 
 
 class Death(NamedTuple):
@@ -248,12 +253,12 @@ NEVER_CAME = (
 )
 
 
-def is_spoiled(errors: object) -> bool:
+def has_failed_after_commit(errors: object) -> bool:
     """Whether the decoded `errors` of a run include one that was raised after its completion had committed."""
-    return isinstance(errors, list) and any(isinstance(each, dict) and SPOILED in each for each in errors)
+    return isinstance(errors, list) and any(isinstance(each, dict) and AFTER_COMMIT in each for each in errors)
 
 
-def result_of(run: str, outcome: str, reason: Any, result: Any, *, spoiled: bool = False) -> Any:
+def result_of(run: str, outcome: str, reason: Any, result: Any, *, failed_after_commit: bool = False) -> Any:
     """Returns the result of a run that has ended. Raises RunFailed or ResultLost if it has none."""
     if outcome == "succeeded":
         if not reason:
@@ -262,7 +267,9 @@ def result_of(run: str, outcome: str, reason: Any, result: Any, *, spoiled: bool
         lost.run, lost.reason = run, reason
         raise lost
     remedy = (
-        f"; `rota explain {run}` says whether a redrive can run it again" if outcome == "dead" and not spoiled else ""
+        f"; `rota explain {run}` says whether a redrive can run it again"
+        if outcome == "dead" and not failed_after_commit
+        else ""
     )
     error = RunFailed(f"run {run} did not succeed, its outcome is {outcome}: {reason}{remedy}")
     error.run, error.outcome, error.reason = run, outcome, reason

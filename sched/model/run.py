@@ -15,7 +15,18 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, assert_never
 from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import for_record
-from rota.sched.model.attempts import KEPT, NO_RESULT, SPOILED, Begun, Death, Dispatch, End, Standing, entry, with_error
+from rota.sched.model.attempts import (
+    AFTER_COMMIT,
+    KEPT,
+    NO_RESULT,
+    Begun,
+    Death,
+    Dispatch,
+    End,
+    Standing,
+    entry,
+    with_error,
+)
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
 from rota.sched.model.job import INHERITED
@@ -252,7 +263,7 @@ class Run(NamedTuple):
         """Applies a worker's report to the run. Returns None if the store has to reject the report."""
         if end.kind == "completed":
             return self._completed(end, now)
-        if end.kind == "pardon":
+        if end.kind == "undo_loss":
             return (
                 self._replace(losses=self.losses - 1) if self.live and self.losses and self.fence != end.fence else self
             )
@@ -286,19 +297,21 @@ class Run(NamedTuple):
         """
         if self.state != "succeeded" or self.fence != end.fence:
             return self
-        errors = self.errors if self.spoiled else with_error(self.errors, end.error, now)
-        if end.spoiled:
+        errors = self.errors if self.failed_after_commit else with_error(self.errors, end.error, now)
+        if end.failed_after_commit:
             return self._replace(errors=errors, result=None, goes_on=False).ended("dead", end.reason, now)
         result = next((each for each in (self.result, end.result) if each not in {None, NO_RESULT}), None)
         return self._replace(reason=self.reason or end.reason, result=result, errors=errors, goes_on=False)
 
     @property
-    def spoiled(self) -> bool:
+    def failed_after_commit(self) -> bool:
         """Whether the handler raised after its transaction had completed the run.
 
         Its writes stay, even if the run is dead.
         """
-        return f'"{SPOILED}": true' in (self.errors or "")
+        return f'"{AFTER_COMMIT}": true' in (self.errors or "")
+
+    spoiled = failed_after_commit  # its former name
 
     def ended(self, outcome: Outcome, reason: str | None, now: str) -> Run:
         """Ends the run, or makes it dead.

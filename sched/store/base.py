@@ -35,6 +35,14 @@ else:
 
 T = TypeVar("T")
 
+_FORMER_METHODS = {
+    "lanes": "held_groups",
+    "regate": "renew_gates",
+    "regating": "renewal",
+    "note_regating": "note_renewal",
+}
+"""A store that was written for an earlier release may define these methods by their former names."""
+
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> type:
@@ -48,6 +56,8 @@ class BaseStore(Capabilities):
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
+        for former in _FORMER_METHODS.keys() & vars(cls).keys():
+            setattr(cls, _FORMER_METHODS[former], vars(cls)[former])
         if "begin" in vars(cls) and "holds_suspects" not in vars(cls):
             cls.holds_suspects = "suspects" in inspect.signature(cast("Any", cls).begin).parameters
 
@@ -122,7 +132,7 @@ class BaseStore(Capabilities):
         return {}
 
     @staticmethod
-    def regating() -> Steps[Progress | None]:
+    def renewal() -> Steps[Progress | None]:
         """By default, a change of limits starts no pass over the held runs.
 
         The store updates a run's limits when the run is next in line.
@@ -131,10 +141,10 @@ class BaseStore(Capabilities):
         return None
 
     @staticmethod
-    def note_regating(progress: Progress | None) -> Steps[None]:  # noqa: ARG004 - for overrides
+    def note_renewal(progress: Progress | None) -> Steps[None]:  # noqa: ARG004 - for overrides
         yield from ()
 
-    def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:  # noqa: ARG002 - as above
+    def renew_gates(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:  # noqa: ARG002 - as above
         from rota.sched.store.common.limits.renew_gates import Progress
 
         yield from ()

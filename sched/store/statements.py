@@ -11,12 +11,12 @@ from rota.sched.store.common.limits.pauses import Pausing
 from rota.sched.store.common.needs.waiters import Waiting
 from rota.sched.store.common.order import Lines
 from rota.sched.store.common.overdue import Watching
-from rota.sched.store.common.redrive import Burying
+from rota.sched.store.common.redrive import DeadStatements
 
 
 class Statements(Changing, Pausing, Protocol):
     """The statements that a store provides for `BaseStore`."""
 
 
-class AllStatements(Statements, Looking, Declaring, Burying, Waiting, Watching, Lines, Protocol):
+class AllStatements(Statements, Looking, Declaring, DeadStatements, Waiting, Watching, Lines, Protocol):
     """The statements for all rules in `common`."""

@@ -38,7 +38,7 @@ CHILD = "workers/running/isolated_child.py"
 ISOLATED = "workers/running/isolated.py"
 GROUP = "workers/commits/group_commit.py"
 HANDOVER = "workers/attempts/handover.py"
-WRITE_LANES = "workers/commits/write_lanes.py"
+COMMITTERS = "workers/commits/committers.py"
 RECORDING = "workers/commits/writes.py"
 CONTEXT = "workers/running/context.py"
 SQL_CHECKPOINTS = "sched/store/sql/begin_and_end.py"
@@ -883,7 +883,7 @@ MUTATIONS = (
     Mutation(
         "held-runs-keep-old-limits",
         0,
-        (Edit("sched/store/common/limits/renew_gates.py", "if regated:", "if False:"),),
+        (Edit("sched/store/common/limits/renew_gates.py", "if reach_changed:", "if False:"),),
         (CONFORMANCE + "test_old_and_new_runs_fare_alike_in_the_rename_of_a_paused_limit",),
     ),
     Mutation(
@@ -1067,7 +1067,7 @@ MUTATIONS = (
     Mutation(
         "locked-run-loses-its-writes",
         12,
-        (Edit(WRITE_LANES, "and outcome[end.key].locked:", "and False:"),),
+        (Edit(COMMITTERS, "and outcome[end.key].locked:", "and False:"),),
         (WRITE_EDGES + "test_a_group_reports_no_end_of_a_run_that_a_user_has_locked",),
     ),
     Mutation(
@@ -1138,8 +1138,8 @@ MUTATIONS = (
         "two-attempts-in-one-group",
         12,
         (
-            Edit(WRITE_LANES, "if end.key in group:", "if False:"),
-            Edit(WRITE_LANES, "group[end.key] = entry", "group[attempt] = entry"),
+            Edit(COMMITTERS, "if end.key in group:", "if False:"),
+            Edit(COMMITTERS, "group[end.key] = entry", "group[attempt] = entry"),
         ),
         (WRITES + "test_of_two_attempts_of_a_run_only_the_later_one_writes[1-sqlite]",),
     ),
@@ -1184,7 +1184,7 @@ MUTATIONS = (
     Mutation(
         "redrive-repeats-a-completed-run",
         0,
-        (Edit("sched/store/common/redrive.py", "(row.revived or row.spoiled)", "row.revived"),),
+        (Edit("sched/store/common/redrive.py", "(row.revived or row.failed_after_commit)", "row.revived"),),
         (
             "tests/store/writes/test_handover.py::test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats_it[sqlite]",
         ),

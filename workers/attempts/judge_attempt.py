@@ -12,7 +12,7 @@ from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
-from rota.sched.model.attempts import NO_RESULT, SPOILED, End, entry
+from rota.sched.model.attempts import AFTER_COMMIT, NO_RESULT, End, entry
 from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.policy import Retry
 from rota.sched.model.run import pause_without_handler
@@ -157,7 +157,7 @@ def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> 
     if error is not None and not isinstance(error, Cancel | asyncio.CancelledError):
         why = f"it failed after its transaction had completed it, with {_summary(error)}"
         why += "" if ONE_BLOCK in why else f"; {ONE_BLOCK}"
-        return attempt.end("completed", why, error=entry, spoiled=True, policy=attempt.run.policy)
+        return attempt.end("completed", why, error=entry, failed_after_commit=True, policy=attempt.run.policy)
     if attempt.result_stored:
         return attempt.end("completed", error=entry)
     if error is not None and attempt.result is None:
@@ -228,7 +228,7 @@ def describe(attempt: int, error: BaseException, *, trace: str | None = None, af
         "traceback": masked(trace or traceback_of(error), _TRACEBACK_LIMIT - len(footnote)) + footnote,
     }
     if after_commit:
-        entry[SPOILED] = True
+        entry[AFTER_COMMIT] = True
     return json.dumps(entry, ensure_ascii=False)
 
 

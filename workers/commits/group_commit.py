@@ -1,7 +1,7 @@
 """One transaction that completes a group of runs, and executes their writes (rule 12 of docs/explanation/protocol.md).
 
 It completes the runs first, under their fences, and executes only the writes of runs whose fence was valid. So a group can be repeated
-after any error, even if the answer to its commit was lost. The code blocks. `write_lanes.py` forms the groups of a worker.
+after any error, even if the answer to its commit was lost. The code blocks. `committers.py` forms the groups of a worker.
 """
 
 from __future__ import annotations

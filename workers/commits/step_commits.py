@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 
 from rota.sched.store.user_writes import Patience
 from rota.workers.attempts.handover import MOST_BYTES, MOST_WRITES
+from rota.workers.commits.committers import IN_GROUP
 from rota.workers.commits.group_commit import WAIT_SECONDS, Failure, commit, lock_seconds
 from rota.workers.commits.transaction import superseded
-from rota.workers.commits.write_lanes import IN_GROUP
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

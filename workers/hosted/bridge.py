@@ -317,9 +317,9 @@ class Bridge(Worker):
     async def _watch_wear(self) -> None:
         """Asks the host to replace this bridge once it has reached the worker's limit of runs or memory."""
         if self._spec.loads and self._settings.replaces_processes:
-            while not (self._pipeline and self._pipeline.executor.runs and self._state().worn):  # noqa: ASYNC110 - it has no event
+            while not (self._pipeline and self._pipeline.executor.runs and self._state().recycle_reason):  # noqa: ASYNC110 - it has no event
                 await asyncio.sleep(1)
-            self.send("worn")
+            self.send("recycle")
 
 
 @transaction(reads=True)

@@ -7,7 +7,7 @@ From the bridge:
     kill, number           stop the attempt at once, because its run may belong to another worker by now
     log, name, level, text
     failed, error          the bridge cannot start or continue
-    worn                   the bridge has reached its limit of runs or memory, and should be replaced
+    recycle                the bridge has reached its limit of runs or memory, and should be replaced
     leave, value           `Spec.main` has returned this value, and the host should exit
 
 From the host:

@@ -1,7 +1,7 @@
 """Runs worker processes under one parent. Each is a member of its own, and none outlives the parent.
 
-The parent serves the metrics and the health of all of them. It replaces a process that has ended, and one that is worn,
-which means that it has reached `--max-runs` or `--max-memory`. A worn process retires only after its successor consumes
+The parent serves the metrics and the health of all of them. It replaces a process that has ended, and one that
+has reached `--max-runs` or `--max-memory`. Such an outgoing process retires only after its successor consumes
 the queues. It then takes no more runs, and has unlimited time to finish those that it has.
 """
 
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("rota.workers.family")  # users configure this name
 
 MOST_RETIRED = 3
-"""The most retired processes for each of `--processes`. At this limit, a worn process goes on until a retired one has ended."""
+"""The most retired processes for each of `--processes`. At this limit, an outgoing process goes on until a retired one has ended."""
 REPORT_SECONDS = 0.2
 """The time between two reports of a worker process."""
 _TEND_SECONDS = 0.1
@@ -51,7 +51,7 @@ class State:
 
     serving: bool = False
     """Whether it consumes all its queues."""
-    worn: str | None = None
+    recycle_reason: str | None = None
     """Why a new process should replace it."""
     finished: bool = False
     """Whether it has retired, and its last run has ended."""
@@ -158,10 +158,10 @@ class _Place:
         self.due: float | None = None
         """The time at which the next process starts. None while the process lives."""
         self.successor: _Process | None = None
-        """The process that is starting in order to replace a worn one."""
+        """The process that is starting in order to replace an outgoing one."""
         self._successor_due = 0.0
         self._crowded = False
-        """Whether the parent has logged that there are too many retired processes to replace the worn one."""
+        """Whether the parent has logged that there are too many retired processes to replace the outgoing one."""
         self.retired: list[_Process] = []
 
     def living(self) -> list[_Process]:
@@ -180,7 +180,7 @@ class _Place:
             self._replace_ended()
         elif self.successor is not None:
             self._hand_over(self.successor)
-        elif self.process.state.worn and self._successor_due <= time.monotonic():
+        elif self.process.state.recycle_reason and self._successor_due <= time.monotonic():
             self._start_successor()
 
     def _replace_ended(self) -> None:
@@ -197,7 +197,7 @@ class _Place:
             self.process, self.due = self._spawn(), None
 
     def _start_successor(self) -> None:
-        pid, why, crowded = self.process.pid, self.process.state.worn, len(self.retired) >= MOST_RETIRED
+        pid, why, crowded = self.process.pid, self.process.state.recycle_reason, len(self.retired) >= MOST_RETIRED
         if not crowded:
             log.info("replacing worker process %s: it %s", pid, why)
             try:
@@ -229,7 +229,7 @@ class _Place:
 
 
 def run_children(settings: Settings, child: Callable[[Settings, ParentLink], int]) -> int:
-    """Runs `settings.processes` workers, and replaces workers that end unexpectedly or are worn. Returns the exit code.
+    """Runs `settings.processes` workers, and replaces workers that end unexpectedly or are due for recycling. Returns the exit code.
 
     child: the function that each process calls. It has to be picklable.
 

@@ -8,7 +8,7 @@ Loading an app takes as long as hundreds of short attempts. So an attempt that f
 a new one or a used one. Only a few processes start at a time, because more would slow each other down. That number doubles while
 an attempt keeps waiting: the handlers may be long, or the app's import may wait for something other than a core.
 
-A worn process, which has reached `--max-runs` or `--max-memory`, keeps taking attempts until a new process has loaded
+An outgoing process, which has reached `--max-runs` or `--max-memory`, keeps taking attempts until a new process has loaded
 the app. After that, it ends as soon as it is idle.
 
 No process is a fork. Apps open connections and start threads on import, and each process needs its own.
@@ -36,7 +36,7 @@ from rota.sched.base.stalls import AFTER
 from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
 from rota.workers.attempts.log_buffer import ReadLog
 from rota.workers.attempts.tracebacks import STACK
-from rota.workers.processes.recycling import why_worn
+from rota.workers.processes.recycling import recycle_reason
 from rota.workers.processes.worker_processes import kill_session
 from rota.workers.running.isolated_child import LENGTH, live, order
 from rota.workers.running.last_words import ANSWER_SECONDS, LastWords
@@ -82,7 +82,7 @@ class CannotStart(RotaError):  # noqa: N818 - as above
 
 @dataclass(eq=False)
 class Isolated:
-    """A pool of at most `settings.concurrency` processes, plus the successors of worn ones.
+    """A pool of at most `settings.concurrency` processes, plus the successors of outgoing ones.
 
     prepare: is called first in each process, and has to be picklable.
     metrics: receives the app's metrics from the processes.
@@ -98,7 +98,7 @@ class Isolated:
         self._waiting: dict[asyncio.Future[_Child | BaseException], float] = {}
         """The attempts that wait for a process, oldest first, each with the monotonic time at which it began to wait."""
         self._starting: list[asyncio.Task[_Child]] = []
-        self._worn: list[_Child] = []
+        self._outgoing: list[_Child] = []
         """The processes that wait for a successor, oldest first."""
         self._spare_cores = max(1, _cores() - 1)  # the worker and its running handlers need one, too
         self._backoff = Backoff(0.5, 30.0)
@@ -121,7 +121,7 @@ class Isolated:
     async def _run_in(self, child: _Child, attempt: Attempt) -> dict[str, Any] | None:
         """Runs an attempt in the given process and returns its answer. None if the process died before the attempt began."""
         child.runs += 1
-        self._replace_if_worn(child)  # the successor can load the app during the last run
+        self._recycle_if_due(child)  # the successor can load the app during the last run
         try:
             async with asyncio.timeout(attempt.timeout):
                 end = await child.run(attempt)
@@ -142,18 +142,20 @@ class Isolated:
         child.release(failed="end" in end and attempt.end(*end["end"]).error is not None)
         child.used = True
         self._offer(child)
-        self._replace_if_worn(child, end.get("memory", 0))
+        self._recycle_if_due(child, end.get("memory", 0))
         return end
 
-    def _replace_if_worn(self, child: _Child, memory: int = 0) -> None:
-        if not (child.replaced or child in self._worn) and (why := why_worn(self.settings, child.runs, memory)):
+    def _recycle_if_due(self, child: _Child, memory: int = 0) -> None:
+        if not (child.replaced or child in self._outgoing) and (
+            why := recycle_reason(self.settings, child.runs, memory)
+        ):
             log.info("replacing %s: it %s", child, why)
-            self._worn.append(child)
+            self._outgoing.append(child)
             self._grow()
 
     async def close(self) -> None:
         """Ends all processes. Call this only when no attempt is running."""
-        self._worn.clear()
+        self._outgoing.clear()
         if self._starting:  # a process that has loaded the app can end by itself, and so run the end of the app's hooks
             await asyncio.wait(self._starting, timeout=CLOSE_SECONDS)
         while self._starting:
@@ -188,18 +190,18 @@ class Isolated:
             self._waiting.pop(offer, None)
             if offer.done():
                 self._offer(offer.result())
-            for start in self._starting[len(self._waiting) + len(self._worn) :]:
+            for start in self._starting[len(self._waiting) + len(self._outgoing) :]:
                 if not start.cancelling():
                     start.cancel()
             raise
         return offer.result()
 
     def _grow(self) -> None:
-        """Starts processes for the waiting attempts and the worn processes, as many as may start at this time."""
+        """Starts processes for the waiting attempts and the outgoing processes, as many as may start at this time."""
         now = time.monotonic()
         waited = now - next(iter(self._waiting.values()), now)
         allowed = self._spare_cores << int(waited / DOUBLE_SECONDS)
-        while len(self._starting) < min(allowed, len(self._waiting) + len(self._worn)):
+        while len(self._starting) < min(allowed, len(self._waiting) + len(self._outgoing)):
             self._starting.append(asyncio.create_task(self._start()))
             self._starting[-1].add_done_callback(self._started)
 
@@ -208,20 +210,20 @@ class Isolated:
         if not start.cancelled():
             if (error := start.exception()) is None:
                 self._backoff.reset()
-            if self._worn:
-                self._replace(self._worn.pop(0), error or start.result())
+            if self._outgoing:
+                self._replace(self._outgoing.pop(0), error or start.result())
             else:
                 self._offer(error or start.result())
         self._grow()
 
-    def _replace(self, worn: _Child, successor: _Child | BaseException) -> None:
-        """Replaces a worn process. If the successor has failed to start, the next attempt of the worn process starts another."""
+    def _replace(self, outgoing: _Child, successor: _Child | BaseException) -> None:
+        """Replaces an outgoing process. If the successor has failed to start, the next attempt of the outgoing process starts another."""
         if isinstance(successor, BaseException):
-            log.warning("%s continues, because it has no successor: %s", worn, successor)
+            log.warning("%s continues, because it has no successor: %s", outgoing, successor)
             return
-        worn.replaced = True
-        if worn in self._idle:
-            self._retire(worn)
+        outgoing.replaced = True
+        if outgoing in self._idle:
+            self._retire(outgoing)
         self._offer(successor)
 
     def _offer(self, found: _Child | BaseException) -> None:
@@ -274,8 +276,8 @@ class Isolated:
         return await asyncio.shield(self._ended(child, seconds))
 
     def _ended(self, child: _Child, seconds: float) -> asyncio.Task[int | None]:
-        if child in self._worn:
-            self._worn.remove(child)
+        if child in self._outgoing:
+            self._outgoing.remove(child)
         task = asyncio.create_task(child.end(seconds))
         self._ending.add(task)
         task.add_done_callback(self._ending.discard)

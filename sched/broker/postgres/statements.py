@@ -1,7 +1,7 @@
 """The SQL statements of the Postgres broker.
 
-In the index, each queue has two ranges, called lanes here: one for redelivered messages, and one for all others.
-Consumers read the redelivered lane first. So a message that returns to its queue goes to the front, although its
+In the index, each queue has two ranges: one for redelivered messages, and one for all others.
+Consumers read the range of redelivered messages first. So a message that returns to its queue goes to the front, although its
 `visible_at` is the current time. An earlier time would not work, because consumers skip the part of the index before
 their mark (`marks.py`).
 """
@@ -64,9 +64,9 @@ def _wake(messages: str) -> str:
 def _lanes(select: str, since: str = "between to_timestamp(q.low) and", rest: str = "") -> str:
     """Returns SQL that reads the messages of the queue `q` that have no holder, the redelivered ones first."""
     return " union all ".join(
-        f"select * from (select {select} from rota.broker_message m where m.queue = q.name and {lane} and m.holder is null "
-        f"and m.visible_at {since} {_NOW} {rest}) lane"
-        for lane in ("m.redelivered", "not m.redelivered")
+        f"select * from (select {select} from rota.broker_message m where m.queue = q.name and {range_} and m.holder is null "
+        f"and m.visible_at {since} {_NOW} {rest}) part"
+        for range_ in ("m.redelivered", "not m.redelivered")
     )
 
 

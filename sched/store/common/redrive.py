@@ -18,7 +18,7 @@ from rota.sched.base.ids import RunKey, short
 from rota.sched.base.sizes import LEFT_OUT_JSON, up_to_few
 from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
-from rota.sched.model.attempts import is_spoiled
+from rota.sched.model.attempts import has_failed_after_commit
 from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
@@ -47,7 +47,7 @@ class DeadRow(NamedTuple):
     matches: whether its reason or errors contain the text of the filter.
     redrives: how often it was redriven.
     revived: whether its tick has a live run again.
-    spoiled: whether its handler failed after `ctx.transaction()` had committed, so that the run has taken effect.
+    failed_after_commit: whether its handler failed after `ctx.transaction()` had committed, so that the run has taken effect.
     args: its arguments, as JSON text. A store may replace large ones by LEFT_OUT_JSON.
     """
 
@@ -58,12 +58,12 @@ class DeadRow(NamedTuple):
     matches: bool
     redrives: int
     revived: bool
-    spoiled: bool = False
+    failed_after_commit: bool = False
     args: str = "{}"
     order_key: str | None = None
 
 
-class Burying(Keys, Protocol):
+class DeadStatements(Keys, Protocol):
     """The statements that a store provides for redrives and discards."""
 
     def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:
@@ -88,7 +88,7 @@ class Burying(Keys, Protocol):
         """Whether a queue exists."""
 
 
-def redrive(store: Burying, which: DeadFilter, how: Redrive, write: Write) -> Steps[DeadResult]:
+def redrive(store: DeadStatements, which: DeadFilter, how: Redrive, write: Write) -> Steps[DeadResult]:
     """Redrives one batch of dead runs with `write`."""
     batch, written = yield from _take(store, which, write, how)
     if batch.rest is not None and written:
@@ -97,7 +97,7 @@ def redrive(store: Burying, which: DeadFilter, how: Redrive, write: Write) -> St
     return batch
 
 
-def discard(store: Burying, which: DeadFilter, write: Write) -> Steps[DeadResult]:
+def discard(store: DeadStatements, which: DeadFilter, write: Write) -> Steps[DeadResult]:
     """Discards one batch of dead runs with `write`, even if their tick is alive again."""
     batch, _ = yield from _take(store, which, write, alive=True)
     return batch
@@ -120,7 +120,7 @@ def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
             True,
             0,
             key in live,
-            is_spoiled(run["errors"]),
+            has_failed_after_commit(run["errors"]),
         )
         for key, run in zip(map(_key, runs), runs, strict=True)
     ]
@@ -136,7 +136,7 @@ def _key(run: Row) -> RunKey:
 
 
 def _take(
-    store: Burying,
+    store: DeadStatements,
     which: DeadFilter,
     write: Write,
     how: Redrive | None = None,
@@ -184,7 +184,7 @@ def _take(
     return batch, written
 
 
-def _steps_to_repeat(store: Burying, batch: DeadResult, name: str) -> Steps[dict[RunKey, int]]:
+def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Steps[dict[RunKey, int]]:
     """The number of the step `name` in each run.
 
     Moves the runs without such a step to `batch.left`, so they stay dead.
@@ -199,7 +199,7 @@ def _steps_to_repeat(store: Burying, batch: DeadResult, name: str) -> Steps[dict
     return numbers
 
 
-def _with_all_args(store: Burying, rows: Sequence[DeadRow]) -> Steps[list[DeadRow]]:
+def _with_all_args(store: DeadStatements, rows: Sequence[DeadRow]) -> Steps[list[DeadRow]]:
     found = list(rows)
     for n, row in enumerate(rows):
         if row.args == LEFT_OUT_JSON:
@@ -257,7 +257,7 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
         elif row in misfits:
             batch.left[key] = misfits[row]
             batch.misfits.add(misfits[row])
-        elif (row.revived or row.spoiled) and not alive:
+        elif (row.revived or row.failed_after_commit) and not alive:
             batch.left[key] = ALIVE if row.revived else TOOK_EFFECT
         elif len(batch) < which.limit:
             batch.runs.append(key)
@@ -267,7 +267,7 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
             batch.more, batch.rest = True, None
 
 
-def _resolved(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[list[RunKey]]:
+def _resolved(store: DeadStatements, which: DeadFilter, batch: DeadResult) -> Steps[list[RunKey]]:
     """The named runs of this batch with full job ids, without duplicates. Names that match no job go to `left`."""
     keys, rest = which.keys[: which.portion], which.keys[which.portion :]
     batch.rest = replace(which, keys=rest) if rest else None
@@ -280,7 +280,7 @@ def _resolved(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[lis
     return list(dict.fromkeys(found))
 
 
-def _next(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[Sequence[DeadRow]]:
+def _next(store: DeadStatements, which: DeadFilter, batch: DeadResult) -> Steps[Sequence[DeadRow]]:
     """The next dead rows.
 
     Skips runs that died after the first batch was read, or else a redrive of failing runs might never end.
@@ -300,7 +300,7 @@ def _next(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[Sequenc
     return rows
 
 
-def _check_names(store: Burying, which: DeadFilter, *, known: bool) -> Steps[None]:
+def _check_names(store: DeadStatements, which: DeadFilter, *, known: bool) -> Steps[None]:
     """Raises NotFound for an unknown queue or handler, unless there are dead runs of it (`known`).
 
     Raises Refused if several apps have the handler and the filter names no queue.
@@ -318,7 +318,7 @@ def _check_names(store: Burying, which: DeadFilter, *, known: bool) -> Steps[Non
                 raise
 
 
-def _misfits(store: Burying, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[DeadRow, str]]:
+def _misfits(store: DeadStatements, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[DeadRow, str]]:
     """The runs whose handler cannot take their new arguments, with the reason.
 
     Does not check a handler if no worker has announced it, or if several apps have it.

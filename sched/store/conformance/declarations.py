@@ -12,7 +12,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.limits import Breaker, Each, Limit, PauseLimit, SetLimit, UnsetLimit
 from rota.sched.model.names import HandlerRow
-from rota.sched.store.common.limits import renew_gates as regate
+from rota.sched.store.common.limits import renew_gates
 from rota.sched.store.optional import WorkerLimits, lacks
 
 if TYPE_CHECKING:
@@ -203,7 +203,7 @@ def test_stricter_numbers_take_back_published_runs(house: House) -> None:
 def test_a_new_limit_costs_held_runs_neither_a_start_nor_their_order(
     house: House, monkeypatch: pytest.MonkeyPatch, portion: int
 ) -> None:
-    monkeypatch.setattr(regate, "PORTION", portion)
+    monkeypatch.setattr(renew_gates, "PORTION", portion)
     fleet = _Deploys(house)
     worker, jobs, started = fleet.start(Limit("bank", rate="1/h")), fleet.submit(*range(7)), []
     for n in range(7):
@@ -218,7 +218,7 @@ def test_a_new_limit_costs_held_runs_neither_a_start_nor_their_order(
 def test_schedulers_renew_the_gates_of_more_runs_than_one_portion(
     house: House, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(regate, "PORTION", 2)
+    monkeypatch.setattr(renew_gates, "PORTION", 2)
     fleet = _Deploys(house)
     old = fleet.start(Limit("bank"))
     fleet.change(PauseLimit("bank", None, "me"))

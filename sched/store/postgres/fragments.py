@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.model import order
-from rota.sched.model.attempts import KEPT, LOG, NO_RESULT, SPOILED, Death
+from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, NO_RESULT, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
@@ -175,8 +175,8 @@ CANCELLED_FOR = (
 )
 """SQL for the reason of a cancel that has come during an attempt of a run. Null if there was none."""
 
-IS_SPOILED = f"""coalesce(errors @> '[{{"{SPOILED}": true}}]', false)"""
-"""SQL for `Run.spoiled`: the handler failed after its `ctx.transaction()` had committed."""
+FAILED_AFTER_COMMIT = f"""coalesce(errors @> '[{{"{AFTER_COMMIT}": true}}]', false)"""
+"""SQL for `Run.failed_after_commit`: the handler failed after its `ctx.transaction()` had committed."""
 
 DURABLE = (
     "(select current_setting('synchronous_commit') <> 'off' or set_config('synchronous_commit', 'on', true) = 'on')"

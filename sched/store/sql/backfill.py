@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.model.attempts import SPOILED
+from rota.sched.model.attempts import AFTER_COMMIT
 from rota.sched.model.backfill import Recorded, rest_of_series
 from rota.sched.model.limits.gates import gates
 from rota.sched.model.planning import takes_turns
@@ -24,7 +24,9 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import Schedule
 
 _r = t.run.c
-_STATE = sa.case(((_r.state == "discarded") & _r.errors.contains(f'"{SPOILED}": true'), "succeeded"), else_=_r.state)
+_STATE = sa.case(
+    ((_r.state == "discarded") & _r.errors.contains(f'"{AFTER_COMMIT}": true'), "succeeded"), else_=_r.state
+)
 _RECORDED = sa.select(_r.scheduled_for, _STATE, _r.reason, sa.func.coalesce(_r.ended_at, _r.due_at), t.BACKFILLED)
 
 

@@ -64,7 +64,7 @@ def _next_due(queues: tuple[str, ...]) -> sa.CompoundSelect[Any]:
 
 @transaction()
 def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
-    regating = yield from catch_up(store)
+    renewing = yield from catch_up(store)
     yield from store.check_live(member)
     store.closed = closed
     now = yield from store.now()
@@ -90,7 +90,7 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
     firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
     firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
     later = min((seconds_between(now, at) for at in next_due.values()), default=POLL_SECONDS)
-    wait = 0.0 if claims or firing or regating else min(POLL_SECONDS, turns.wait, notes_s, max(later, 0.02))
+    wait = 0.0 if claims or firing or renewing else min(POLL_SECONDS, turns.wait, notes_s, max(later, 0.02))
     return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing or bool(turns.states), caps)
 
 

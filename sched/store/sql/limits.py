@@ -102,19 +102,19 @@ def withdraw(store: Base, name: str | None) -> Steps[None]:
     yield from store.write(run._replace(limits=gates(limits(run), run, alone=is_alone(run))) for run in counted)
 
 
-def regating() -> Steps[Progress | None]:
+def renewal() -> Steps[Progress | None]:
     rows: list[Any] = yield Query(sa.select(t.regating))
     return next((Progress(row.after_job and (row.after_job, row.after_tick), row.again) for row in rows), None)
 
 
-def note_regating(progress: Progress | None) -> Steps[None]:
+def note_renewal(progress: Progress | None) -> Steps[None]:
     yield Query(sa.delete(t.regating))
     if progress is not None:
         job, tick = progress.after or (None, None)
         yield Query(sa.insert(t.regating).values(name="pass", again=progress.again, after_job=job, after_tick=tick))
 
 
-def regate(store: Base, after: Sequence[str] | None, most: int) -> Steps[Progress]:
+def renew_gates(store: Base, after: Sequence[str] | None, most: int) -> Steps[Progress]:
     job_id, tick = after or ("", "")
     later = (_r.ended_at.is_(None), _r.job_id >= job_id, sa.or_(_r.job_id > job_id, _r.scheduled_for > tick))
     runs = [Run(*row) for row in (yield Query(_HELD.where(*later).order_by(_r.job_id, _r.scheduled_for).limit(most)))]

@@ -223,8 +223,8 @@ def status(store: Base) -> Steps[StatusView]:
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
     oldest = sa.select(j.queue, sa.func.min(j.next_run_at)).where(~j.paused, j.next_run_at <= now)
     due_s = {queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))}
-    buried = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
-    dead = {queue: (count, latest) for queue, count, latest in (yield Query(buried))}
+    dead_runs = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
+    dead = {queue: (count, latest) for queue, count, latest in (yield Query(dead_runs))}
     rows = yield Query(sa.select(t.queue).order_by(t.queue.c.name))
     queues = [{**_mapping(row), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
     last = (yield from store.rows("dead", Filter(limit=1))) if dead else []

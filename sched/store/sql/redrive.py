@@ -182,4 +182,6 @@ def _dead_rows(runs: Sequence[Run], which: DeadFilter) -> Steps[list[DeadRow]]:
 def _dead_row(run: Run, *, matches: bool) -> DeadRow:
     redrives = len(json.loads(run.lineage or "[]"))
     died_at = datetime.fromisoformat(str(run.ended_at))
-    return DeadRow(*run.key, died_at, run.handler, matches, redrives, False, run.spoiled, run.args, run.order_key)
+    return DeadRow(
+        *run.key, died_at, run.handler, matches, redrives, False, run.failed_after_commit, run.args, run.order_key
+    )

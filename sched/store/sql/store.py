@@ -172,7 +172,7 @@ class SqlStore(Base):
     occupied = staticmethod(admission.occupied)
     free_jobs = admission.free_jobs
     ahead = staticmethod(admission.ahead)
-    lanes = staticmethod(admission.held_groups)
+    held_groups = staticmethod(admission.held_groups)
     held_between = staticmethod(admission.held_between)
     held_in = staticmethod(admission.held_in)
     withdraw_groups = admission.withdraw_groups
@@ -184,9 +184,9 @@ class SqlStore(Base):
     named_limits = staticmethod(limits.named_limits)
     write_limits = staticmethod(limits.write_limits)
     withdraw = limits.withdraw
-    regating = staticmethod(limits.regating)
-    note_regating = staticmethod(limits.note_regating)
-    regate = limits.regate
+    renewal = staticmethod(limits.renewal)
+    note_renewal = staticmethod(limits.note_renewal)
+    renew_gates = limits.renew_gates
     outdated = limits.outdated
 
     begin = begin_and_end.begin

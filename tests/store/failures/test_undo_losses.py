@@ -1,7 +1,7 @@
 """On every store, a worker that only lacked a connection takes back the losses of its runs."""
 
 import pytest
-from rota.workers.undo_losses import pardon
+from rota.workers.undo_losses import undo_losses
 
 from tests.store.stores import on_every_store
 
@@ -18,7 +18,7 @@ async def test_the_loss_does_not_count(place, real, swept, left):
     if swept:
         house.lose(scheduler, worker)
     link = place.store.async_link("test")
-    await pardon(place.store, link, worker, [begun])
+    await undo_losses(place.store, link, worker, [begun])
     await link.close()
     (again,) = house.begin(house.join("worker"), *house.claim(scheduler))
     assert (again.key, again.attempt, again.losses) == (begun.key, 1, left)

@@ -72,7 +72,7 @@ def test_the_sql_store_finds_limits_by_their_names(tmp_path, monkeypatch):
 
 def test_a_portion_of_new_gates_reads_no_other_held_runs(house):
     house.sql(HOLD, '["mail", ["gone", ""]]', 1, 3000)
-    plan = Plan(house, Transaction("regate", lambda: house.store.regate(None, 50), pinned=True))
+    plan = Plan(house, Transaction("renew_gates", lambda: house.store.renew_gates(None, 50), pinned=True))
     assert plan.indexes("run") == {"run_pkey"}
     assert plan.rows_discarded("run") < 1000
 

@@ -351,7 +351,12 @@ def test_the_page_of_a_job_offers_no_redrive_of_a_run_that_has_taken_effect(plac
     house = place.house
     plain, (*_, run) = end(house, "dead", "no"), house.started()
     late = End(
-        run.key, run.fence, "completed", "later", error='{"type": "OSError", "after_commit": true}', spoiled=True
+        run.key,
+        run.fence,
+        "completed",
+        "later",
+        error='{"type": "OSError", "after_commit": true}',
+        failed_after_commit=True,
     )
     for each in (End(run.key, run.fence, "succeeded"), late):
         house.run(house.store.settle([each]))

@@ -63,10 +63,17 @@ def test_a_new_worker_counts_before_a_scheduler_has_seen_it(way):
     assert first() == "no_worker"
 
 
-def spoiled(way):
+def failed_after_commit(way):
     job = way.client.submit(SEND)
     (run,) = way.begin()
-    late = End(run.key, run.fence, "completed", "x", error='{"type": "OSError", "after_commit": true}', spoiled=True)
+    late = End(
+        run.key,
+        run.fence,
+        "completed",
+        "x",
+        error='{"type": "OSError", "after_commit": true}',
+        failed_after_commit=True,
+    )
     for each in (End(run.key, run.fence, "succeeded"), late):
         way.house.run(way.house.store.settle([each]))
     return job.id
@@ -95,7 +102,9 @@ def plain(way):
 
 
 @on(POSTGRES, "sqlite")
-@pytest.mark.parametrize("dead", [spoiled, replaced, key_taken, key_free_again, plain], ids=lambda each: each.__name__)
+@pytest.mark.parametrize(
+    "dead", [failed_after_commit, replaced, key_taken, key_free_again, plain], ids=lambda each: each.__name__
+)
 def test_a_redrive_is_offered_only_if_it_works(place, way, dead):
     job = dead(way)
     works = dead in {plain, key_free_again}
@@ -110,7 +119,7 @@ def test_a_redrive_is_offered_only_if_it_works(place, way, dead):
 
 @on(POSTGRES, "sqlite")
 def test_a_batch_offers_no_redrive_of_members_that_have_taken_effect(place, way):
-    waiter = way.client.submit(SEND, needs=[spoiled(way), spoiled(way)]).id
+    waiter = way.client.submit(SEND, needs=[failed_after_commit(way), failed_after_commit(way)]).id
     (reason,) = way.client.explain(waiter)
     assert (reason.code, reason.remedy.split()[1]) == ("dead_member", "discard")
     page, asked = pages(place.url, f"/job?id={waiter}", f"/do?do=redrive-members&members-of={waiter}")

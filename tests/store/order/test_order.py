@@ -311,7 +311,7 @@ def test_the_next_job_waits_for_the_code_after_a_transaction(line):
     line.house.recover(line.scheduler)
     assert (line.begin(), line.after(1, "completed")) == ([], [2])
     line.end(2, goes_on=True)
-    assert line.after(2, "completed", reason="late", error='{"after_commit": true}', spoiled=True) == []
+    assert line.after(2, "completed", reason="late", error='{"after_commit": true}', failed_after_commit=True) == []
     line.client.discard(line.jobs[2])
     assert (line.begin(), line.after(3, goes_on=True)) == ([3], [])
     line.house.lose(line.scheduler, line.worker)

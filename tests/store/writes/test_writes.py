@@ -18,7 +18,7 @@ from rota.testing import Sandbox
 from rota.workers.attempts import handover
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
-from rota.workers.commits import group_commit, write_lanes
+from rota.workers.commits import committers, group_commit
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.running.context import RunContext
 from rota.workers.simulated import Trusted
@@ -48,11 +48,11 @@ def send(n: int) -> None: ...
 
 
 class Worker:
-    """The lanes of a worker, with attempts whose handlers are the test."""
+    """The committers of a worker, with attempts whose handlers are the test."""
 
     def __init__(self, place):
         self.place, self.house, self.pools = place, place.house, Pools(place.store, 2)
-        self.lanes = write_lanes.WriteLanes(self.pools, self._stored, self._failed)
+        self.committers = committers.Committers(self.pools, self._stored, self._failed)
         self.groups, self.refused, self.errors = [], {}, {}
 
     def _stored(self, group, refused):
@@ -68,7 +68,7 @@ class Worker:
 
         async def run():
             try:
-                await self.lanes.run()
+                await self.committers.run()
             finally:
                 await self.pools.close()
 
@@ -88,12 +88,12 @@ class Worker:
 
     def put(self, contexts):
         for ctx in contexts:
-            self.lanes.put(ctx._attempt, judge(ctx._attempt, None, None, 0.5))
+            self.committers.put(ctx._attempt, judge(ctx._attempt, None, None, 0.5))
 
     async def commit(self, contexts, left=0):
         self.put(contexts)
         assert not self.running.done()
-        await until_async(lambda: len(self.lanes.since) == left, "the lanes to be empty")
+        await until_async(lambda: len(self.committers.since) == left, "the committers to be empty")
 
     def states(self, contexts):
         return [self.house.shown(ctx.job_id).state for ctx in contexts]
@@ -102,7 +102,7 @@ class Worker:
 @pytest.fixture
 def worker(place, monkeypatch):
     monkeypatch.setattr(
-        write_lanes, "IN_GROUP", write_lanes.IN_GROUP._replace(statement=BOUND)
+        committers, "IN_GROUP", committers.IN_GROUP._replace(statement=BOUND)
     )  # a busy machine splits no group
     return Worker(place)
 
@@ -177,7 +177,7 @@ async def test_a_group_is_repeated_without_effect_if_the_answer_to_its_commit_is
         monkeypatch.undo()
         return group_commit.Failure(Unreachable("no answer"), away=True)
 
-    monkeypatch.setattr(write_lanes, "commit", lost)
+    monkeypatch.setattr(committers, "commit", lost)
     place.sql("insert into charge values (0, 0)")
     runs = worker.begin(3)
     for ctx in runs:
@@ -216,7 +216,7 @@ async def test_halving_finds_the_run_that_breaks_a_deferred_constraint(worker, p
 
 @on(POSTGRES)
 async def test_a_statement_that_ends_its_connection_fails_no_neighbour(worker, place, monkeypatch):
-    monkeypatch.setattr(write_lanes, "WAIT_SECONDS", 0.0)
+    monkeypatch.setattr(committers, "WAIT_SECONDS", 0.0)
     runs = worker.begin(5)
     for n, ctx in enumerate(runs):
         ctx.write("insert into charge select :n where :n <> 2 or pg_terminate_backend(pg_backend_pid())", {"n": n})
@@ -229,7 +229,7 @@ async def test_a_statement_that_ends_its_connection_fails_no_neighbour(worker, p
 @pytest.mark.parametrize("end", ["unlocked", "too long", "cancelled"])
 async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch, end):
     too_long = end != "unlocked"
-    monkeypatch.setattr(write_lanes, "WAIT_SECONDS", 1e6)
+    monkeypatch.setattr(committers, "WAIT_SECONDS", 1e6)
     place.sql("insert into charge values (0, 0), (1, 0), (2, 0)")
     runs = worker.begin(3)
     for n, ctx in enumerate(runs):
@@ -241,7 +241,7 @@ async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch
         if too_long:
             await until_async(lambda: "wait for a lock" in str(runs[1]._attempt.progress), "the note")
             runs[1]._attempt.cancelled = end == "cancelled"
-            monkeypatch.setattr(write_lanes, "WAIT_SECONDS", 0.0 if end == "too long" else 1e6)
+            monkeypatch.setattr(committers, "WAIT_SECONDS", 0.0 if end == "too long" else 1e6)
             await worker.commit([])
     await worker.commit([])
     assert place.sql("select cents from charge order by id") == [1, 10 if too_long else 11, 1]

@@ -69,3 +69,19 @@ def test_a_store_that_keeps_marks_still_replaces_a_running_job():
     store, job = Marking(), new_job(Call("send", {}, "mail"), Once(), key="k", on_conflict="replace")
     assert run_now(take_over(store, job, repeated=False)).policy.after == "old"
     assert store.marks == {(REPLACED, "old"): ("old", job.id), ("running job of ", "k"): ("old", "")}
+
+
+def test_a_store_may_define_methods_by_their_former_names():
+    class Earlier(BaseStore):
+        def lanes(self, most):
+            return most
+
+        @staticmethod
+        def regating():
+            return "its own"
+
+    assert (Earlier().held_groups(3), Earlier().renewal()) == (3, "its own")
+
+
+def test_each_module_of_explain_keeps_its_former_path():
+    assert all(import_module(f"rota.sched.client.explain_{name}") for name in ("live", "needs", "next", "past"))

@@ -6,8 +6,7 @@ import pytest
 from prometheus_client.core import CounterMetricFamily
 from rota.sched.base.errors import UsageError
 from rota.sched.member.settings import Settings
-from rota.workers.processes import recycling as wear
-from rota.workers.processes import worker_processes
+from rota.workers.processes import recycling, worker_processes
 from rota.workers.processes.process_metrics import ProcessMetrics
 
 
@@ -27,17 +26,17 @@ def test_a_wrong_limit_of_memory_is_refused_with_an_example(text):
 
 def test_a_process_is_worn_at_either_limit_but_not_before_its_first_run():
     settings = Settings(max_runs=3, max_memory="100MB")
-    assert not wear.why_worn(settings, 2, 100_000_000)
-    assert not wear.why_worn(settings, 0, 200_000_000)
-    assert not wear.why_worn(Settings(), 10**9, 10**12)
-    assert "ROTA_MAX_RUNS is 3" in wear.why_worn(settings, 3, 0)
-    assert "uses 200 MB" in wear.why_worn(settings, 1, 200_000_000)
+    assert not recycling.recycle_reason(settings, 2, 100_000_000)
+    assert not recycling.recycle_reason(settings, 0, 200_000_000)
+    assert not recycling.recycle_reason(Settings(), 10**9, 10**12)
+    assert "ROTA_MAX_RUNS is 3" in recycling.recycle_reason(settings, 3, 0)
+    assert "uses 200 MB" in recycling.recycle_reason(settings, 1, 200_000_000)
 
 
 def test_memory_is_measured_in_bytes_also_without_proc(monkeypatch, tmp_path):
-    assert 10**7 < wear.resident_memory() < 10**11
+    assert 10**7 < recycling.resident_memory() < 10**11
     monkeypatch.setattr(wear, "_STATM", tmp_path / "missing")
-    assert 10**7 < wear.resident_memory() < 10**11
+    assert 10**7 < recycling.resident_memory() < 10**11
 
 
 def test_a_failing_collector_keeps_its_values_and_leaves_the_others_alone(caplog):

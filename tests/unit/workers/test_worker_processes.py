@@ -1,4 +1,4 @@
-"""The replacement of worker processes that have ended or are worn."""
+"""The replacement of worker processes that have ended or are due for recycling."""
 
 from types import SimpleNamespace
 
@@ -45,15 +45,15 @@ def test_the_pause_grows_while_processes_end_early_and_starts_again_after_a_heal
     assert pause_after(16.0) <= 0.5
 
 
-def worn_place():
+def outgoing_place():
     place = worker_processes._Place(Process, healthy=15.0)
-    place.process.state = State(serving=True, worn="is worn")
+    place.process.state = State(serving=True, recycle_reason="has run enough jobs")
     place.tend()
     return place
 
 
-def test_a_worn_process_retires_only_when_its_successor_serves():
-    place = worn_place()
+def test_an_outgoing_process_retires_only_when_its_successor_serves():
+    place = outgoing_place()
     old, new = place.living()
     place.tend()
     assert not old.retires
@@ -62,8 +62,8 @@ def test_a_worn_process_retires_only_when_its_successor_serves():
     assert (old.retires, place.living()) == (True, [new, old])
 
 
-def test_a_worn_process_continues_while_its_successors_fail(clock):
-    place = worn_place()
+def test_an_outgoing_process_continues_while_its_successors_fail(clock):
+    place = outgoing_place()
     old, new = place.living()
     new.exitcode = 3
     place.tend()
@@ -74,8 +74,8 @@ def test_a_worn_process_continues_while_its_successors_fail(clock):
     assert (old.retires, len(place.living())) == (False, 2)
 
 
-def test_a_successor_takes_the_place_of_a_worn_process_that_dies():
-    place = worn_place()
+def test_a_successor_takes_the_place_of_an_outgoing_process_that_dies():
+    place = outgoing_place()
     old, new = place.living()
     old.exitcode = -9
     place.tend()
@@ -85,10 +85,10 @@ def test_a_successor_takes_the_place_of_a_worn_process_that_dies():
 
 @pytest.mark.slow
 def test_retired_processes_do_not_pile_up(caplog):
-    place = worn_place()
+    place = outgoing_place()
     for _ in range(50):
         for each in place.living():
-            each.state = State(serving=True, worn="is worn")
+            each.state = State(serving=True, recycle_reason="has run enough jobs")
         place.tend()
     assert (len(place.living()), place.process.retires) == (1 + MOST_RETIRED, False)
     assert caplog.text.count("raise the limit") == 1

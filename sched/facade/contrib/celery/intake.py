@@ -108,7 +108,7 @@ class Intake:
         self.consumers: dict[str, tuple[Any, Callable[[Any], None]]] = {}
         """The channel and the callback of each queue."""
         self._bridges: dict[socket.socket, host.BridgeProcess] = {}
-        self._held: deque[Taken] = deque()
+        self._buffered: deque[Taken] = deque()
         self._given: dict[str, Taken] = {}
         """The attempts that Celery has, by their delivery tags."""
         self._woken, self._waker = socket.socketpair()
@@ -179,8 +179,8 @@ class Intake:
         if self._transport.look() and self._serves is not None:
             self._check_at = 0.0  # a remote control command may have changed a queue, a rate or the pool
         now, settings = time.monotonic(), self._settings
-        for taken in [each for each in self._held if each.since < now - HOLD_SECONDS]:
-            self._held.remove(taken)
+        for taken in [each for each in self._buffered if each.since < now - HOLD_SECONDS]:
+            self._buffered.remove(taken)
             self._give_back(taken)
         for taken in list(self._given.values()):
             if taken.bridge.died and taken.bridge.died + settings.lease - 2 * settings.beat < now:
@@ -215,8 +215,8 @@ class Intake:
 
     def _retire(self) -> None:
         self._serves = None
-        while self._held:
-            self._give_back(self._held.pop())
+        while self._buffered:
+            self._give_back(self._buffered.pop())
         for taken in [each for each in list(self._given.values()) if each.pool is None]:
             self._give_back(taken)
         for bridge in [each for each in self._bridges.values() if not each.retired]:
@@ -227,13 +227,13 @@ class Intake:
         if ready is self._woken:
             ready.recv(4096)
         elif (received := (bridge := self._bridges[ready]).receive()) is None:
-            self._bury(bridge)
+            self._clean_up(bridge)
         else:
             for kind, *values in received:
                 getattr(self, f"_on_{kind}")(bridge, *values)
         self._deliver()
 
-    def _bury(self, bridge: host.BridgeProcess) -> None:
+    def _clean_up(self, bridge: host.BridgeProcess) -> None:
         """Cleans up after a bridge whose process has ended.
 
         Unless the bridge was retired, a new one starts after a pause.
@@ -258,7 +258,7 @@ class Intake:
             ticket = Ticket(order, self._celery, self._settings.attempt_log)
             taken = Taken(bridge, number, f"rota:{next(_numbers)}", ticket, self._ended)
             self._prepare(taken)  # build the message now, so that no pool process has to wait for it later
-            self._held.appendleft(taken) if order.run.paced else self._held.append(taken)
+            self._buffered.appendleft(taken) if order.run.paced else self._buffered.append(taken)
 
     def _on_cancel(self, bridge: host.BridgeProcess, number: int) -> None:
         if self._transport is not None:
@@ -274,7 +274,7 @@ class Intake:
     def _on_log(self, _: object, name: str, level: int, text: str) -> None:
         logging.getLogger(name).log(level, "%s", text)
 
-    def _on_worn(self, _: object) -> None:
+    def _on_recycle(self, _: object) -> None:
         self._serves = None
 
     def _on_failed(self, _: object, error: Exception) -> None:
@@ -296,14 +296,14 @@ class Intake:
         self._launch.value, state.should_stop = value, 0
 
     def _find(self, bridge: host.BridgeProcess, number: int) -> Taken | None:
-        everyone = (*self._held, *self._given.copy().values())
+        everyone = (*self._buffered, *self._given.copy().values())
         return next((each for each in everyone if each.bridge is bridge and each.number == number), None)
 
     # Tasks.
 
     def _deliver(self) -> None:
-        while self._held and len(self._given) < self._room:
-            if (taken := self._held.popleft()).over:
+        while self._buffered and len(self._given) < self._room:
+            if (taken := self._buffered.popleft()).over:
                 continue
             self._given[taken.tag] = taken
             if taken.message is None:  # a handler that reports to Celery, and not a Celery task

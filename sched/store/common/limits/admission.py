@@ -57,7 +57,7 @@ class Admitting(ChangingLimits, Protocol):
         Returns the *free* ones, which have no run that is published or waits for a retry.
         """
 
-    def lanes(self, most: int) -> Steps[list[HeldGroup]]:
+    def held_groups(self, most: int) -> Steps[list[HeldGroup]]:
         """All groups of held runs, each counted up to `most`.
 
         The name stays because third-party stores implement it.
@@ -124,7 +124,7 @@ def keeps_others_out(store: Any, run: RunKey) -> Steps[bool]:
 def limits_in_use(store: Admitting) -> Steps[list[Row]]:
     """All limits, with what waits for them."""
     known, now = (yield from store.known_limits()), (yield from store.clock())
-    return overview(known, (yield from store.occupied()), (yield from store.lanes(_ALL)), now) if known else []
+    return overview(known, (yield from store.occupied()), (yield from store.held_groups(_ALL)), now) if known else []
 
 
 def add_waits(store: Admitting, runs: Iterable[Row]) -> Steps[None]:

@@ -83,10 +83,10 @@ def catch_up(store: Declaring) -> Steps[bool]:
 
     Returns whether the scheduler should continue at once.
     """
-    if (yield from store.regating()) is None:
+    if (yield from store.renewal()) is None:
         return False
     yield from store.lock_turns()
-    progress = yield from store.regating()
+    progress = yield from store.renewal()
     if progress is None:
         return False
     if progress.after is None and (yield from settle_limits(store)):

@@ -59,13 +59,13 @@ class ChangingLimits(Protocol):
     def named_limits(self, names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
         """The limits with these names, as far as they exist."""
 
-    def regating(self) -> Steps[Progress | None]:
+    def renewal(self) -> Steps[Progress | None]:
         """The progress of the pass. None if all gates are up to date."""
 
-    def note_regating(self, progress: Progress | None) -> Steps[None]:
+    def note_renewal(self, progress: Progress | None) -> Steps[None]:
         """Stores the progress of the pass."""
 
-    def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
+    def renew_gates(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
         """Renews the gates of the held runs among the next `most` runs, in key order.
 
         A run that has no limits left becomes ready.
@@ -84,14 +84,14 @@ def store_limits(store: ChangingLimits, old: Mapping[str, StoredLimit], new: Map
     """Stores limits, and applies their new rules and gates to the runs that wait."""
     now = yield from store.clock()
     yield from store.write_limits({name: with_new_rates(old.get(name), limit, now) for name, limit in new.items()})
-    regated = any(_reach(old.get(name)) != _reach(limit) for name, limit in new.items())
+    reach_changed = any(_reach(old.get(name)) != _reach(limit) for name, limit in new.items())
     changed = [name for name, limit in sorted(new.items()) if name in old and _rules(old[name]) != _rules(limit)]
     for name in changed:
         yield from store.withdraw(name)
-    if regated and not changed:
+    if reach_changed and not changed:
         yield from store.withdraw(None)
-    if regated:
-        yield from store.regate(None, PORTION)
+    if reach_changed:
+        yield from store.renew_gates(None, PORTION)
         yield from request_pass(store)
 
 
@@ -112,8 +112,8 @@ def request_pass(store: ChangingLimits) -> Steps[None]:
 
     They finish the current pass first, so frequent changes starve no run.
     """
-    progress = (yield from store.regating()) or Progress()
-    yield from store.note_regating(progress._replace(again=True))
+    progress = (yield from store.renewal()) or Progress()
+    yield from store.note_renewal(progress._replace(again=True))
 
 
 def next_portion(store: ChangingLimits) -> Steps[bool]:
@@ -121,14 +121,14 @@ def next_portion(store: ChangingLimits) -> Steps[bool]:
 
     Returns whether runs are left. The caller must have called `lock_turns`.
     """
-    progress = yield from store.regating()
+    progress = yield from store.renewal()
     if progress is None:
         return False
     if progress.after is None:
         yield from store.withdraw(None)
-    after, skipped = yield from store.regate(progress.after, PORTION)
+    after, skipped = yield from store.renew_gates(progress.after, PORTION)
     again = skipped or (progress.again and progress.after is not None)
-    yield from store.note_regating(Progress(after, again) if after or again else None)
+    yield from store.note_renewal(Progress(after, again) if after or again else None)
     return after is not None
 
 
@@ -138,7 +138,7 @@ def without_outdated(store: ChangingLimits, groups: Sequence[HeldGroup]) -> Step
     To keep the order, a group is also left out if an outdated group has an older run with one of the same gates. The
     remaining groups count only the runs that were checked.
     """
-    if not (groups and (yield from store.regating())):
+    if not (groups and (yield from store.renewal())):
         return list(groups)
     checked = [group._replace(held=min(group.held, max(2, PORTION // len(groups)))) for group in groups]
     outdated = yield from store.outdated({group: group.held for group in checked})

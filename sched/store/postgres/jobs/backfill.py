@@ -8,7 +8,7 @@ from rota.sched.model.backfill import Fill, Recorded
 from rota.sched.model.job import INHERITED
 from rota.sched.store.postgres.fragments import (
     ALONE,
-    IS_SPOILED,
+    FAILED_AFTER_COMMIT,
     JOB_TO_RUN,
     WAKE_CHANNEL,
     columns,
@@ -30,7 +30,7 @@ RECORDED = f"""
 select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
   select scheduled_for, state, null as reason, due_at as at, backfill is not null as backfilled from rota.run where {_WITHIN}
   union all select scheduled_for, 'dead', null, died_at, false from rota.dead where {_WITHIN}
-  union all select scheduled_for, case when {IS_SPOILED} then 'succeeded' else outcome end, reason, ended_at, false
+  union all select scheduled_for, case when {FAILED_AFTER_COMMIT} then 'succeeded' else outcome end, reason, ended_at, false
     from rota.history where {_WITHIN} and ended_at >= %(since)s
   union all (
     select scheduled_for, outcome, reason, ended_at, false from rota.history

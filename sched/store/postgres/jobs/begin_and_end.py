@@ -24,9 +24,9 @@ from rota.sched.store.postgres.fragments import (
     DEATH,
     DIED_AGAIN,
     DURABLE,
+    FAILED_AFTER_COMMIT,
     FREE,
     IDLE,
-    IS_SPOILED,
     LIVE_MEMBER,
     PAST,
     PENDING,
@@ -267,7 +267,7 @@ select 1, limits from gone where {DURABLE}
 With the user's settings, Postgres would plan FINISH again for each call.
 """
 
-PARDON = f"""
+UNDO_LOSS = f"""
 update rota.run r set losses = r.losses - 1
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[]) x(id, tick, xfence)
 where {SAME_RUN} and r.losses > 0 and r.fence is distinct from x.xfence
@@ -291,13 +291,13 @@ update {table} h set goes_on = false, reason = coalesce(h.reason, x.reason),
   errors = {with_error("h.errors", "x.error")}
 from x where {_ITS_ROW} and h.outcome = 'succeeded'
   and ({UNFINISHED} or h.reason is null and x.reason is not null or h.result is null and x.result <> '{NO_RESULT}'
-    or x.error is not null and not {IS_SPOILED})
+    or x.error is not null and not {FAILED_AFTER_COMMIT})
 returning n)
 select n from x where n not in (select n from done) and (select true from {table} h where {_ITS_ROW} limit 1) is null
 """
 
 
-SPOIL = f"""
+FAIL_AFTER_COMMIT = f"""
 with gone as (
   delete from rota.history where job_id = %(id)s and scheduled_for = %(tick)s
     and fence = %(fence)s and outcome = 'succeeded' returning *
@@ -320,7 +320,7 @@ _STATEMENTS = {
     "checkpoint": KEEP,
     "step": KEEP_STEP,
     "progress": REPORT,
-    "pardon": PARDON,
+    "undo_loss": UNDO_LOSS,
 }
 """The statement for each kind of end, except `completed`, whose table depends on the day."""
 
@@ -472,15 +472,17 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
     for end in sorted(ends, key=attrgetter("key")):  # the order in which rows are locked
         if end.kind != "completed":
             batches[_STATEMENTS[end.kind]].append(end)
-        elif end.spoiled:
+        elif end.failed_after_commit:
             job_id, at = end.key
             policy = to_columns(json.loads(end.policy or "{}"))
-            yield Query(SPOIL, {**end._asdict(), **policy, "id": job_id, "tick": at, "part": partition_of(job_id)})
+            yield Query(
+                FAIL_AFTER_COMMIT, {**end._asdict(), **policy, "id": job_id, "tick": at, "part": partition_of(job_id)}
+            )
         else:
             late.append(end)
     yield from _append(late)
-    if pardons := batches.pop(PARDON, None):
-        yield Query(PARDON, _ends(pardons))
+    if undone := batches.pop(UNDO_LOSS, None):
+        yield Query(UNDO_LOSS, _ends(undone))
     missing: dict[RunKey, End] = {}
     # FINISH comes last. Each statement commits on its own, and a deadlock repeats them all. A repeated FINISH would
     # report the runs that it had ended as refused.

@@ -46,7 +46,7 @@ from rota.sched.store.postgres.fragments import (
 )
 from rota.sched.store.postgres.jobs import pacing
 from rota.sched.store.postgres.jobs.lanes import START, LaneBook, Walk, share
-from rota.sched.store.postgres.jobs.limits import REGATING
+from rota.sched.store.postgres.jobs.limits import RENEWAL
 from rota.sched.store.postgres.jobs.order import GIVE_TURNS
 from rota.sched.store.transaction import Query, Steps, Transaction
 from rota.sched.store.values import Claimed
@@ -111,7 +111,7 @@ promised as (
 )
 select now(), extract(epoch from next.at - clock_timestamp())::float8,
   extract(epoch from (select at from schedule) - clock_timestamp())::float8,
-  exists (select from rota.run where ready_at = {HELD}) or exists ({REGATING}),
+  exists (select from rota.run where ready_at = {HELD}) or exists ({RENEWAL}),
   exists (
     select from rota.job j where j.held and not j.paused and j.part = any(%(mine)s::smallint[]) and j.queue = any(%(names)s::text[])
       and {NO_OWN_RUN}),

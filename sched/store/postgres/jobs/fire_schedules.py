@@ -164,9 +164,9 @@ where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_c
 @transaction(pinned=True, generic=True)
 def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
     me = store.scheduler(member)
-    regating = me.any_held and (yield from catch_up(store))
+    renewing = me.any_held and (yield from catch_up(store))
     admitted = (yield from admit(store, me, limit)) if me.any_held else []
-    if regating:
+    if renewing:
         me.any_held, me.turn_at, me.poll_at = True, 0.0, 0.0
     if not me.advancing:
         return Fired(sorted(admitted), [], 0, 0)

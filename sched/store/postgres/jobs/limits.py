@@ -59,13 +59,13 @@ update rota.run r set ready_at = case when not x.runs then greatest(clock_timest
 from x where {SAME_RUN}
 """
 
-# The progress of the pass over the held runs (sched/store/common/limits/renew_gates.py). REQUEST_REGATING needs no lock.
-REGATING = f"select case when after_job is not null then array[after_job::text, {tick('after_tick')}] end, again from rota.regating"
-NOTE_REGATING = """
+# The progress of the pass over the held runs (sched/store/common/limits/renew_gates.py). REQUEST_RENEWAL needs no lock.
+RENEWAL = f"select case when after_job is not null then array[after_job::text, {tick('after_tick')}] end, again from rota.regating"
+NOTE_RENEWAL = """
 insert into rota.regating (after_job, after_tick, again) values (%s, %s, %s)
 on conflict (only_row) do update set after_job = excluded.after_job, after_tick = excluded.after_tick, again = excluded.again
 """
-REQUEST_REGATING = "insert into rota.regating (again) values (true) on conflict (only_row) do update set again = true"
+REQUEST_RENEWAL = "insert into rota.regating (again) values (true) on conflict (only_row) do update set again = true"
 
 _RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limits, r.state"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
@@ -139,21 +139,21 @@ def withdraw(name: str | None) -> Steps[None]:
     yield Query(WITHDRAW, {"name": name})
 
 
-def regating() -> Steps[Progress | None]:
-    rows = yield Query(REGATING)
+def renewal() -> Steps[Progress | None]:
+    rows = yield Query(RENEWAL)
     return Progress(*rows[0]) if rows else None
 
 
-def note_regating(progress: Progress | None) -> Steps[None]:
-    if not (yield Query(REGATING)):
+def note_renewal(progress: Progress | None) -> Steps[None]:
+    if not (yield Query(RENEWAL)):
         yield Query(f"notify {WAKE_CHANNEL}")
     if progress is None:
         yield Query("delete from rota.regating")
     else:
-        yield Query(NOTE_REGATING, [*(progress.after or (None, None)), progress.again])
+        yield Query(NOTE_RENEWAL, [*(progress.after or (None, None)), progress.again])
 
 
-def regate(after: Sequence[str] | None, most: int) -> Steps[Progress]:
+def renew_gates(after: Sequence[str] | None, most: int) -> Steps[Progress]:
     job_id, at = after or _FIRST
     ((last, renewed, outdated),) = yield Query(REGATE, {"id": job_id, "tick": at, "most": most})
     if renewed:

@@ -13,7 +13,7 @@ from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.postgres.causes import HAS_CAUSE
 from rota.sched.store.postgres.filters import conditions, mentions, parameters
 from rota.sched.store.postgres.fragments import (
-    IS_SPOILED,
+    FAILED_AFTER_COMMIT,
     JOB_TO_RUN,
     PAST,
     WAKE_CHANNEL,
@@ -46,7 +46,7 @@ select d.job_id::text, {tick("d.scheduled_for")}, d.died_at, d.handler,
   (%(error)s::text is null or {mentions()})
     and (%(cause)s::text is null or {HAS_CAUSE}),
   coalesce(jsonb_array_length(d.lineage), 0),
-  exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {IS_SPOILED},
+  exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {FAILED_AFTER_COMMIT},
   {brief("d.args", "text")}, d.order_key
 from ({rows}) d order by {_ORDER}
 """

@@ -36,7 +36,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
     with_error,
 )
-from rota.sched.store.postgres.jobs.limits import REQUEST_REGATING
+from rota.sched.store.postgres.jobs.limits import REQUEST_RENEWAL
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
 from rota.sched.store.transaction import Query, Rows, Steps, transaction
 from rota.sched.store.values import Swept
@@ -241,7 +241,7 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
     if len(found) == PORTION or sum(map(len, done.values())) < len(found):
         yield Query(AGAIN)  # the next sweep takes the rest
     if limits := (yield from unsettled(store)):  # updating limits needs a transaction block, so `fire` does it
-        yield Query(REQUEST_REGATING)
+        yield Query(REQUEST_RENEWAL)
     if dead or limits or any(done.values()):  # other schedulers have new partitions, or runs to publish
         yield Query(f"notify {WAKE_CHANNEL}")
     died = deaths(done["poison"])

@@ -1,8 +1,8 @@
 """Forms the groups in which a worker commits the writes of its runs.
 
-A lane is a loop that commits one transaction after the other. One lane commits groups of runs, and waits only briefly
-for locks. If a run's statement fails or waits there, that run moves to one of the lanes for single runs, and the rest
-of its group tries again. So the error of one run never fails the attempt of another. Ends without writes use no lane.
+A committer is a loop that commits one transaction after the other. One committer commits groups of runs, and waits only briefly
+for locks. If a run's statement fails or waits there, that run moves to one of the committers for single runs, and the rest
+of its group tries again. So the error of one run never fails the attempt of another. Ends without writes use no committer.
 
 Two groups can deadlock where single runs would not. So for a while after a conflict, the groups of this worker take
 turns with those of other workers.
@@ -50,16 +50,16 @@ Postgres checks for a deadlock after a second. A group gives up sooner, so a use
 victim.
 """
 SHORTEST_LOCK = 0.01
-"""The wait for a lock while many runs are blocked. It is short, because each run holds up its lane for that long."""
+"""The wait for a lock while many runs are blocked. It is short, because each run holds up its committer for that long."""
 SPARED, SPARED_BYTES = 2 * LARGEST, 10 * MOST_BYTES
-"""Up to these limits, runs in the lanes take no slot of the worker. The next group then fills while one commits."""
+"""Up to these limits, runs with the committers take no slot of the worker. The next group then fills while one commits."""
 TURN_SECONDS, TURNS_FOR = 1.0, 10.0
 """The longest wait for a group's turn, and how long groups take turns after a conflict."""
 _WAITS = json.dumps({"fraction": 1, "note": "its writes wait for a lock of another transaction"})
 
 
 @dataclass(eq=False)
-class WriteLanes:
+class Committers:
     """Commits the ends of attempts that have pending writes. Use it only in the event loop.
 
     stored: is called with the ends of a committed transaction, and the state of each run whose end the store rejected.
@@ -72,7 +72,7 @@ class WriteLanes:
 
     def __post_init__(self) -> None:
         self.since: dict[Attempt, float | None] = {}
-        """The attempts in all lanes, each with the time since which it has been retrying its commit, or None."""
+        """The attempts of all committers, each with the time since which it has been retrying its commit, or None."""
         self._waiting: deque[Entry] = deque()
         self._filled = asyncio.Event()
         self._single: asyncio.Queue[Entry] = asyncio.Queue()
@@ -83,7 +83,7 @@ class WriteLanes:
 
     @property
     def spared(self) -> int:
-        """The number of runs in the lanes that take no slot."""
+        """The number of runs with the committers that take no slot."""
         return min(SPARED, len(self.since)) if self._bytes < SPARED_BYTES else 0
 
     def put(self, attempt: Attempt, end: End) -> None:
@@ -93,7 +93,7 @@ class WriteLanes:
         self._filled.set()
 
     async def run(self) -> None:
-        """Runs the lanes until it is cancelled."""
+        """Runs the committers until it is cancelled."""
         await until_first(self._groups(), *(self._singles() for _ in range(WRITE_CONNECTIONS - 1)))
 
     async def _groups(self) -> None:
