@@ -311,7 +311,10 @@ class Run(NamedTuple):
         """
         return f'"{AFTER_COMMIT}": true' in (self.errors or "")
 
-    spoiled = failed_after_commit  # its former name
+    @property
+    def spoiled(self) -> bool:
+        """The former name of `failed_after_commit`."""
+        return self.failed_after_commit
 
     def ended(self, outcome: Outcome, reason: str | None, now: str) -> Run:
         """Ends the run, or makes it dead.

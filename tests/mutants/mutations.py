@@ -1071,7 +1071,7 @@ MUTATIONS = (
         (WRITE_EDGES + "test_a_group_reports_no_end_of_a_run_that_a_user_has_locked",),
     ),
     Mutation(
-        "success-bypasses-the-lanes",
+        "success-bypasses-the-committers",
         12,
         (Edit(PIPELINE, "self.writes.put(attempt, end)", "self._end(attempt, end)"),),
         (UNIT_WRITES + "test_only_a_group_stores_the_success_of_a_run_with_writes",),

@@ -35,7 +35,7 @@ def test_a_process_is_worn_at_either_limit_but_not_before_its_first_run():
 
 def test_memory_is_measured_in_bytes_also_without_proc(monkeypatch, tmp_path):
     assert 10**7 < recycling.resident_memory() < 10**11
-    monkeypatch.setattr(wear, "_STATM", tmp_path / "missing")
+    monkeypatch.setattr(recycling, "_STATM", tmp_path / "missing")
     assert 10**7 < recycling.resident_memory() < 10**11
 
 
