@@ -93,12 +93,12 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
 
 def _check_choice(target: str | None, named: Sequence[str], *, members: bool) -> None:
     if target is not None and named:
-        raise UsageError(f"a job together with {', '.join(named)}: give either the job or filters")
+        raise UsageError(f"a job cannot be combined with {', '.join(named)}: give either the job or filters")
     if target is None and members:
-        raise UsageError("members is for one job, whose members it cancels: name that job, and leave out the filters")
+        raise UsageError("members cancels the members of one job: name that job, and leave out the filters")
     if target is None and not set(named) - {"limit"}:
         raise UsageError(
-            "nothing to cancel is selected: name a job or run, give a filter such as queue or handler, or select all"
+            "nothing is selected to cancel: name a job or run, give a filter such as queue or handler, or select all"
         )
 
 

@@ -76,7 +76,7 @@ def use_store(url: str, app: Origin | None = None) -> None:
     _process.store = url
     if app is not None and (own := _own_store(app)) and mask(own) != mask(url):
         log.warning(
-            "app %s submits its jobs to %s, but this worker takes jobs from %s: unless both are one database, change one of them",
+            "app %s submits its jobs to %s, but this worker takes jobs from %s: if these are different databases, change one of the URLs",
             app.name,
             mask(own),
             mask(url),

@@ -175,7 +175,7 @@ def of_runs(  # noqa: PLR0913 - the fields of the request
     if name := only_of_dead(which):
         raise UsageError(f"only dead runs have a {name}: give the state dead, or search other runs by error")
     if history and state in LISTED_STATES:
-        raise UsageError(f"history has no run that is {state}: leave out history, or give an outcome as the state")
+        raise UsageError(f"history has no {state} runs: leave out history, or give an outcome as the state")
     if day is not None:
         return _of_day(_date(day), chosen)
     return Listing("history" if history or state in OUTCOMES else "run", chosen)

@@ -56,7 +56,7 @@ def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **whi
             "no dead runs selected: name them (JOB@SCHEDULED_FOR), give queue, handler, tenant, error, since or until, or select all"
         )
     if runs and described:
-        raise UsageError("runs and filters together: give either the runs or filters")
+        raise UsageError("runs cannot be combined with filters: give either the runs or filters")
     for name, least in (("limit", 1), ("max_redrives", 0)):
         if (value := which.get(name)) is not None:
             check_count(value, name, least)

@@ -30,7 +30,7 @@ def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
     begun = {run["scheduled_for"]: run["begun_at"] for run in view.runs if run["state"] == "retrying"}
     if not begun:
         view = replace(view, dead=(yield from judging(store, view.dead)))
-        raise Refused(f"{name} does not wait for a retry: {_instead(view, name, of_run=tick is not None)}")
+        raise Refused(f"{name} is not waiting for a retry: {_instead(view, name, of_run=tick is not None)}")
     ticks: list[str] = yield from plans.surely(lambda again: store.retry_now(view.id, begun, repeated=again))
     if not ticks:
         raise Refused(f"{name} has started or ended meanwhile: see `rota show {name}`")
@@ -48,7 +48,7 @@ def _instead(view: JobView, name: str, *, of_run: bool) -> str:
     if view.job and not (of_run and view.history):
         job = short(view.id)
         if view.needs or is_behind(view.job):
-            return f"it waits for other jobs, and `rota explain {job}` says for which"
+            return f"it waits for other jobs, and `rota explain {job}` says which ones"
         start = f"rota trigger {job}" if view.job["schedule"] else f"rota update {job} --in 0s"
         return f"its next run has not started, and `{start}` starts a run now"
     return f"it has ended, and `rota show {name}` says how. Submit the job again to repeat it"

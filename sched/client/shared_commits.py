@@ -108,7 +108,7 @@ class SharedCommits:
 
     def _lead(self, batch: list[_Sender]) -> Plan[None]:
         jobs = [each.job for each in batch]
-        answers: list[Any] = [_unknown(Unreachable("the sender that was storing this job was interrupted"))] * len(jobs)
+        answers: list[Any] = [_unknown(Unreachable("the thread or task storing this job was interrupted"))] * len(jobs)
         try:
             submit = submit_jobs(self._store, jobs)
             if len(jobs) == 1:

@@ -47,7 +47,7 @@ def waiting(
     name = target.id if isinstance(target, JobRef) else str(target) if isinstance(target, RunKey) else target
     check_target(name)
     if handler is not None and not hasattr(handler, "returns"):
-        raise UsageError(f"handler is {quoted(handler)}: give the function below @app.handler, or leave it out")
+        raise UsageError(f"handler is {quoted(handler)}: give the function with @app.handler, or leave it out")
     end = math.inf if timeout is None else time.monotonic() + seconds(timeout, "timeout")
     looks, pause, alarm, watched = _Looks(store, name), FIRST, Alarm(), False
     with ExitStack() as stack:

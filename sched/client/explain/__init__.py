@@ -67,7 +67,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     ]
     if len(view.runs) > MOST:
         more = count_text(len(view.runs) - MOST, "more run is", "more runs are")
-        found.append(Reason("more_runs", f"{more} alive.", f"rota runs --job {short(view.id)}"))
+        found.append(Reason("more_runs", f"{more} still live.", f"rota runs --job {short(view.id)}"))
     stopped = blocked(job, status) if job else []
     found = sorted(_once([*found, *stopped]), key=_urgency)
     if any(each.code == "due" for each in stopped) or any(_needs_others(run, status) for run in view.runs):

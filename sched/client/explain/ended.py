@@ -138,7 +138,7 @@ def _delay(run: Row, status: StatusView) -> str:
         return text
     if limits:
         return f"{text} It had to pass limit {' and limit '.join(limits)}."
-    return f"{text} A pause, `overlap`, a full queue or an outage keeps a run in the store."
+    return f"{text} Possible causes are a pause, `overlap`, a full queue or an outage."
 
 
 def _lacked_scheduler(run: Row, status: StatusView) -> bool:
@@ -149,6 +149,6 @@ def _lacked_scheduler(run: Row, status: StatusView) -> bool:
 
 def forgotten(status: StatusView) -> Reason:
     keep = status.history.get("keep_s")
-    kept = f"Rota keeps ended runs for {duration_text(keep)}" if keep else "Rota has deleted its ended runs"
+    kept = f"Rota keeps ended runs for {duration_text(keep)}" if keep else "Rota deletes old history"
     text = f"No job or run has this id. {kept}, so it ended earlier, or was never submitted."
     return Reason("unknown", text, "rota export --list")

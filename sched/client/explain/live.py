@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 LATE_SECONDS = 30.0
 """A retry that is later than this gets an explanation."""
+_STILL_RUNNING = "its handler is still running after a timeout or cancel"
 
 
 def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] = ()) -> list[Reason]:
@@ -61,7 +62,7 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     if state in {"waiting", "retrying"} and not run["ready_at"] and run["losses"] >= SUSPECT_LOSSES:
         found.insert(0 if found[0].code == "waits_for_worker" else len(found), _suspect(run))
     if state != "running" and run["expires_at"] and run["expires_at"] <= status.now:
-        text = f"{run_text(run)} had to start by {time_text(run['expires_at'])}. A scheduler soon ends it as expired."
+        text = f"{run_text(run)} had to start by {time_text(run['expires_at'])}. A scheduler will mark it expired."
         found.insert(0, Reason("too_late", text, f"rota show {short(run['job_id'])}"))
     return [*_paused(run, job), *found]
 
@@ -102,7 +103,7 @@ def _paused(run: Row, job: Row | None) -> Iterator[Reason]:
             why = f": {run['paused_reason']}" if run["paused_reason"] else ""
             text = f"{run['paused_by']} paused it at {time_text(run['paused_at'])}{why}."
         if not waits_for_resume(run):
-            text += " This attempt goes on, and a further one waits for the resume."
+            text += " The current attempt continues, but no retry starts until the job is resumed."
         yield Reason("paused", text, f"rota resume {short(run['job_id'])}")
 
 
@@ -126,7 +127,7 @@ def _limit(run: Row, cause: Row) -> Reason:
         return Reason("due", f"{run_text(run)} waits for its turn. The job that it replaces has ended.", "rota status")
     if limit == "replaced":
         before = stored_field(run["policy"], "after")
-        text = f"{run_text(run)} waits for the job that it replaces, which finishes its attempt first."
+        text = f"{run_text(run)} waits for the job that it replaces to finish its current attempt."
         return Reason("replaces", text, f"rota explain {before}" if before else "rota runs --state running")
     text = f"Limit {limit} has held {run_text(run, 'the')} since {time_text(run['due_at'])}: {why}."
     return Reason("held", text, _more_room(run, cause))
@@ -175,7 +176,7 @@ def _retrying(run: Row, status: StatusView) -> list[Reason]:
         text = f"{run_text(run)} waits, because {error['message']}."
     again = f"The next attempt starts at {time_text(run['retry_at'])}{' or after the resume' * waits_for_resume(run)}."
     if due and not run["ready_at"] and seconds_between(run["retry_at"] or status.now, status.now) > LATE_SECONDS:
-        again += " It waits for a free worker, or the broker has lost or held up its message, which a scheduler then publishes again."
+        again += " It is late: either no worker is free, or the broker has lost or delayed its message. A scheduler publishes a lost message again."
     found = [reason._replace(text=f"{reason.text} {again}") for reason in _refused(run)]
     found = found or [Reason("retrying", f"{text} {again}", f"rota {'show' if due else 'retry'} {run_id(run)}")]
     if run["ready_at"]:
@@ -190,16 +191,16 @@ def _running(run: Row, status: StatusView) -> Reason:
     stop = stop or (f"It was {run['cancel_reason']}" if run.get("cancel_reason") else "")
     stop = stop and f" {stop}, so it gets no further attempt."
     if member is None or member["state"] != "live":
-        fate = "it will end as cancelled" if stop else "another one will run it again"
+        fate = "it will end as cancelled" if stop else "another worker will run it again"
         text = f"{run_text(run)} began at {since}. Its worker {run['owner']} sends no heartbeats, so {fate}.{stop}"
         return Reason("worker_gone", text, "rota status")
     where = f"worker {member['id']} on {member['host']} (pid {member['pid']})"
     if _works_on(run):
-        holds = "It keeps its order key" if run.get("order_key") else "It counts for overlap and limits"
-        text = f"{run_text(run)} has failed, but {WORKS_ON}. {holds} until that ends, or {where} is restarted."
+        holds = "It keeps its order key" if run.get("order_key") else "It counts toward overlap and limits"
+        text = f"{run_text(run)} has failed, but {_STILL_RUNNING}. {holds} until the handler returns, or {where} is restarted."
         return Reason("running", text, "rota status")
     if cause := status.causes.get(CONNECTION_LIMIT):
-        text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some ({cause})."
+        text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some connections ({cause})."
         return Reason("running", f"{text}{stop}", "rota doctor")
     beat = f"Its last heartbeat came {rough_text(member['beat_s'])} ago."
     return Reason(
@@ -222,7 +223,7 @@ def stuck_before(gates: list[list[str]], running: list[Row]) -> Iterator[Reason]
     """Reports failed runs whose handlers are still running, and so still use a slot at one of these gates."""
     for run in filter(_works_on, running):
         if name := next((gate[0] for gate in (run["limits"] or [])[1:] if gate in gates), None):
-            text = f"Run {run_id(run)} has failed, but {WORKS_ON}. It counts for limit {name} until that ends, or its worker is restarted."
+            text = f"Run {run_id(run)} has failed, but {_STILL_RUNNING}. It counts toward limit {name} until the handler returns, or its worker is restarted."
             yield Reason("works_on", text, f"rota explain {run_id(run)}")
 
 
@@ -249,7 +250,7 @@ def _waiting(run: Row, status: StatusView) -> list[Reason]:
         found += _in_store(run, status, due=due)
         if not due:
             return [*found, Reason("not_due", f"{run_text(run)} starts at {time_text(run['ready_at'])}.")]
-        return found or [Reason("due", f"{_due(run)} A scheduler takes it next.", "rota status")]
+        return found or [Reason("due", f"{_due(run)} A scheduler will claim it next.", "rota status")]
     if unserved(run["queue"], status):
         found.append(_no_worker(run))
     return found or [_no_free_worker(run, status)]
@@ -257,7 +258,7 @@ def _waiting(run: Row, status: StatusView) -> list[Reason]:
 
 def _suspect(run: Row) -> Reason:
     text = (
-        f"{run_text(run)} has lost {run['losses']} workers, so it waits until a worker can run it alone. "
+        f"{run_text(run)} may have crashed {run['losses']} workers, so it waits until a worker can run it alone. "
         "Each worker runs one such run at a time."
     )
     return Reason("suspect", text, serve(run["queue"]))

@@ -39,7 +39,7 @@ def of_waiter(view: JobView, status: StatusView) -> Reason:
     text = "All jobs that it needs have ended."
     if "no_scheduler" in status.degraded:
         return Reason("no_scheduler", f"{text} No scheduler is running.", "rota scheduler")
-    more = "A scheduler decides about it once their results are stored."
+    more = "Once their results are stored, a scheduler will start or cancel it."
     return Reason("needs", f"{text} {more}", "rota status")
 
 

@@ -23,7 +23,7 @@ def of_turn(order: Row, status: StatusView) -> Reason:
     text = f"It is the first job with order key {key!r}."
     if "no_scheduler" in status.degraded:
         return Reason("no_scheduler", f"{text} No scheduler is running.", "rota scheduler")
-    return Reason("order", f"{text} A scheduler makes it due next.", "rota status")
+    return Reason("order", f"{text} A scheduler will release it next.", "rota status")
 
 
 def with_first(own: Reason, first: JobView, its: Reason) -> Reason:

@@ -45,7 +45,7 @@ def blocked(job: Row, status: StatusView) -> list[Reason]:
         text = f"{since} Queue {job['queue']} is full, so it waits in the store."
         found.append(Reason("queue_full", text, "rota status"))
     if all(reason.code == "no_worker" for reason in found):
-        found.insert(0, Reason("due", f"{since} A scheduler takes it next.", "rota status"))
+        found.insert(0, Reason("due", f"{since} A scheduler will claim it next.", "rota status"))
     return found
 
 
