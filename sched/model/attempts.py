@@ -115,7 +115,7 @@ It cannot be confused with a result of None, which the store keeps as no text at
 """
 
 WORKS_ON = "its handler works on after its timeout or cancel"
-"""The progress note of a failed attempt whose handler is still running. It counts for `overlap` and for limits."""
+"""The progress note of a failed attempt whose handler is still running. It counts toward `overlap` and limits."""
 AFTER_COMMIT = SPOILED = "after_commit"
 """The key that marks an error which the handler raised after its transaction had already completed the run."""
 

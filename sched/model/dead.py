@@ -105,9 +105,7 @@ PORTION = 500
 """The most dead runs that one transaction reads."""
 
 ALIVE = "alive again: `rota show` prints the new run, `rota discard` removes the dead one"
-TOOK_EFFECT = (
-    "its transaction has committed, and would do so again: submit a job for the rest, and `rota discard` this run"
-)
+TOOK_EFFECT = "its transaction has committed, and a redrive would repeat it: submit a job for the remaining work, and `rota discard` this run"
 SPARED = "redriven as often as max_redrives allows"
 ELSEWHERE = "taken by another command: see `rota dead`"
 

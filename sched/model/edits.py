@@ -250,8 +250,8 @@ def dropped_args(stored: Iterable[str], args: Mapping[str, Any] | None) -> tuple
     dropped = tuple(name for name in stored if args is not None and name not in args)
     if ENVELOPE in dropped:
         raise UsageError(
-            f"args replaces all arguments, also {ENVELOPE}, which has the task's id and its next steps: "
-            "change single ones, with `update --arg` or `redrive --set-arg`"
+            f"args replaces all arguments, including {ENVELOPE}, which holds the task's id and its next steps: "
+            "change individual arguments with `update --arg` or `redrive --set-arg`"
         )
     return dropped
 
@@ -265,7 +265,9 @@ def _check_parts(parts: Mapping[str, Any], when: When | None) -> None:
     if when is not None:
         requests.check_when(when)
         if twice := sorted(set(parts) & _SCHEDULE):
-            raise UsageError(f"{twice[0]} and when: a new when replaces the whole schedule, so put {twice[0]} into it")
+            raise UsageError(
+                f"{twice[0]} cannot be combined with when, which replaces the whole schedule: put {twice[0]} into it"
+            )
     if {"cron", "every"} <= given(parts).keys():
         raise UsageError("cron and every: a schedule has either a cron expression or an interval, give one of them")
     if "queue" in parts:

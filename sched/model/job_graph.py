@@ -57,7 +57,7 @@ class JobGraph:
         job = self.new_job(call, when, **own)
         if needs is None:
             if regardless:
-                raise UsageError("regardless is for jobs that wait for others: give needs, or leave it out")
+                raise UsageError("regardless=True is for jobs that wait for others: give needs, or leave it out")
             return job
         if not isinstance(when, Once):
             raise UsageError(
@@ -115,7 +115,7 @@ class JobGraph:
 def check_once(member: NewJob) -> None:
     """Raises UsageError for a member that is a schedule."""
     if isinstance(member.when, Schedule):
-        raise UsageError(f"{member.handler} has a schedule, which has many runs: give members that run once")
+        raise UsageError(f"{member.handler} has a schedule, but needs accepts only jobs that run once")
 
 
 def _digest(parts: list[str | None]) -> str:

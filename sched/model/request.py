@@ -142,7 +142,7 @@ def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
     """
     if not isinstance(when, Once):
         if meta is not None:
-            raise UsageError(f"meta {quoted(meta)} is for jobs that run once: give a schedule such values as arguments")
+            raise UsageError(f"meta {quoted(meta)} is for jobs that run once: for a schedule, use arguments instead")
         return own
     inherited = INHERITANCE.get()
     context = given({"trace": current(), "meta": carried(call, meta)})
@@ -232,7 +232,7 @@ def new_jobs(items: Iterable[Submittable], shared: JobGraph | None = None) -> li
     for n, member in members:
         if (other := submissions.setdefault(member, n)) != n:
             raise UsageError(
-                f"items {other} and {n} have the same submission of {member.call.handler}, which would run twice: submit that first, "
+                f"items {other} and {n} need the same submission of {member.call.handler}, which would run twice: submit that job first, "
                 "and give its reference in needs"
             )
     return jobs
@@ -244,7 +244,7 @@ def args_text(args: Mapping[str, Any], allowed: int = ARGS_LIMIT) -> str:
     allowed: arguments up to this many bytes always pass. Larger ones pass only if the configured limit allows them.
     """
     if not isinstance(args, dict):
-        raise UsageError(f"args {quoted(args)} are not an object: give one with a member for each argument")
+        raise UsageError(f"args {quoted(args)} are not an object: give one that maps argument names to values")
     if (text := _simple_text(args, allowed)) and len(text) <= allowed:
         return text
     refuse_far_too_large(args, allowed)
@@ -351,4 +351,4 @@ def _check_conflict(on_conflict: OnConflict, key: str | None, when: When) -> Non
             f"on_conflict={on_conflict} is for jobs that run once: give the schedule a name, and change it with an update"
         )
     if key is None:
-        raise UsageError(f"on_conflict={on_conflict} needs a key, which says what the job has in common with others")
+        raise UsageError(f"on_conflict={on_conflict} needs a key to find the job that it conflicts with: give a key")

@@ -76,7 +76,7 @@ def _read(text: str, dialect: str) -> SqlText:
         elif token["word"]:
             words.append(token["word"].lower())
     if not words or not _CHANGES.intersection(words if words[0] == "with" else words[:1]):
-        cause = "it is no INSERT, UPDATE, DELETE, MERGE or REPLACE, and other runs share its transaction"
+        cause = "it is not an INSERT, UPDATE, DELETE, MERGE or REPLACE, and other runs share its transaction"
         raise _refusal(text, cause, "use ctx.transaction()")
     if "set_config" in words:
         raise _refusal(text, "set_config would also change the writes of other runs", "use ctx.transaction()")

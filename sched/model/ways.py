@@ -32,7 +32,7 @@ WAYS = {
     "claim": Way(None),
     "trigger": Way(None, {"pause": _ASKED}),
     "backfill": Way("backfill"),
-    "redrive": Way("lineage", {"pause": _ASKED, "cancel": "a cancel leaves dead runs to you, and you have chosen"}),
+    "redrive": Way("lineage", {"pause": _ASKED, "cancel": "a cancel skips dead runs, and you chose to redrive"}),
     **dict.fromkeys(("retry", "snooze", "retry now", "hand-back", "lost worker"), Way("begun_at")),
 }
 

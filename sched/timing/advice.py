@@ -72,7 +72,7 @@ def _without_effect(schedule: Schedule, cron: Cron) -> Iterator[str]:
         n for n, default in (("dst_gap", "run_after"), ("dst_overlap", "first")) if getattr(schedule, n) != default
     ]
     if given and not cron.fixed:
-        yield f"{' and '.join(given)} has no effect: with a wildcard minute or hour, an expression follows elapsed time"
+        yield f"{' and '.join(given)} has no effect: with a wildcard minute or hour, the schedule follows elapsed time across clock changes"
 
 
 def _reversed_sign(tz: str) -> Iterator[str]:

@@ -101,7 +101,7 @@ def _left(old: Schedule | None, new: Schedule, left: int | None, ran: int) -> in
     had = 0 if old is None or old.max_runs is None or left is None else old.max_runs - left + ran
     if had >= new.max_runs:
         raise Exhausted(
-            f"max_runs is {new.max_runs}, but the schedule has already had {had} runs: give more, or cancel the job"
+            f"max_runs is {new.max_runs}, but the schedule has already had {had} runs: give a higher number, or cancel the job"
         )
     return new.max_runs - had
 

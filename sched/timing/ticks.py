@@ -206,7 +206,7 @@ def _fire(schedule: Schedule, at: datetime) -> Fire:
     if nominal == wall:
         return Fire(at, local, nominal, _note(near, at))
     how = "shifted by" if schedule.dst_gap == "shift" else "right after"
-    return Fire(at, local, nominal, f"{how} a gap of local time that swallowed {nominal:%H:%M}")
+    return Fire(at, local, nominal, f"{how} a clock change that skipped {nominal:%H:%M}")
 
 
 def _nominal(rule: _Rule, at: datetime, local: datetime) -> datetime:
@@ -224,7 +224,7 @@ def _note(near: list[tuple[Period, Period]], at: datetime) -> str | None:
     for before, after in near:
         moved = after.offset - before.offset
         if moved > timedelta(0) and at == before.end:
-            return "right after a gap of local time"
+            return "right after the clocks went forward"
         if moved <= at - before.end < -moved:
             return "second time of a repeated hour" if at >= before.end else "first time of a repeated hour"
     return None

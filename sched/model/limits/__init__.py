@@ -128,10 +128,10 @@ class Limit:
             check_text(self.key, f"limit {self.name}: key", 100)
             check_filled(self.key, f"limit {self.name}: key")
         elif self.each is not None:
-            raise UsageError(f"limit {self.name} has each, but no key: give key= the name of an argument, or 'tenant'")
+            raise UsageError(f"limit {self.name} has each, but no key: set key= to an argument's name, or 'tenant'")
         elif self.breaker is not None and self.breaker.per_key:
             raise UsageError(
-                f"limit {self.name} has a breaker with per_key, but no key: give key= the name of an argument, or 'tenant'"
+                f"limit {self.name} has a breaker with per_key, but no key: set key= to an argument's name, or 'tenant'"
             )
 
     def rules(self) -> dict[str, Any]:
@@ -177,7 +177,7 @@ class SetLimit:
         if self.key is not None:
             check_text(self.key, "key", MOST)
         elif self.weight is not None:
-            raise UsageError("weight is for the turns of a key: give a key, too")
+            raise UsageError("weight sets one key's share of the limit: give a key, too")
         if not self.rules:
             raise UsageError("nothing to set: give running, rate, or a key with its weight")
 

@@ -58,7 +58,7 @@ class Breaker:
         check_count(self.of, "Breaker of")
         check_flags(per_key=self.per_key)
         if isinstance(self.failures, bool) or not isinstance(self.failures, int | float) or not 0 < self.failures <= 1:
-            raise UsageError(f"Breaker failures is {quoted(self.failures)}: give a part such as 0.5")
+            raise UsageError(f"Breaker failures is {quoted(self.failures)}: give a fraction such as 0.5")
         for name in ("within", "pause", "cap"):
             what = f"Breaker {name}"
             object.__setattr__(self, name, positive(seconds(getattr(self, name), what), what))
@@ -124,7 +124,7 @@ class ReportOutcomes:
 
 def _applied(change: PauseLimit | ReportOutcomes, old: StoredLimit, now: datetime) -> StoredLimit:
     if change.key is not None:
-        raise UsageError(f"limit {old.name}: this store cannot pause one key: let it inherit `limits` from BaseStore")
+        raise UsageError(f"limit {old.name}: this store cannot pause one key: it must inherit `limits` from BaseStore")
     circuit = circuit_of(old, None, dict(old.state), now)
     change.carry_out(circuit)
     return replace(old, state=circuit.state)

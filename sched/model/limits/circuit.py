@@ -145,7 +145,7 @@ class Circuit:
     def why(self) -> str:
         """Says why `wait` keeps runs from starting."""
         if not self.paused:
-            return "its breaker tries whether the service is back"
+            return "its breaker is testing whether the service is back"
         until = "it is resumed" if self.state["until"] == NEVER else self.state["until"]
         who = f" by {self.state['by']}" if self.state.get("by") else ""
         return f"paused until {until}{who}" + (f": {why}" if (why := self.state.get("why")) else "")
