@@ -98,7 +98,7 @@ def _own_name(schedule: Callable[P, None]) -> Callable[P, None]:
         second_name = kwargs.pop("name", None) if len(args) > 1 else None
         if second_name or kwargs.get("key"):
             name = args[1] if len(args) > 1 else kwargs.get("name")
-            raise UsageError(f"schedule {name!r}: leave out name and key, because its own name identifies it")
+            raise UsageError(f"schedule {name!r}: leave out name and key, because the first argument names it")
         schedule(*args, **kwargs)
 
     return declare
@@ -278,7 +278,7 @@ class App:
         """
         if self.dead_handler is not None:
             raise UsageError(
-                f"app {self.name} already has an on_dead, {self.dead_handler.name}: call this one from there"
+                f"app {self.name} already has an on_dead, {self.dead_handler.name}, and can have only one: call the new function from it"
             )
         handler: Handler[..., R] = function if isinstance(function, Handler) else self.handler(function)
         self._check_on_dead(handler)
@@ -362,7 +362,7 @@ class App:
             handler.is_async = handler.is_async or inspect.iscoroutinefunction(innermost(handler.function))
             if not handler.is_async:
                 raise UsageError(
-                    f"hook {hook} is async and cannot run around handler {handler.name}, which is not: "
+                    f"hook {hook} is async and cannot run around handler {handler.name}, which is not async: "
                     "write the hook with `def`"
                 )
 

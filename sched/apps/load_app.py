@@ -38,7 +38,7 @@ def _load(reference: str) -> App:
     except UsageError:
         raise
     except Exception as error:
-        raise _failed(reference, "importing the modules of its `discover`", error) from error
+        raise _failed(reference, "importing the packages given to app.discover()", error) from error
 
 
 def find_app(reference: str) -> App:
@@ -51,10 +51,10 @@ def find_app(reference: str) -> App:
     if adapter := _adapter(app):
         adopted: App = _call(reference, adapter, "adopt", app)
         return adopted
-    found = f"has a {type(app).__name__} there" if hasattr(module, attribute) else "has no such attribute"
+    found = f"has a {type(app).__name__} there, not an App" if hasattr(module, attribute) else "has no such attribute"
     apps = [name for name, value in vars(module).items() if isinstance(value, App)]
     remedy = f"did you mean {module_name}:{apps[0]}?" if apps else f"put {attribute} = App({module_name!r}) there"
-    raise UsageError(f"app {quoted(reference)}: module {module_name} {found}, not a rota.App: {remedy}")
+    raise UsageError(f"app {quoted(reference)}: module {module_name} {found}: {remedy}")
 
 
 def call_adapter(reference: str, module: str, function: str) -> Any:
@@ -65,7 +65,7 @@ def call_adapter(reference: str, module: str, function: str) -> Any:
     module_name, attribute = _split(reference)
     foreign = getattr(_import(module_name, reference), attribute, None)
     if not (adapter := _adapter(foreign)):
-        raise UsageError(f"app {quoted(reference)} is no app of Celery: name one, such as proj.celery:app")
+        raise UsageError(f"app {quoted(reference)} is not a Celery app: name one, such as proj.celery:app")
     return _call(reference, f"{adapter}.{module}", function, foreign)
 
 

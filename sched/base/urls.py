@@ -132,7 +132,7 @@ def _join(addresses: list[BrokerAddress]) -> BrokerAddress:
         replace(each, host=first.host, port=first.port, others=first.others, masked=first.masked) != first
         for each in addresses
     ):
-        raise ValueError("its URLs differ in more than host and port, but they have to name nodes of one cluster")
+        raise ValueError("its URLs must name nodes of one cluster, but they differ in more than host and port")
     others = tuple((node.host, node.port) for each in addresses for node in each.nodes())[1:]
     masked = ";".join(each.masked for each in addresses)
     return replace(

@@ -201,7 +201,7 @@ def by_class(value: Any, path: str) -> Any:
     except UsageError as error:
         raise UsageError(f"{path} is {quoted(value)}, of class {error}") from None
     dumped = converter.dump(value, path)
-    converter.check(value, dumped, path, "its reader")
+    converter.check(value, dumped, path, "the code that reads it")
     return dumped
 
 
@@ -239,7 +239,7 @@ def _remedy(given: Any, loaded: Any) -> str:
     if type(given) is not type(loaded) and has_fields(loaded):
         return "name its class in the annotation, and give each class of a union a Literal field that tells them apart"
     if type(given) is not type(loaded):
-        return "annotate a type whose JSON no other member of the union has, or convert the value"
+        return "use a union whose types look different in JSON, or convert the value"
     return "JSON does not keep all of its classes or content, so pass an id or text instead"
 
 
@@ -272,7 +272,7 @@ class _Schema(GenerateJsonSchema):
         self.handle_invalid_for_json_schema(schema, "")
 
     def set_schema(self, schema: Any) -> NoReturn:  # noqa: ARG002
-        raise UsageError("but a set has no order, so that equal calls would differ: use a list")
+        raise UsageError("but a set has no order, so equal calls could get different JSON: use a list")
 
     frozenset_schema = set_schema
 

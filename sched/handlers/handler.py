@@ -120,7 +120,7 @@ class Handler(Generic[P, R]):
             if only and isinstance(self._arguments.load({first: example})[first], DeadRun):
                 return {"handler": self.name, "queue": self.queue, "parameter": first}
         raise UsageError(
-            f"handler {self.name} cannot be an on_dead: give it one parameter for the run, "
+            f"handler {self.name} cannot be used as on_dead: give it one parameter for the run, "
             f"as in `def {name_of(self.function)}(dead: rota.DeadRun)`"
         )
 

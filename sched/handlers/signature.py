@@ -60,7 +60,9 @@ def parameters(function: Callable[..., Any], name: str) -> inspect.Signature:
     skip = int(wants_context(function))
     for p in all_of_them[:skip]:
         if p.kind not in {p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD}:
-            raise UsageError(f"handler {name}: parameter {p.name!r} is passed by position: put it first, before any *")
+            raise UsageError(
+                f"handler {name}: parameter {p.name!r} is the context, which is passed by position: put it first, before any *"
+            )
     for p in all_of_them[skip:]:
         if p.kind in {p.POSITIONAL_ONLY, p.VAR_POSITIONAL}:
             raise UsageError(
