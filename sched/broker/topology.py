@@ -166,7 +166,7 @@ def destination(exchange: str, key: str) -> tuple[str | None, int]:
 
 def check_exchange(message: Outgoing) -> None:
     if message.exchange not in EXCHANGES:
-        raise UsageError(f"{message!r} cannot be sent: this is not an exchange of Rota")
+        raise UsageError(f"{message!r} cannot be sent: its exchange is not one of Rota's")
 
 
 def rung(k: int) -> str:

@@ -36,7 +36,7 @@ async def publish_events(store: Store, link: AsyncLink, publisher: Publisher, me
         outcomes = await asyncio.gather(*(_publish(publisher, event) for event in events))
         published = [event.number for event, sent in zip(events, outcomes, strict=True) if sent is not Publish.UNKNOWN]
         if refused := outcomes.count(Publish.NACKED):  # no retry, which would duplicate them in the other queues
-            log.warning("%s events: a queue that is bound to %s is full and has refused them", refused, EVENTS)
+            log.warning("%s events were rejected by a full queue that is bound to %s", refused, EVENTS)
 
 
 async def _publish(publisher: Publisher, event: Event) -> Publish:

@@ -131,7 +131,7 @@ class Inbox(ABC):
             await self._pause(backoff, delivery)
             # This batch may already have waited just as long for the previous batch. So each gets half of the time.
             if time.monotonic() - self._began > self._longest_hold / 2:
-                raise Void("the store has been away for too long")
+                raise Void("the store has been unreachable for too long")
 
     def park(self, delivery: Delivery, reason: str) -> None:
         parked.park(self._publisher, self._consumer, delivery, reason)
@@ -146,7 +146,7 @@ class Inbox(ABC):
     async def _pause(self, backoff: Backoff, delivery: Delivery) -> None:
         await asyncio.sleep(backoff.pause())
         if delivery.epoch != self._consumer.epoch:
-            raise Void(f"deliveries of epoch {delivery.epoch} are void")
+            raise Void("the channel has closed, so the broker will deliver the messages again")
 
     def _receive(self, delivery: Delivery) -> None:
         self._waiting.append(delivery)

@@ -117,4 +117,4 @@ def _properties(message: Outgoing) -> str:
 
 @cache
 def _drop_events(kind: str | None) -> None:
-    log.warning("events need RabbitMQ, so with ROTA_BROKER=store no one receives those of the type %s", kind)
+    log.warning("events need RabbitMQ, so with ROTA_BROKER=store, events of type %s are dropped", kind)

@@ -87,7 +87,7 @@ async def _broker_checks(publisher: Publisher, common: AsyncIterator[Check]) -> 
     drifts = await publisher.declare()
     # If a limit refused a queue, its bindings are missing too, which needs no separate warning.
     for drift in [] if any(map(reached, drifts)) else drifts:
-        remedy = "Rota never changes existing objects: delete it when it is empty, and a member declares it again"
+        remedy = "Rota never changes existing objects: delete this one when it is empty, and a member will recreate it"
         yield Check("topology", "warning", drift, remedy)
     if refused := next(filter(reached, drifts), None):
         yield Check("topology", "failed", refused, "see the message")
@@ -106,7 +106,7 @@ def _policies(address: BrokerAddress, management: str, ack_timeout: float) -> It
             remedy = "check ROTA_BROKER_MANAGEMENT, and that its user has the tag `management`"
             yield Check("policies", "warning", f"not checked: {error}", remedy)
         else:
-            yield Check("policies", "ok", f"not checked: {error}. ROTA_BROKER_MANAGEMENT takes another URL")
+            yield Check("policies", "ok", f"not checked: {error}. For another address, set ROTA_BROKER_MANAGEMENT")
         return
     for policy in policies:
         values = ", ".join(f"{name} {value}" for name, value in policy.settings.items())
@@ -115,4 +115,4 @@ def _policies(address: BrokerAddress, management: str, ack_timeout: float) -> It
         remedy = f"{'; '.join(policy.effects)}: exclude names that begin with {OWN!r} from its pattern"
         yield Check("policies", "warning", text, remedy, policy.settings)
     if not policies:
-        yield Check("policies", "ok", "no policy changes what the queues of Rota do")
+        yield Check("policies", "ok", "no policy affects Rota's queues")

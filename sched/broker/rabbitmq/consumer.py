@@ -239,7 +239,7 @@ class Consumer(BrokerLink):
         """
         wire, channels = self.wire, self._channels
         if not channels:
-            raise Unreachable("the epoch has ended")
+            raise Unreachable("the connection to the broker is down")
         emptiest = min(channels, key=lambda channel: channel.consumers)
         scarce = (
             self._few_channels or len(channels) + 2 >= wire.params.channel_max
@@ -355,7 +355,7 @@ class Consumer(BrokerLink):
             except ChannelGone as gone:
                 if not (optional and (limit := limits.reached(gone))):
                     raise
-                log.warning("a cancel reaches this worker only with its next heartbeat, because %s", limit)
+                log.warning("this worker learns of cancelled runs only at its next heartbeat, because %s", limit)
                 return ""
 
     async def _renew(self) -> None:

@@ -119,7 +119,7 @@ class Declarer:
                     return str(limit)
                 raise limit from gone
             if gone.reply_code not in {403, 404, 405, 406}:
-                raise Unreachable(f"the broker ended the declaration of {name!r}: {gone}") from gone
+                raise Unreachable(f"declaring {name!r} on the broker failed: {gone}") from gone
             if gone.reply_code == 403 and method.endswith("_declare") and await self.exists(method, name):
                 return None
             return f"{name} differs from what Rota declares: {gone}"
@@ -144,7 +144,7 @@ class Declarer:
             try:
                 self._calls = await Calls.open(self._wire)
             except ChannelGone as gone:
-                raise reached(gone) or Unreachable(f"the broker opens no channel: {gone}") from gone
+                raise reached(gone) or Unreachable(f"cannot open a channel to the broker: {gone}") from gone
         return self._calls
 
 

@@ -64,7 +64,7 @@ async def claim(declarer: Declarer, address: BrokerAddress, store: str) -> None:
         if gone.reply_code == 406 and "inequivalent arg" in str(gone):
             raise ForeignVhost(_refusal(address, store, str(gone))) from None
         if gone.reply_code != 403:  # a member without the permission to declare relies on other members
-            raise Unreachable(f"the broker did not accept the mark of this store: {gone}") from gone
+            raise Unreachable(f"cannot mark the vhost as belonging to this store: {gone}") from gone
 
 
 async def server_id(declarer: Declarer, expected: str | None) -> str | None:
@@ -99,7 +99,7 @@ async def take_over(wire: Wire, address: BrokerAddress, store: str) -> None:
                 raise Refused(
                     f"members of the other store are still connected, so stop them first: {foreign}"
                 ) from None
-            raise Unreachable(f"the broker did not remove the mark of the other store: {gone}") from gone
+            raise Unreachable(f"cannot take over the vhost from the other store: {gone}") from gone
         return await claim(declarer, address, store)
 
 

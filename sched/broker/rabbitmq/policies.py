@@ -31,11 +31,11 @@ The first is short, because a firewall may silently drop connections to the defa
 _DROPS = "this can make RabbitMQ drop messages"
 _FULL = "a full queue rejects messages, so jobs and retries wait"
 _LATER = "a message that a worker returns comes back late, and its queue looks empty meanwhile"
-_ELSEWHERE = "messages come from another broker, or leave for it"
+_ELSEWHERE = "federation moves messages to or from another broker"
 EFFECTS = {
     "alternate-exchange": "a message for a missing queue counts as delivered, so its run starts minutes late",
-    "consumer-disconnected-timeout": "messages of a node that is cut off return after another time",
-    "consumer-timeout": "RabbitMQ takes back the messages of long runs, unless ROTA_ACK_TIMEOUT is as short for all members",
+    "consumer-disconnected-timeout": "this changes how soon RabbitMQ requeues the messages of an unreachable node",
+    "consumer-timeout": "RabbitMQ requeues the messages of long runs, unless all members have a ROTA_ACK_TIMEOUT at least as short",
     "dead-letter-exchange": "commands and dead letters can leave Rota's queues, and a malformed header can stop such a queue",
     "dead-letter-routing-key": "retries lose their route through the delay queues, and start minutes late",
     "dead-letter-strategy": "RabbitMQ can lose retries in a crash",

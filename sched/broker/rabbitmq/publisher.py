@@ -70,7 +70,7 @@ class Publisher(BrokerLink, protocol.Publisher):
         anything, for a message that would make the broker close the channel.
         """
         if message.exchange not in EXCHANGES or len(message.body) > MAX_BODY:
-            raise UsageError(f"{message!r} would close the channel: not an exchange of Rota, or over {MAX_BODY} bytes")
+            raise UsageError(f"{message!r} cannot be sent: its exchange is not Rota's, or it is over {MAX_BODY} bytes")
         out = self._out
         if out is None or not out.raw.is_open:
             asyncio.get_running_loop().call_soon(notify, done, Publish.UNKNOWN)
@@ -182,5 +182,5 @@ def _properties(message: Outgoing, wire: Wire) -> spec.BasicProperties:
         user_id=message.user_id,
     )
     if headers and (size := sum(map(len, properties.encode())) + _AROUND) > wire.params.frame_max:
-        raise ValueError(f"headers and properties take {size} bytes, over {wire.params.frame_max}")
+        raise ValueError(f"headers and properties take {size} bytes, but frame_max is {wire.params.frame_max}")
     return properties

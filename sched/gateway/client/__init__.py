@@ -319,7 +319,7 @@ class _Errand:
         self._extend(0.0)
         self._confirmed = True
         self._obstacle = (
-            "no scheduler has answered. Check that one is running and reaches its store, and `rota parked list`"
+            "no scheduler has answered. Check that one is running and can reach its store, and see `rota parked list`"
         )
 
     def _unreachable(self, reason: object) -> None:
@@ -330,7 +330,7 @@ class _Errand:
         effect, remedy = self._request.effect, self._request.remedy
         if self._confirmed:
             error = Unreachable(
-                f"{error}. RabbitMQ has taken the command, so the job may be {effect}, now or later: {remedy}"
+                f"{error}. RabbitMQ has accepted the command, so the job may be {effect}, now or later: {remedy}"
             )
         elif self._sent:
             error = Unreachable(f"{error}. It is unknown whether the job was {effect}: {remedy}")

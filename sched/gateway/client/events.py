@@ -130,7 +130,12 @@ class Events:
             except (Lost, Unreachable) as error:
                 if connected and not dialer.closed:
                     fate = "are missed" if self._queue is None else "wait in RabbitMQ"
-                    log.warning("no events from %s: %s. Until it is back, they %s", self._address.masked, error, fate)
+                    log.warning(
+                        "cannot receive events from %s: %s. Until it is back, events %s",
+                        self._address.masked,
+                        error,
+                        fate,
+                    )
                 connected = False
                 continue
             self._backoff.reset()
@@ -180,12 +185,12 @@ class Events:
         address, exchange = self._address, Namespace(self._address.namespace).outward(EVENTS)
         if isinstance(refusal, Denied):
             return Refused(
-                f"RabbitMQ refuses the subscription: {refusal}. Let an operator give user {address.user!r} the permissions to "
-                f"follow events, or bind a queue such as {address.user}.events to {exchange}, which you then pass as name"
+                f"RabbitMQ refuses the subscription: {refusal}. Ask an operator to give user {address.user!r} the permissions to "
+                f"follow events, or to bind a queue such as {address.user}.events to {exchange}, and then pass that queue as `name`"
             )
         if isinstance(self._queue, str):
             return NotFound(
-                f"there is no queue {self._queue!r} in vhost {address.vhost!r}: let an operator create it and bind it to "
+                f"there is no queue {self._queue!r} in vhost {address.vhost!r}: ask an operator to create it and bind it to "
                 f"{exchange}, or give a name without a dot"
             )
         return Unreachable(
@@ -207,7 +212,7 @@ def _queue(name: str | None) -> Queue | str | None:
     if "." not in name:
         return event_queue(name)
     if name.startswith((OWN, "amq.")) or len(name.encode()) > 255:
-        raise UsageError(f"name {quoted(name)} cannot be a queue of yours: use one such as 'alerts' or 'shop.events'")
+        raise UsageError(f"name {quoted(name)} is reserved or too long: use a name such as 'alerts' or 'shop.events'")
     return name
 
 
@@ -217,5 +222,5 @@ def _read(body: bytes) -> Event | None:
         time = datetime.fromisoformat(event["time"])
         return Event(event["id"], event["type"], event["subject"], time, dict(event["data"]))
     except (ValueError, TypeError, KeyError):
-        log.warning("dropped a message of %s bytes that is not an event of Rota", len(body))
+        log.warning("dropped a message of %s bytes that is not a Rota event", len(body))
         return None

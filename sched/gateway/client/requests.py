@@ -65,7 +65,7 @@ def submit(call: Call, when: When, options: Options) -> Request:
         remedy = f"if you submit it again with on_conflict={job.on_conflict!r}, it may run twice"
     else:
         identity = f"name={job.name!r}" if job.name else f"key={job.key or job.id!r}"
-        remedy = f"submit it again only with {identity}, which never stores it twice"
+        remedy = f"submit it again only with {identity}, so that it cannot be stored twice"
     request = Request(job.id, "job.submit", body, "stored", remedy, job.policy.trace, writer.calls)
     if "needs" in body and (size := len(request.encoded)) > (limit := body_limit()):
         raise UsageError(
@@ -174,7 +174,7 @@ def signal(target: str | JobRef, name: str, value: Any, key: str | None) -> Requ
     check_filled(target, "target")
     new = new_signal(name, value, key, "")
     body = {"id": target, "name": new.name, "value": json.loads(new.value), "key": new.key}
-    remedy = f"send the signal again only with key={new.key!r}, which never stores it twice"
+    remedy = f"send the signal again only with key={new.key!r}, so that it cannot be stored twice"
     return Request(new_job_id(), "job.signal", body, "signalled", remedy)
 
 
