@@ -41,7 +41,7 @@ Binding = tuple[str, str]
 
 _NO_SQL = "this store cannot share a transaction with your code: leave out ctx.transaction(), ctx.write and `connection`, or use an SQL store"
 _NO_MAIL = "this store has no mailboxes, which Celery's remote control and events need: use an SQL store"
-_NO_STARTS = "this store cannot note the start of a run, which Celery's worker needs: use an SQL store"
+_NO_STARTS = "this store cannot record the start of a run, which Celery's worker needs: use an SQL store"
 _NO_BACKFILLS = "this store cannot backfill: submit a job for each missed tick"
 
 
@@ -297,7 +297,7 @@ class KeptTrends(Protocol):
 
         The caller needs only the keys `app` and `part`.
         """
-        raise UsageError("this store does not keep the figures of handlers: read the metrics of the workers")
+        raise UsageError("this store keeps no statistics per handler: use the workers' metrics")
 
 
 class WorkerLimits(Protocol):

@@ -41,8 +41,8 @@ DEGRADED = {
         "clear its memory or disk alarm",
     ),
     "broker_limit": (
-        "a limit of RabbitMQ refuses a member something that it needs",
-        "raise the limit, and the member goes on by itself",
+        "a member has reached one of RabbitMQ's limits, such as on connections or queues",
+        "raise the limit, and the member recovers by itself",
     ),
     "broker_refuses": (
         "RabbitMQ keeps rejecting a member's messages, so their runs wait",
@@ -57,8 +57,8 @@ DEGRADED = {
         "check RabbitMQ's nodes, and `rabbitmqctl list_unresponsive_queues`",
     ),
     "unsettled": (
-        "the store keeps failing a worker's calls, so the worker holds its messages",
-        "remove the cause, and the worker goes on by itself",
+        "a worker's calls to the store keep failing, so its messages stay unacknowledged",
+        "remove the cause, and the worker recovers by itself",
     ),
     "unknown_handler": (
         "a worker received runs of a handler that its app does not have",
@@ -94,7 +94,7 @@ DEGRADED = {
     ),
     "order_blocked": (
         "a dead job blocks its order key, so the later jobs of that key wait",
-        "redrive the job, or discard it to let the next one go",
+        "redrive the job, or discard it to let the next one start",
     ),
     "parked": ("Rota could not use some messages and parked them", "`rota parked list` shows them with their reasons"),
     "no_consumers": ("a queue has messages but no worker", "start one with `rota worker --queue`"),

@@ -31,7 +31,7 @@ def read_only_check(text: str, remedy: str) -> Check:
 
 def clash_checks(clashes: Iterable[Clash]) -> list[Check]:
     """Checks whether apps have handlers of the same name."""
-    remedy = "a name expires half an hour after its app's last worker announced it"
+    remedy = "if you rename a handler, the old name expires half an hour after a worker last announced it"
     return [Check("handlers", "failed" if clash.queues else "warning", str(clash), remedy) for clash in clashes]
 
 
@@ -46,7 +46,7 @@ def waiting_text(events: EventView) -> str:
 def event_check(events: EventView) -> Check:
     """Checks whether events are published in time."""
     late = events.oldest_s is not None and events.oldest_s > LATE_EVENT
-    remedy = "a scheduler publishes them: does one run, and can it reach the broker?"
+    remedy = "check that a scheduler is running and can reach the broker"
     return Check("events", "warning" if late else "ok", waiting_text(events), remedy)
 
 

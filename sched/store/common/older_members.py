@@ -53,9 +53,9 @@ def refuse_if_live(members: Sequence[Any]) -> None:
     """Raises Refused unless `members` is empty. Each is a row with a kind, host, pid and version."""
     if members:
         raise Refused(
-            f"this upgrade needs a stop, but these members are live: {_names(members)}. Nothing has changed. Stop them, and run "
-            "`rota migrate` again. Jobs wait in the store meanwhile. A member that was killed counts until its lease ends, by "
-            "default after 15 s"
+            f"this upgrade needs downtime, but these members are live: {_names(members)}. Nothing has changed. Stop "
+            "them, and run `rota migrate` again. Jobs wait in the store meanwhile. A member that was killed counts as "
+            "live until its lease ends, by default after 15 s"
         )
 
 

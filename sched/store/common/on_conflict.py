@@ -8,7 +8,7 @@ then block the end of the running attempt. Instead, it stores two facts in separ
 
 - The job is replaced. The store begins no further attempt of it, and cancels its run as soon as the current attempt is
   over.
-- The job is the *runner* of the key. Each new job of the key is held until that job has ended (`Policy.after`).
+- The job is the *runner* of the key. Each new job of the key waits until that job has ended (`Policy.after`).
 
 With `keep`, a dead job loses its key to the next job. A redrive gives the key back (`redrive.py`).
 """

@@ -86,7 +86,7 @@ class Lines(Protocol):
 def keeping_order(store: Any) -> Lines:
     """Returns the store. Raises UsageError if it cannot keep jobs in order."""
     if lacks(store, OrderKeys):
-        raise UsageError("this store cannot keep jobs in order: leave out order_key, or use a store of Rota")
+        raise UsageError("this store cannot keep jobs in order: leave out order_key, or use a built-in store")
     return store  # type: ignore[no-any-return]
 
 

@@ -227,7 +227,7 @@ def _one_of_each_key(store: Keys, batch: DeadResult, lost: dict[str, tuple[objec
             going[its_key] = holder if busy else key.job_id
         if going[its_key] != key.job_id:
             batch.left[key] = (
-                f"job {going[its_key]} has its key, and has not ended: redrive it after that job, or discard it"
+                f"job {going[its_key]} now has the same key: redrive this run after that job has ended, or discard it"
             )
     batch.runs = [key for key in batch.runs if key not in batch.left]
     return {key for key in batch.runs if key.job_id in lost}
@@ -262,7 +262,7 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
         elif len(batch) < which.limit:
             batch.runs.append(key)
         elif which.keys:
-            batch.left[key] = "over the limit: raise it to take this run, too"
+            batch.left[key] = "more runs were given than the limit allows: raise the limit to include this one"
         else:
             batch.more, batch.rest = True, None
 
@@ -339,5 +339,5 @@ def _where(key: RunKey, place: str | None) -> str:
     if place is None:
         return "there is no such run, or its history was dropped: `rota dead` lists dead runs"
     if place in STATES:
-        return f"it is not dead but {place}: `rota show {short(key.job_id)}@{key.scheduled_for}` follows it"
+        return f"it is not dead but {place}: `rota show {short(key.job_id)}@{key.scheduled_for}` has the details"
     return f"it is not dead, it has ended as {place}: to run it again, submit a new job"

@@ -66,7 +66,7 @@ class Stepping(Finding, KeptSteps, Protocol):
 def keeping_steps(store: Any) -> Stepping:
     """Returns the store. Raises UsageError if it cannot keep steps and signals."""
     if lacks(store, KeptSteps):
-        raise UsageError("this store cannot keep steps and signals: use a store of Rota")
+        raise UsageError("this store cannot keep steps and signals: use a built-in store")
     return store  # type: ignore[no-any-return]
 
 

@@ -36,7 +36,7 @@ def other_database(connection: object, url: str) -> UsageError | None:
     ours = _NAMES.get(url.partition(":")[0].partition("+")[0])
     if theirs is None or ours in {None, theirs}:
         return None
-    return UsageError(f"connection is one to {theirs}, but the store is {url}. {_one_database()}")
+    return UsageError(f"the connection is to {theirs}, but the store is {url}. {_one_database()}")
 
 
 def wrong_connection(connection: object, wanted: str, url: str, *, awaited: bool) -> UsageError:
@@ -66,21 +66,19 @@ def warn_of_other_store(database: str, url: str) -> None:
     That is no error: a pooler can give a database another name, and a program may have one store for each shard.
     """
     log.warning(
-        "connection is one to %s, but the store is %s: a job goes to the database of its connection, and only workers of that "
-        "database run it",
+        "the connection is to %s, but the store is %s: a job goes to the database of its connection, and only "
+        "workers of that database run it",
         database,
         url,
     )
 
 
 def without_tables(error: NotMigrated, url: str, database: str = "") -> NotMigrated:
-    """The error for a connection that finds no tables of Rota. `database` is its file, if that is known not to be the store."""
+    """The error for a connection that finds no Rota tables. `database` is its file, if that is known not to be the store."""
     if database:
         remedy = _one_database(f"sqlite:///{database}")
-        return NotMigrated(
-            f"connection is one to {database}, which has no tables of Rota: the store is {url}. {remedy}"
-        )
-    return NotMigrated(f"{error}. Or is connection one to another database than the store, {url}? {_one_database()}")
+        return NotMigrated(f"the connection is to {database}, which has no Rota tables: the store is {url}. {remedy}")
+    return NotMigrated(f"{error}. Or is the connection to a database other than the store, {url}? {_one_database()}")
 
 
 def _one_database(url: str = "URL") -> str:

@@ -124,7 +124,7 @@ create table rota.run (
   -- The claim.
   due_at timestamptz not null,
   claimed_at timestamptz not null,
-  expires_at timestamptz,                   -- too late to begin from then on; null for no limit
+  expires_at timestamptz,                   -- no attempt may begin after this time; null for no limit
   catchup boolean not null default false,   -- whether it was claimed late
   missed integer default 0,                 -- ticks skipped between the previous run and this one
   limits text collate "C",                  -- the run's gates, as a JSON array: the queue ("" while the run is paused), and each limit
@@ -136,7 +136,7 @@ create table rota.run (
                                             -- 9999-12-29 while it waits behind its order key after a redrive; null if it needs none
   dispatch bigint not null,                 -- the number in the run's one valid message
   scheduler bigint,                         -- the member that gave this number
-  dispatched_at timestamptz,                -- when the run got a later number; the first one dates from claimed_at
+  dispatched_at timestamptz,                -- when the run last got a new number; for its first number, see claimed_at
   audits smallint not null default 0,       -- how often its message was assumed lost
   unknown_since timestamptz,                -- when a worker of its queue first lacked its handler
   -- The attempts.
@@ -154,7 +154,7 @@ create table rota.run (
   cancel_reason text,                       -- who cancelled it, and why
   lineage jsonb,                            -- an array, one entry for each redrive: when, by whom, and the cause of death
   backfill text,                            -- who has backfilled the tick, and why it was missed; null for other runs
-  paused_by text,                           -- the pause of a held run whose job has no row; otherwise null
+  paused_by text,                           -- who paused this held run, if its job has no row; otherwise null
   paused_reason text,
   paused_at timestamptz,
   primary key (job_id, scheduled_for),
@@ -187,7 +187,7 @@ create table rota.history (
   ended_at timestamptz not null,
   outcome text not null,
   reason text,
-  result jsonb,                             -- the JSON value null while the result of a block's handler is still due
+  result jsonb,                             -- JSON null while a handler whose block has committed has yet to return
   queue text not null,
   handler text not null,
   args jsonb not null,
@@ -403,7 +403,7 @@ create table rota.member (                  -- schedulers and workers
   version text not null,
   started_at timestamptz not null default clock_timestamp(),
   beat_at timestamptz not null default clock_timestamp(),
-  lease_s double precision not null default 15,  -- a live member whose last heartbeat is older than this is silent
+  lease_s double precision not null default 15,  -- a member whose last heartbeat is older than this can be declared dead
   ended_at timestamptz,
   watermark bigint not null default 0,      -- the broker has confirmed all its dispatches up to this number
   wakes_at timestamptz,                     -- asleep until this time; null if awake
@@ -413,7 +413,7 @@ create table rota.member (                  -- schedulers and workers
 create index member_live on rota.member (id) where state = 'live';
 create index member_ended on rota.member (ended_at) where state <> 'live';
 
-create table rota.duty (                    -- work for one scheduler at a time, which locks the row meanwhile.
+create table rota.duty (                    -- tasks that one scheduler at a time performs, while it locks the task's row.
                                             -- Handlers that add existing jobs to a batch take turns by updating the row `edges`
   name text primary key,
   ran_at timestamptz not null default to_timestamp(0),
@@ -447,7 +447,7 @@ create table rota.broker_message (
   id bigint generated always as identity primary key,
   queue text not null,                      -- the queue's name in the broker, such as rota.q.mail
   redelivered boolean not null default false,
-  visible_at timestamptz not null,          -- no consumer takes it earlier
+  visible_at timestamptz not null,          -- no consumer takes it before this time
   holder uuid,                              -- the consumer that has taken it
   properties json not null constraint message_properties check (json_typeof(properties) = 'object'),
   body bytea not null
@@ -476,7 +476,7 @@ create table rota.mailbox_lease (           -- one row for each mailbox; sched/s
 create table rota.mailbox_binding (
   lease uuid not null,
   exchange text not null,
-  routing_key text not null,                -- or a pattern; the sender decides whether it fits
+  routing_key text not null,                -- or a pattern; the sender decides whether it matches
   primary key (exchange, lease, routing_key)
 );
 
@@ -695,7 +695,7 @@ create table rota.order_note (              -- order keys whose line has changed
 alter table rota.order_note replica identity full;
 create index order_note_due on rota.order_note (due_at);
 
--- Takes a job out of its line, unless it is dead and has to keep its place. Returns whether the next job may go.
+-- Takes a job out of its line, unless it is dead and has to keep its place. Returns whether the next job may start.
 create function rota.leave_line(job uuid, dead boolean) returns boolean language plpgsql set enable_seqscan = off as $$
 begin
   with gone as (delete from rota.order_place where job_id = job and (release_on_dead or not dead) returning order_key)

@@ -65,7 +65,9 @@ class Address:
             return url
         if driver not in mysql_tls.DRIVERS:
             if foreign := [name for name in url.query if mysql_tls.is_option(name) and not _is_native(name)]:
-                raise self._invalid(f"{driver} has no option {foreign[0]}: use its own options, or name no driver")
+                raise self._invalid(
+                    f"{driver} has no option {foreign[0]}: use its own options, or leave the driver out of the URL"
+                )
             return url
         dropped = [name for name in url.query if mysql_tls.is_option(name) or (asyncio and name in _ONLY_BLOCKING)]
         url = url.difference_update_query(dropped)

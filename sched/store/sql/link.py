@@ -175,8 +175,8 @@ class Link:
     def run(self, txn: Transaction[T]) -> T:
         if (self._engine.url.database, threading.get_ident()) in _WRITERS:
             raise UsageError(
-                "this thread has a transaction open in the SQLite store, for which any other connection would wait: "
-                "pass its connection along, or do this before or after it"
+                "this thread has a transaction open in the SQLite store, which would block a second connection: "
+                "pass its connection along, or make this call outside the transaction"
             )
         deadline = min(txn.deadline, time.monotonic() + self.seconds)
         return self._when_free(txn, deadline) if self._sqlite else self._run(txn, deadline)
@@ -326,7 +326,7 @@ def translate(error: exc.DBAPIError) -> RotaError:
         )
     if "CERTIFICATE_VERIFY_FAILED" in text:
         return Unreachable(
-            f"the store's certificate is not trusted: {text}; name its authority with ssl-ca=FILE in "
+            f"the store's certificate is not trusted: {text}; give its CA with ssl-ca=FILE in "
             "the URL. ssl-mode=VERIFY_CA skips the check of the host name, and ssl-mode=REQUIRED without ssl-ca skips all checks"
         )
     if isinstance(error, exc.OperationalError | exc.InterfaceError) or error.connection_invalidated:

@@ -275,7 +275,7 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
         ]
     days = yield from _days(store)
     late = [day["day"] for day in days if day["late"]]
-    text_ = f"{sum(day['rows'] for day in days)} ended runs of {len(days)} days are kept"
+    text_ = f"{sum(day['rows'] for day in days)} ended runs from {len(days)} days are kept"
     schema = Check("store", "ok", text)
     if missing := (yield from missing_migrations(store.dialect)):
         text += f", without the migrations of version {__version__}: {', '.join(missing)}"

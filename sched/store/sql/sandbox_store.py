@@ -87,7 +87,9 @@ class SandboxStore(SqlStore):
         It patches a `Connection`, for which SQLAlchemy has no such event.
         """
         if self.committed and _is(connection, sqlite3.Connection):
-            raise UsageError("an eager sandbox cannot see the commit of a bare connection: use one of SQLAlchemy")
+            raise UsageError(
+                "an eager sandbox cannot see the commit of a bare connection: use SQLAlchemy's Connection or Session"
+            )
         if not (self.committed and _is(connection, Session, sa.Connection)) or connection in self._watched:
             return
         self._watched.add(connection)
@@ -109,7 +111,7 @@ class SandboxStore(SqlStore):
             self.committed()
 
     def _is_own(self, connection: Any) -> bool:
-        """Whether a connection is one to the file of this store."""
+        """Whether a connection is to this store's file."""
         if _is(connection, Session):
             connection = connection.connection()
         if _is(connection, sqlite3.Connection):

@@ -143,8 +143,8 @@ job = _table(
 )
 """Jobs that have not ended.
 
-`ahead` has the first and the last tick that already ran before the clock was set back. A schedule is `held` while one
-of its runs has to end first.
+`ahead` has the first and the last tick that already ran before the clock was set back. The column `held` is true
+while a schedule waits for one of its runs to end.
 
 The checks refuse three writes of older clients:
 

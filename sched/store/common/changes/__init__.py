@@ -82,7 +82,7 @@ def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[
     taken = not isinstance(change, Resume) and (yield from take_back(store, job_id))
     if taken and isinstance(change, Update) and change.version is not None:
         raise Conflict(
-            f"job {job_id} is held, so it has no version to compare with {change.version}: leave the version out"
+            f"job {job_id} is held by a limit, so it has no version to compare with {change.version}: leave the version out"
         )
     row = yield from store.lock_job(job_id, change.sender)  # another change may have turned the run into a job
     if row is not None:
@@ -93,5 +93,5 @@ def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[
     if isinstance(change, Pause | Resume) and (state := (yield from pause_runs(store, job_id, change))):
         return state
     raise NotFound(
-        f"job {job_id} has no future to change: its run is published, has begun or has ended; see `rota show`"
+        f"job {job_id} has no future run to change: its run is already queued, has begun or has ended; see `rota show`"
     )

@@ -165,7 +165,7 @@ class LockedJob:
 
     def _refuse_if_waiting(self) -> None:
         if self.old.policy.needs:
-            remedy = f"`rota explain {short(self.id)}` says for which. Pause it, or cancel it and submit it again"
+            remedy = f"`rota explain {short(self.id)}` lists them. Pause this job, or cancel it and submit it again"
             raise Refused(f"job {self.id} waits for other jobs, so its time cannot change: {remedy}")
 
     def _run_now(self) -> Steps[str]:

@@ -156,5 +156,5 @@ def _name_replaced(store: Admitting, run: Row) -> Steps[None]:
         if cause["limit"] == "overlap" and other != run["job_id"]:
             running = Filter(job=other, state="running")  # in any other state, it gets no further attempt
             ended = not (yield from cast("Holding", store).rows("run", running))
-            why = "has ended" if ended else "has to end its attempt"
+            why = "has ended" if ended else "is still running"
             cause.update(limit="replaced", why=f"job {other}, which it replaces, {why}", ended=ended)

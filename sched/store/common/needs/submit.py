@@ -83,7 +83,7 @@ def with_members(
 def keeping_needs(store: Any) -> Any:
     """Returns the store. Raises UsageError if it cannot keep jobs waiting for others."""
     if lacks(store, Needs):
-        raise UsageError("this store cannot keep a job waiting for others: leave out needs, or use a store of Rota")
+        raise UsageError("this store cannot keep a job waiting for others: leave out needs, or use a built-in store")
     return store
 
 
@@ -189,7 +189,9 @@ class _Submit:
         for edge in there:
             own.get(edge.member, []).append(edge)
         if lonely := next((adder for adder in adders if not own[adder]), None):
-            raise Refused(f"no job needs job {lonely}, so it cannot add members: use ctx.follow for a job of its own")
+            raise Refused(
+                f"no job needs job {lonely}, so it cannot add members: use ctx.follow to submit an independent job"
+            )
         waiters = {edge.waiter for each in own.values() for edge in each}
         higher = yield from above(self.store, waiters)
         yield from self._pause_added(jobs, [*(edge for each in own.values() for edge in each), *higher])

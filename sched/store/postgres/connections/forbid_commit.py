@@ -157,8 +157,8 @@ class _Checking:
         # A holder of None means that the connection serves a group of runs, which may all use it.
         if run is not None and _HOLDERS.get(connection, False) not in (run, None):
             raise Refused(
-                f"run {run.idempotency_key} uses the connection of a ctx.transaction() that is not open for it, and that other runs "
-                "share: move the statement into the block, or open a connection of your own"
+                f"run {run.idempotency_key} uses a connection outside its own ctx.transaction() block, but other runs "
+                "share that connection: move the statement into the block, or open a connection of your own"
             )
         if connection in _HOLDERS:
             if connection.pgconn.transaction_status == TransactionStatus.IDLE:

@@ -338,8 +338,8 @@ def for_libpq(url: str) -> str:
         elif folded in {"schema", "currentschema", "searchpath"}:
             if value != "public":
                 raise ValueError(
-                    f"Rota's tables are in the schema rota, whatever the option {name} says: leave it out. For the SQL of "
-                    "handlers, write options=-csearch_path%3DNAME"
+                    f"the option {name} has no effect, because Rota always uses the schema rota: leave it out. To set the "
+                    "schema for your handlers' SQL, write options=-csearch_path%3DNAME"
                 )
         elif folded not in _OF_OTHER_POOLS:
             raise ValueError(f"Postgres has no connection option {name!r}: leave it out, or use libpq's name for it")

@@ -88,7 +88,7 @@ class Listener:
                 await self._serve(connection)
             except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
                 if not warned:
-                    log.warning("lost the notifications of the store, and polling until they are back: %s", error)
+                    log.warning("cannot listen for the store's notifications, so polling for now: %s", error)
                 warned = True
             finally:
                 await link.close()

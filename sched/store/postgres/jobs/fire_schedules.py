@@ -1,11 +1,11 @@
 """Due schedules: their ticks become runs or are skipped.
 
-Under some overlap policies, a schedule has to wait until its previous run has ended. Its row in `job` is then marked
-`held`, and no claim reads it. When a run with limits ends, the schedulers are notified. Polls find anything else within
-a second.
+Under some overlap policies, a schedule has to wait until its previous run has ended. The column `job.held` is then
+true, and no claim reads the row. When a run with limits ends, the schedulers are notified. Polls find anything else
+within a second.
 
-A job's row stays locked while its ticks are planned, so two schedulers never plan the same tick. ALIVE_JOBS is a separate statement after
-the lock, so that its snapshot includes the work of the previous lock holder.
+A job's row stays locked while its ticks are planned, so two schedulers never plan the same tick. ALIVE_JOBS is a
+separate statement after the lock, so that its snapshot includes the work of the previous lock holder.
 """
 
 from __future__ import annotations

@@ -62,7 +62,7 @@ class SchedulerState:
     due: LaneBook = field(default_factory=LaneBook)
     ready: LaneBook = field(default_factory=LaneBook)
     schedules: LaneBook = field(default_factory=LaneBook)
-    """Schedules are few, so each queue is one lane."""
+    """Schedules are few, so each queue has one watermark for all partitions, kept in the lane of partition 0."""
     idle: bool = True
     """Whether the last claim found nothing."""
     moved: bool = False

@@ -174,7 +174,7 @@ def search_path_checks() -> Steps[list[Check]]:
     (database, role), strays = affected[0], [name for (name,) in (yield Query(_STRAYS))]
     text = (
         f"the search_path of role {role} begins with the schema rota, so Rota's tables, such as `member` and `job`, hide yours of "
-        "the same names, and your new tables land among them"
+        "the same names, and your new tables are created in that schema"
     )
     moves = [f"alter table rota.{name} set schema public" for name in strays]
     statements = "; ".join([*moves, f"alter role {role} in database {database} set search_path = public"])
@@ -193,7 +193,7 @@ def _history() -> Steps[list[Check]]:
         more = f", and {len(late) - 1} more" if len(late) > 1 else ""
         why = late[0]["why"] or "no scheduler has reported why: is one running, and may it drop tables?"
         text = f"day {late[0]['day']} should have been dropped at {late[0]['since']}{more}: {why}"
-        remedy = "a scheduler drops it within a minute after that has ended; `select pg_terminate_backend(PID)` ends a session"
+        remedy = "a scheduler drops it within a minute once the cause is gone; `select pg_terminate_backend(PID)` ends a session"
         checks.append(Check("history late", "warning", text, remedy, late))
     return checks
 
@@ -210,8 +210,8 @@ def _publications() -> Steps[list[Check]]:
             checks.append(Check("replication", "ok", text))
             continue
         text = (
-            f"publication {name} publishes each day of history as a new table, so a subscriber stops on the first day "
-            "that it lacks, for your own tables too"
+            f"publication {name} publishes each day of history as a new table, so a subscriber that lacks a day's "
+            "table stops replicating, even your own tables"
         )
         remedy = (
             f"publish only your own tables; or run `alter publication {name} set (publish_via_partition_root = true)` "
@@ -223,7 +223,7 @@ def _publications() -> Steps[list[Check]]:
         text = (
             f"Postgres refuses updates and deletes in published tables without a replica identity: {', '.join(tables)}"
         )
-        remedy = f"run `rota migrate`, and for each table that is left, as in `alter table {tables[0]} replica identity full`"
+        remedy = f"run `rota migrate`, then give each remaining table an identity: `alter table {tables[0]} replica identity full`"
         checks.append(Check("replica identity", "warning", text, remedy))
     return checks
 
@@ -249,7 +249,10 @@ def _dead_rows(table: Row) -> str:
 
 def _snapshot(holder: Row) -> Check:
     since = f" since {holder['since']}" if holder["since"] else ""
-    text = f"{holder['what']} holds a snapshot{since}, {holder['transactions']} transactions ago, and keeps all rows deleted since"
+    text = (
+        f"{holder['what']} has had a snapshot open{since}. It is {holder['transactions']} transactions old, and vacuum "
+        "cannot remove rows that were deleted after it was taken"
+    )
     remedy = "end it if it is no longer needed: claims slow down while it is open"
     return Check("snapshot", "warning", text, remedy, holder)
 
@@ -257,7 +260,7 @@ def _snapshot(holder: Row) -> Check:
 def id_check(name: str, age: int, freeze_at: int) -> Check:
     """Checks how many transaction or multixact ids are left. Postgres refuses writes when they run out."""
     beyond = (age - freeze_at) / (WRAPAROUND - freeze_at)
-    text = f"{age:,} of {WRAPAROUND:,} are in use; from {freeze_at:,} on, autovacuum frees them"
+    text = f"{age:,} of {WRAPAROUND:,} are in use; autovacuum starts to free them at {freeze_at:,}"
     remedy = "end old snapshots and prepared transactions, then run `vacuumdb --all --freeze` as a superuser, or as the owner of each database"
     figures = {"name": name, "age": age, "freeze_at": freeze_at}
     return Check(name, "failed" if beyond > 0.5 else "warning" if beyond > 0.1 else "ok", text, remedy, figures)

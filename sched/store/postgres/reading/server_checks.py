@@ -63,7 +63,8 @@ def unwritable(store: str) -> Steps[Check | None]:
         return read_only_check(f"{text} for this role", remedy)
     where = f"database {database}" if source == "database" else "system"
     return read_only_check(
-        text, f"if no provider has set it for a full disk, run `alter {where} reset default_transaction_read_only`"
+        text,
+        f"unless your provider set it because the disk is full, run `alter {where} reset default_transaction_read_only`",
     )
 
 
@@ -77,8 +78,8 @@ def connection_check(*, pooled: bool) -> Steps[Check]:
     left = max(0, limit - (used - own))
     text = f"{name} allows {limit}, other programs use {used - own}, and Rota uses {own}; {text}"
     remedy = (
-        f"runs wait for a connection beyond {left}: raise {name} by {need - left}, or lower ROTA_CONCURRENCY, or run fewer processes, "
-        "or use a pooler (docs/guides/sizing.md)"
+        f"Rota can open only {left} connections, so runs will wait for one: raise {name} by {need - left}, or lower "
+        "ROTA_CONCURRENCY, or run fewer processes, or use a pooler (docs/guides/sizing.md)"
     )
     figures = {"limit": limit, "used": used, "rota": own, "need": need}
     return Check("connections", "ok" if need <= left else "warning", text, remedy, figures)

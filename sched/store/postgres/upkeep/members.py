@@ -73,9 +73,10 @@ def _use_broker(new: NewMember, broker: str) -> Steps[None]:
     alive = [name for name, _, silent in others if not silent]
     if alive or (others and not new.waited):
         error = OtherBroker(
-            f"this {new.kind} keeps its messages in {broker}, but {(alive or others[0])[0]} uses {former}, so their jobs would "
-            "not meet. Give all members the same ROTA_BROKER and ROTA_NAMESPACE. To change the broker, stop all members first. "
-            f"One that was killed counts until its lease of {(lease := max(row[1] for row in others)):g} s has ended"
+            f"this {new.kind} keeps its messages in {broker}, but {(alive or others[0])[0]} uses {former}, so they "
+            "could not exchange messages. Give all members the same ROTA_BROKER and ROTA_NAMESPACE. To change the "
+            "broker, stop all members first. A member that was killed counts as live until its "
+            f"lease of {(lease := max(row[1] for row in others)):g} s has ended"
         )
         error.wait = 0.0 if alive else lease
         raise error
