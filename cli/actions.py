@@ -28,8 +28,8 @@ class Input(NamedTuple):
     kind: str = "text"
 
 
-REASON = Input("reason", "Reason", hint="for the record")
-RATE = Input("rate", "Rate", "10/s", "how many start per second; empty for all at once")
+REASON = Input("reason", "Reason", hint="saved with the change")
+RATE = Input("rate", "Rate", "10/s", "runs per second; leave empty to start all at once")
 
 
 class Action(NamedTuple):
@@ -58,16 +58,16 @@ ACTIONS: dict[str, Action] = {
         "pause",
         "Pause",
         "Nothing new starts until you resume it. Runs that have started continue.",
-        [Input("members", "Also pause the jobs that it needs, and theirs", kind="checkbox"), REASON],
+        [Input("members", "Also pause the jobs that it needs, at all depths", kind="checkbox"), REASON],
         ["queue"],
     ),
     "resume": Action(
         "resume",
         "Resume",
-        "Jobs that run once and are late start now. The misfire policy of each schedule decides about its missed ticks. "
+        "One-off jobs that are late start now. Each schedule's misfire policy decides which missed ticks run. "
         "A job that was paused with its members is always resumed with them.",
         [
-            Input("members", "Also resume the jobs that it needs if it was not paused with them", kind="checkbox"),
+            Input("members", "Also resume the jobs that it needs, even if paused separately", kind="checkbox"),
             REASON,
         ],
         ["queue"],
@@ -77,10 +77,11 @@ ACTIONS: dict[str, Action] = {
     "cancel": Action(
         "cancel",
         "Cancel",
-        "Runs that have not started end at once, and running ones get no further attempt. A schedule ends if you cancel it, and goes on if you cancel one of its runs.",
+        "Runs that have not started end at once, and running ones get no further attempt. "
+        "Cancelling a schedule ends it, but cancelling one of its runs does not.",
         [
-            Input("running", "Also stop runs that are running", kind="checkbox"),
-            Input("members", "Also cancel the jobs that it needs, and theirs", kind="checkbox"),
+            Input("running", "Also stop running attempts", kind="checkbox"),
+            Input("members", "Also cancel the jobs that it needs, at all depths", kind="checkbox"),
             REASON,
         ],
     ),
@@ -90,7 +91,7 @@ ACTIONS: dict[str, Action] = {
     "update": Action(
         "update",
         "Edit",
-        "Fields that you leave as they are stay the same. The new schedule starts with its next tick.",
+        "Only the fields that you edit are changed. The new schedule starts with its next tick.",
         [
             Input("cron", "Cron expression"),
             Input("every", "Interval", hint="such as 30s, 5m or 26h"),
@@ -104,7 +105,7 @@ ACTIONS: dict[str, Action] = {
         ],
         ["version"],
     ),
-    "redrive": Action("redrive", "Redrive", "These dead runs run again, with all their attempts.", [RATE], _DEAD),
+    "redrive": Action("redrive", "Redrive", "These dead runs run again, with a fresh set of attempts.", [RATE], _DEAD),
     "redrive-from": Action(
         "redrive",
         "Redrive from here",
@@ -115,7 +116,7 @@ ACTIONS: dict[str, Action] = {
     "signal": Action(
         "signal",
         "Send signal",
-        "A wait for this signal ends, and returns the value. If the run does not wait for it yet, the store keeps it.",
+        "If the run is waiting for this signal, it continues with the value. Otherwise Rota stores the signal.",
         [Input("name", "Signal"), Input("value", "Value", hint='JSON, such as true, 7 or "text"; empty for null')],
         arguments=["name", "value"],
     ),
@@ -123,14 +124,14 @@ ACTIONS: dict[str, Action] = {
     "redrive-members": Action(
         "redrive",
         "Redrive dead members",
-        "All dead members of this batch run again, with all their attempts.",
+        "All dead members of this batch run again, with a fresh set of attempts.",
         [RATE],
         ["members-of"],
     ),
     "backfill": Action(
         "backfill",
         "Backfill",
-        "The missed ticks of this range run, each under its original time, with the schedule's present arguments.",
+        "The missed ticks of this range run, each with its original time and the schedule's current arguments.",
         [RATE],
         ["from", "to"],
     ),
@@ -138,7 +139,7 @@ ACTIONS: dict[str, Action] = {
         "limits pause",
         "Pause",
         "No run with this limit starts. Runs that have started continue.",
-        [Input("for", "Length", "10m", "empty until you resume it"), REASON],
+        [Input("for", "Duration", "10m", "leave empty to pause until you resume it"), REASON],
     ),
     "resume-limit": Action("limits resume", "Resume", "The pause of the limit ends, and its breaker closes.", ()),
 }
@@ -180,7 +181,7 @@ def command(action: Action, form: Mapping[str, str]) -> list[str]:
         targets += filter(None, (form.get(name, "").strip() for name in action.arguments))
         words += ["--", *targets] if any(each.startswith("-") for each in targets) else targets
     elif not any(form.get(name) for name in action.scope if name != "limit"):
-        raise UsageError(f"{action.title} what? The request names no job, run or queue")
+        raise UsageError(f"{action.title}: the request names no job, run or queue")
     return words
 
 

@@ -226,7 +226,7 @@ class Works:
             if known.words == words and not known.failed:
                 return known
             if not known.done:
-                raise UsageError(f"this page has started `{known.shown}`, which is still running: wait for its end")
+                raise UsageError(f"this page has started `{known.shown}`, which is still running: wait until it ends")
             del self._works[token]
         work = self._works[token] = Work(words, user, form)
         for old in list(self._works)[:-KEPT]:

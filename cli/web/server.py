@@ -166,7 +166,7 @@ async def _question(request: Request, context: dict[str, Any], back: str, status
 def _known(request: Request, token: str) -> Work:
     work: Work | None = request.app.state.works.get(token)
     if work is None:
-        raise NotFound("the console does not remember this command any more: look at its effect")
+        raise NotFound("the console no longer has this command's output: check the job or queue for its effect")
     return work
 
 

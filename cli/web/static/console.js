@@ -13,7 +13,7 @@ function showPause() {
   button.setAttribute("aria-pressed", paused);
 }
 
-// A refresh would take away what the user types or marks.
+// A refresh would discard text that the user is typing or has selected.
 function busy() {
   const fields = [...main.querySelectorAll("input:not([type=checkbox], [type=hidden]), textarea, select")];
   const changed = (field) => field.matches("select") ? !field.selectedOptions[0]?.defaultSelected && field.selectedIndex > 0 : field.value !== field.defaultValue;
@@ -128,7 +128,7 @@ function point(event) {
   }
 }
 
-// A pointer that rests on a chart causes neither event, so it leaves the choice to the keys.
+// A pointer that rests on a chart fires neither event, so it does not override the arrow keys.
 main.addEventListener("pointermove", point);
 main.addEventListener("pointerdown", point);
 
@@ -156,7 +156,7 @@ document.addEventListener("keydown", (event) => {
   event.preventDefault();
 });
 
-// On a phone, the rows come first: filters that have no value wait behind their title.
+// On a phone, the rows come first: the filters are collapsed unless one has a value.
 const filters = document.getElementById("filters");
 if (filters && matchMedia("(max-width: 640px)").matches) {
   filters.open = [...filters.querySelectorAll("input:not([type=hidden]), select")].some((field) => field.value);
