@@ -65,7 +65,7 @@ class Cells:
         if literal := _LITERAL.fullmatch(bare):
             text = bare = literal[1]
         elif _ERROR.fullmatch(bare):
-            raise UsageError(f'is the error of a formula: correct it, or write ="{bare}" if you mean this text')
+            raise UsageError(f'is a spreadsheet formula error: correct it, or write ="{bare}" if you mean this text')
         branches = list(_branches(schema))
         if not any(map(_takes_text, branches)):
             return self._typed(bare, branches, tz)
@@ -135,7 +135,7 @@ class Cells:
         return int(Decimal(number)) if number.lstrip("+-").isdigit() else float(number)
 
     def _number(self, text: str, *, whole: bool = False) -> str | None:
-        """Returns a number as Python writes it. None if the text is no number."""
+        """Returns a number as Python writes it. None if the text is not a number."""
         readings = {}
         for mark in self._mark or MARKS.values():
             if found := _NUMBERS[mark].fullmatch(text.replace("\N{MINUS SIGN}", "-")):
@@ -152,7 +152,7 @@ class Cells:
             (mark,) = readings
             self._first = self._first or (mark, text)
             if self._first[0] != mark:
-                raise UsageError(f"has another decimal mark than {self._first[1]!r}: give --decimal point or comma")
+                raise UsageError(f"has a different decimal mark than {self._first[1]!r}: give --decimal point or comma")
         return next(iter(readings.values()), None)
 
     def moment(self, text: str) -> str:
@@ -163,10 +163,10 @@ class Cells:
         year, mark, month, day, clock = found.groups()
         if len(year) < 4:
             if len(day) < 4:
-                raise UsageError("has no year of four digits: format the column as YYYY-MM-DD")
+                raise UsageError("has no four-digit year: format the column as YYYY-MM-DD")
             first, second, year = int(year), int(month), day
             if self._order is None and mark != "." and first != second and max(first, second) <= 12:
-                raise UsageError("can be two dates: give --dates dmy if the day comes first, or --dates mdy")
+                raise UsageError("is an ambiguous date: give --dates dmy if the day comes first, or --dates mdy")
             month_first = self._order == "mdy" if self._order else second > 12 and mark != "."
             month, day = (first, second) if month_first else (second, first)
         if clock and (int(year), int(month)) == (1899, 12) and int(day) >= 30:

@@ -34,7 +34,7 @@ _ENTRY = re.compile(r"\s*(?:-\s*)?(@\S+|\S+(?:\s+\S+){4})(?:\s+(.*))?$")
 _OPTIONS = re.compile(r"(?:-[nq]+(?:\s+|$))*")
 _UNUSED = {"MAILTO": "the result of each run has its output", "MAILFROM": "Rota sends no mail"}
 _ONLY_PASSED = {
-    "TZ": "as in cron, it does not move the times. For that, write CRON_TZ or give --tz",
+    "TZ": "as in cron, it does not change the schedule's time zone. For that, write CRON_TZ or give --tz",
     "LOGNAME": "cron would ignore it",
     "MLS_LEVEL": "they run in the worker's SELinux context",
 }
@@ -132,7 +132,7 @@ class _Reader:
             if name in _ONLY_PASSED:
                 return f"{name} only sets the environment of the commands: {_ONLY_PASSED[name]}"
             if name.upper() in {"CRON_TZ", "RANDOM_DELAY"}:
-                raise UsageError(f"cron knows this variable only in capitals: write {name.upper()}")
+                raise UsageError(f"cron recognises this variable only in upper case: write {name.upper()}")
         return None
 
     def entry(self, number: int, line: str) -> Entry:
@@ -234,12 +234,12 @@ def _check_fields(fields: list[str], rest: str, *, system: bool) -> None:
 
 
 def _doubt_user(user: str) -> Iterator[str]:
-    """Checks the word that `--system` takes for the user."""
+    """Checks the word that `--system` reads as the user."""
     remedy = "add the user, or leave out --system if the file has no user column"
     if not _USER.fullmatch(user) or user in _OF_SHELL:
         raise UsageError(f"--system expects a user before the command, but {user!r} is not a user's name: {remedy}")
     if not _is_user(user):
-        yield f"--system takes {user!r} for the user, but this host has no such user: if it is the command, {remedy}"
+        yield f"--system reads {user!r} as the user, but this host has no such user: if it is the command, {remedy}"
 
 
 def _doubt_command(command: str, *, has_input: bool, system: bool) -> Iterator[str]:
@@ -258,7 +258,7 @@ def _doubt_command(command: str, *, has_input: bool, system: bool) -> Iterator[s
     if command.endswith("\\") and not command.endswith("\\\\"):
         yield "the command ends with a backslash, but a crontab cannot continue a line: join the lines"
     if found := re.search("[\u2018\u2019\u201c\u201d\xa0]|(?<= )[\u2013\u2014](?=\\w)", command):
-        yield f"the command has {found[0]!r}, which the shell does not take for a quote, a dash or a space: type it again"
+        yield f"the command has {found[0]!r}, which the shell does not treat as a quote, a dash or a space: type it again"
 
 
 def _doubt_host() -> Iterator[str]:

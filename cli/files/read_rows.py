@@ -113,7 +113,7 @@ class Rows:
         columns = self._columns(header)
         if any(_RULE.fullmatch(line.strip()) for line in head[start + 1 : start + 2]):
             raise UsageError(
-                f"{self.name} is a drawn table, with a line below its header: save it as CSV, as `psql --csv` does"
+                f"{self.name} is a text table, with dashes below its header: save it as CSV, as `psql --csv` does"
             )
         csv.field_size_limit(HIGHEST_LIMIT)
         written: list[str] = []

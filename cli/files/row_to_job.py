@@ -63,7 +63,7 @@ class RowJobs:
 
     Args:
         known: All announced handlers.
-        shared: The options of the command, which count for rows that do not have their own.
+        shared: The options of the command, which apply to rows that do not have their own.
         cells: The reader of the file's cells.
         how: the advice for naming one handler for all rows, for error messages.
     """
@@ -178,7 +178,7 @@ class RowJobs:
             elif wanted is False:
                 takes = ", ".join(schema.get("properties", ())) or "none"
                 raise ColumnError(
-                    f"the column {column!r} is no option, and no argument of the handler (it takes {takes}): "
+                    f"the column {column!r} is neither an option nor an argument of the handler (it takes {takes}): "
                     f"name the columns in a header, or skip this one with --ignore {shlex.quote(column)}"
                 )
             elif isinstance(value, Cell):
@@ -218,13 +218,13 @@ def _meaning(column: str, schema: Mapping[str, Any]) -> tuple[bool, str]:
         return False, name if name in parameters else alike[0]
     if folded(rest if prefix.lower() == "job" else column) in _OF_ONE_JOB:
         raise ColumnError(
-            f"the column {column!r} is for a job that waits for others, which a row cannot be: submit such a job with "
+            f"the column {column!r} is not supported, because a row cannot wait for other jobs: submit such a job with "
             f"--needs or --needs-file. If the column is an argument, call it args.{rest or column}"
         )
     option = OPTIONS.get(folded(column))
     if option not in {None, "handler", "args"} and schema.get("additionalProperties", True) is not False:
         raise ColumnError(
-            f"the column {column!r} can be an option or an argument, because the handler takes any: "
+            f"the column {column!r} can be an option or an argument, because the handler accepts any argument name: "
             f"call it job.{option} or args.{column}"
         )
     return option is not None, option or name

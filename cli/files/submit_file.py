@@ -79,7 +79,7 @@ def submit_file(
         source.check(lambda row: spool.add(row.number, *source.jobs.job(row.values)))
         if spool.twin:
             twins = f"{spool.twins:,} of the rows repeat an earlier row"
-            output.complain(f"{source.name}: {twins}, and each is a job: {spool.twin}")
+            output.complain(f"{source.name}: {twins}, and each becomes a separate job: {spool.twin}")
         _check_keys(client, spool, source)
         counts = _store(client, spool, dry_run=dry_run)
     _report(counts, dry_run=dry_run)
@@ -174,7 +174,7 @@ class _Spool:
             what = f"key {job.key!r}" if job.key else f"name {job.name!r}"
             first, request, _ = self._note(_digest(what), number, job.request[:16])
             if request != job.request[:16]:
-                raise UsageError(f"row {first} has the same {what}, but another job: change one of them")
+                raise UsageError(f"row {first} has the same {what}, but describes a different job: change one of them")
         else:
             digest = _digest(self._name, content)
             first, _, times = self._note(digest, number, "")
@@ -286,7 +286,7 @@ def _report(counts: Counts, *, dry_run: bool) -> None:
     output.report(asdict(counts) | {"dry_run": dry_run}, ", ".join(words))
     if counts.stored < counts.rows:
         output.complain(
-            f"Rota skips a row that it has stored within {_DAYS} days. To run such rows again, name a new batch with "
+            f"Rota skips rows that it stored in the last {_DAYS} days. To run such rows again, name a new batch with "
             "--key NAME. Rows with a key of their own need new keys"
         )
     if counts.cancelled or counts.conflicts:

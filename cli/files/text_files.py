@@ -71,7 +71,7 @@ def lines(file: str, encoding: str | None = None, *, ends: bool = False, strict:
             such a line, as a comment, and has to check the others with `undecoded`.
 
     Raises:
-        UsageError: The file cannot be read, is no text, or has a line that is too long or cannot be decoded.
+        UsageError: The file cannot be read, is not text, or has a line that is too long or cannot be decoded.
     """
     most = HIGHEST_LIMIT + 6 * args_limit()  # room for an ignored column, and for arguments with each character escaped
     try:
@@ -95,7 +95,7 @@ def undecoded(line: str, encoding: str | None = None) -> str | None:
     if found is None:
         return None
     if found[0] == "\0":
-        return "it has a zero byte, so the file is damaged or no text. For UTF-16, give --encoding utf-16-le"
+        return "it has a zero byte, so the file is damaged or is not text. For UTF-16, give --encoding utf-16-le"
     near = line[max(0, found.start() - 12) : found.end() + 12].strip()
     western = _UNDECODED.sub(lambda byte: bytes([ord(byte[0]) & 0xFF]).decode("cp1252", "replace"), near)
     return (
