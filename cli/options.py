@@ -71,7 +71,7 @@ def moment(value: str | None, what: str) -> datetime | None:
     check_filled(value, what)
     written = value.strip()
     if is_bare(written) and (meant := time_in_number(written) or _year(written)):
-        raise UsageError(f"{what} is {value!r}, which can be a time or an age: write '{meant}', or '{written}s'")
+        raise UsageError(f"{what} is {value!r}, which could mean a time or an age: write '{meant}', or '{written}s'")
     if _AS_LISTED.fullmatch(written):
         return instant(f"{written}Z", what)
     if _DATE.match(written):
@@ -177,22 +177,22 @@ DEFINITION = {
     "cron": text("Run on this cron expression.", "EXPR"),
     "tz": text("IANA time zone of --cron (default: UTC) or of --at.", "ZONE"),
     "every": text("Run at this interval: 30s, 5m, 26h.", "D"),
-    "misfire": text(f"Missed ticks that run after an outage: {misfires()}.", "POLICY"),
-    "overlap": text("Action if another run of the job is alive: allow, skip, wait or cancel_other.", "POLICY"),
+    "misfire": text(f"Which missed ticks run after an outage: {misfires()}.", "POLICY"),
+    "overlap": text("Action if an earlier run of the job has not ended: allow, skip, wait or cancel_other.", "POLICY"),
     "max_runs": text("End the schedule after N runs.", "N"),
     "jitter": text("Delay each tick by up to this time, to spread the load.", "D"),
     "catchup_window": text("Skip missed ticks that are older than this.", "D"),
-    "catchup_limit": text("The most missed ticks to run, up to 1000.", "N"),
+    "catchup_limit": text("Run at most this many missed ticks, up to 1000.", "N"),
     "grace": text("Delay after which a tick counts as missed.", "D"),
     "dst_gap": text("Action if a clock change skips the local time: run_after, shift or skip.", "POLICY"),
     "dst_overlap": text("Action if the local time occurs twice: first, last, both or skip.", "POLICY"),
     "start": text("Do not run before this time (RFC 3339).", "T"),
     "end": text("Do not run after this time (RFC 3339).", "T"),
     "exclude": repeated("Do not run on this date. Repeatable.", "DATE"),
-    "attempts": text("The most attempts. Default: the handler's.", "N"),
-    "retry_for": text("Time after the due time within which attempts may start.", "D"),
+    "attempts": text("Maximum number of attempts. Default: the handler's.", "N"),
+    "retry_for": text("Stop retrying this long after the due time. The run is then dead.", "D"),
     "timeout": text("Time limit of each attempt. Default: the handler's.", "D"),
-    "expires": text("Time after the due time within which each attempt has to start.", "D"),
+    "expires": text("Start no attempt later than this after the due time. The run expires instead.", "D"),
     "expect": text("Report the schedule as overdue after this time without a successful run.", "D"),
 }
 """The options that define when a job runs and how its runs are handled, by parameter name."""
@@ -230,7 +230,7 @@ def defined(definition: dict[str, Any]) -> tuple[When, dict[str, Any]]:
 def when_of(values: dict[str, Any]) -> When:
 
     if values and not values.keys() & set(KINDS):
-        raise UsageError(f"--{next(iter(values)).replace('_', '-')} belongs to schedules: give --cron or --every")
+        raise UsageError(f"--{next(iter(values)).replace('_', '-')} applies only to schedules: give --cron or --every")
     return when_from_json(values)
 
 
@@ -244,8 +244,8 @@ def advise_queue(queue: str | None, known: dict[str, HandlerRow]) -> None:
 
 
 NEW_ARG = repeated(
-    "A new value for one argument. It is JSON, unless the old one is text. After `:=` it is always JSON, as in `note:=null`. "
-    "Can be repeated.",
+    "A new value for one argument, read as JSON unless the old value is a string. "
+    "NAME:=VALUE always reads JSON, as in `note:=null`. Repeatable.",
     "NAME=VALUE",
 )
 
@@ -259,7 +259,7 @@ def new_values(pairs: dict[str, str], stored: dict[str, Any]) -> dict[str, Any]:
         except ValueError:
             if name.endswith(":"):
                 raise UsageError(
-                    f"{name}={typed} has no JSON after `:=`: for a text, write {name[:-1]}={typed}"
+                    f"{name}={typed} has no JSON after `:=`: for a string, write {name[:-1]}={typed}"
                 ) from None
             values[name] = typed
     return values

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 ACTIONS = ("submit", "change", "redrive")
 group = add_group("access", "Manage the rights of AMQP users. Changes take effect at once.")
 LIMITS = {
-    "handler": text("Only jobs of this handler. rota_command always has to be named.", "HANDLER"),
+    "handler": text("Only jobs of this handler. A right covers rota_command only if you name it.", "HANDLER"),
     "queue": text("Only jobs of this queue.", "QUEUE"),
     "tenant": Annotated[text("Only jobs of this tenant. '' stands for jobs without a tenant.", "TENANT"), MAY_BE_EMPTY],
 }
@@ -70,7 +70,8 @@ def revoke(
 ) -> None:
     """Revoke rights of an AMQP user.
 
-    Without options, this removes all rights for the given actions. With options, it removes only rights that have these limits.
+    Without options, this removes all rights for the given actions. With options, it removes only the rights
+    that are restricted to that handler, queue or tenant.
     """
     rights = _rights(user, actions, **limits)
     gone = client.run(client.store.access(revoke=rights))

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 MARKS = {"added": "+", "changed": "~", "removed": "-", "left": " ", "ended": "-"}
 NOTES = {
     "left": " is no longer in the code: --prune cancels it",
-    "ended": ": ended, because its `end` has passed or it has made its `max_runs` runs",
+    "ended": ": ended, because its `end` has passed or it has reached its `max_runs`",
 }
 
 
@@ -31,7 +31,7 @@ NOTES = {
         **STORE,
         **DRY_RUN,
         "prune": flag("--prune", "Also cancel schedules that are no longer in the code."),
-        "yes": flag("--yes", "Do not ask."),
+        "yes": flag("--yes", "Do not ask for confirmation."),
     },
 )
 def apply(store: str | None, app: str | None, *, dry_run: bool, prune: bool, yes: bool) -> None:

@@ -38,8 +38,8 @@ def backfill(
 ) -> None:
     """Run the ticks that a schedule has missed.
 
-    Both ends of the range count, and a date is that whole day in the schedule's zone. Each run keeps the time of its tick. The
-    same command continues after an interruption, and runs no tick twice.
+    The range includes both ends, and a date means that whole day in the schedule's time zone. Each run keeps the time
+    of its tick. After an interruption, run the same command again: it runs no tick twice.
     """
     verb, added, bar = "would be backfilled" if dry_run else "backfilled", 0, output.Progress("ticks")
 

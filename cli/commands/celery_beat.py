@@ -52,7 +52,7 @@ def celery_beat(
             elif "note" in row:
                 output.report(row, f"{each.source}: skipped: {row['note']}")
             else:
-                owed = f", and once now for {row['owed']}" if "owed" in row else ""
+                owed = f", plus an immediate run that was due at {row['owed']}" if "owed" in row else ""
                 text = f"{each.source}: {row['done']} as {each.name}: {_times(each.when)}{owed}, {row['handler']}"
                 output.report(row, text)
             rejected |= "error" in row
@@ -67,7 +67,7 @@ def _import(client: Client | None, found: Any, stored: Mapping[str, Any] | None)
     if found.error:
         return {"error": found.error}
     if found.note:
-        left = f"{where}: {found.note}, but Rota has a schedule of its name: to end that, too, {cancel}"
+        left = f"{where}: {found.note}, but Rota still has a schedule with this name: end it with {cancel}"
         return {"error": left} if stored and not found.declared else {"note": found.note}
     (call, timeout), when = found.tick, found.when
     # Keep the stored start of an interval. Beat moves the start with each run, so a second import would conflict with
@@ -85,7 +85,7 @@ def _import(client: Client | None, found: Any, stored: Mapping[str, Any] | None)
             client.submit(call, key=f"celery-beat:{found.name}:{row['owed']}", timeout=timeout)
         ref = client.submit(call, when, name=found.name, timeout=timeout)
     except Conflict:
-        return {"error": f"{where}: Rota has another schedule of its name: to replace that, {cancel} and import again"}
+        return {"error": f"{where}: a different schedule has this name: to replace it, run {cancel} and import again"}
     except (Refused, UsageError) as error:
         return {"error": f"{where}: {error}"}
     return row | {"done": "there already" if ref.duplicate else "imported", "job_id": ref.id}

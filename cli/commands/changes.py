@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON}
 PAUSE = {
     **IDS,
-    "members": flag("--members", "Also the jobs that the named jobs need, and theirs."),
+    "members": flag("--members", "Include the jobs that the named jobs need, at all depths."),
     "queue": text("A whole queue, including jobs that are submitted later.", "QUEUE"),
     "handler": text("All current jobs of a handler.", "HANDLER"),
     "tenant": text("All current jobs of a tenant. With --handler, those that have both.", "TENANT"),
@@ -60,15 +60,15 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
     options={
         "ids": several("ID", "Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
         **REASON,
-        "running": flag("--running", "Also stop runs that are running."),
-        "members": flag("--members", "Also cancel the jobs that the named jobs need, and theirs."),
+        "running": flag("--running", "Also stop running attempts."),
+        "members": flag("--members", "Also cancel the jobs that the named jobs need, at all depths."),
         **OF_LIVE_RUNS,
         "state": text(
             "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying, sleeping or held.",
             "STATE",
         ),
         "everything": flag("--all", "Select all jobs and live runs, instead of ids or filters."),
-        "limit": count("The most jobs and runs to cancel. Default: all that match."),
+        "limit": count("Cancel at most this many jobs and runs. Default: all that match."),
         **DRY_RUN,
     },
 )
@@ -259,7 +259,7 @@ def trigger(ids: list[str] | None, client: Client, reason: str | None) -> None:
 def retry(runs: list[str] | None, client: Client) -> None:
     """Start retrying or snoozed runs now.
 
-    They spend no extra attempt. They still wait for their limits, and for their queue if that is paused.
+    This does not use up an extra attempt. They still wait for their limits, and for their queue if that is paused.
     """
     if not runs:
         raise UsageError("give runs or their jobs: `rota runs --state retrying` lists them")

@@ -33,7 +33,7 @@ IMPORT = add_group("import", "Import schedules from other programs.")
     "crontab -l | rota import crontab - --tz Europe/Paris --dry-run",
     "rota import crontab /etc/cron.d/backup --system",
     options={
-        "handler": text("Write APP.rota_command if several apps have this handler.", "HANDLER"),
+        "handler": text("The handler, as APP.rota_command. Needed only if several apps have it.", "HANDLER"),
         "queue": text("The queue. Default: the handler's.", "QUEUE"),
         "tz": text("IANA time zone of lines without CRON_TZ. Default: UTC.", "ZONE"),
         **ENCODING,
@@ -57,7 +57,7 @@ def crontab(
 ) -> None:
     """Create a schedule for each line of a crontab.
 
-    The commands run in workers whose app has the handler `rota_command`. Like under cron, they are not retried.
+    The commands run in workers whose app has the handler `rota_command`. As in cron, they are not retried.
 
     Rota rejects lines that it cannot import, prints the reasons, and exits with code 1. You can import the same file again: only
     new lines are added. Cancel the schedules of lines that you have changed or removed.

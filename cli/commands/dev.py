@@ -68,7 +68,7 @@ AGAIN = "ROTA_DEV_AGAIN"
         "store": text("The store. Default: ROTA_STORE, the SQLite file of App(store=...), or one in .rota.", "URL"),
         "broker": text("The broker. Default: ROTA_BROKER, or one inside this process.", "URL"),
         "namespace": BROKER["namespace"],
-        "concurrency": text("The most runs at a time. Default: 16.", "N"),
+        "concurrency": text("Maximum number of concurrent runs. Default: 16.", "N"),
         "log_level": text("debug, info, warning or error. Default: warning.", "LEVEL"),
     },
 )
@@ -99,7 +99,7 @@ def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
         blamed = _blamed(cause)
         before = {**_sources(blamed), **before}  # before the message, so that a quick edit is not missed
         traceback.print_exception(cause, chain=False)
-        output.complain("waiting for a change")
+        output.complain("waiting for a change to the code")
         changed: str | None = asyncio.run(_changed(before, blamed))
     else:
         settings = replace(found, store=found.store or _store_of(loaded), broker=found.broker or "local:")
@@ -224,7 +224,7 @@ async def _run(
     for error in [end for end in ends if isinstance(end, BaseException)]:
         raise error
     if view.done() and not view.cancelled():
-        view.result()  # raises what has ended it
+        view.result()  # raises the error that ended the live view
     return changes.result() if changes.done() and not changes.cancelled() else None
 
 
@@ -296,7 +296,7 @@ Submit a job from another terminal in this folder:
 
     rota submit {example}
 
-From other places, set ROTA_STORE={store.masked_url}
+From other folders, set ROTA_STORE={store.masked_url}
 In Python, use Client.open("{store.masked_url}")
 
 {console[0].upper()}{console[1:]}
@@ -304,7 +304,7 @@ In Python, use Client.open("{store.masked_url}")
 
 
 async def _show(client: AsyncClient) -> None:
-    """Prints runs as they end, fail or fall asleep."""
+    """Prints runs as they end, fail or start to sleep."""
     start = since = (await client.status()).now
     seen: set[tuple[str, ...]] = set()
     while True:

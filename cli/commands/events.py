@@ -57,7 +57,7 @@ def events(
     Schedulers publish events for other services to the exchange `rota.events`. Events that are off cost nothing.
     """
     if on + off + follow > 1 or ((queue or handler) and not follow):
-        raise UsageError("give only one of --on, --off and --follow, and --queue and --handler only with --follow")
+        raise UsageError("give only one of --on, --off and --follow; --queue and --handler need --follow")
     try:
         need_amqp(common.settings(**links).broker, "events")
     except UsageError as error:
@@ -67,7 +67,7 @@ def events(
     with common.client(store) as client:
         view = client.run(client.store.events())
         if not view.types:
-            raise Refused("this store has no events: use PostgreSQL, MariaDB or SQLite")
+            raise Refused("this store does not support events: use PostgreSQL, MariaDB or SQLite")
         if unknown := [name for name in types or [] if name not in view.types]:
             raise UsageError(f"event {unknown[0]!r}: use one of {', '.join(view.types)}")
         states = {name: state for name, state in view.types.items() if name in (types or view.types)}

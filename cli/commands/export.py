@@ -54,10 +54,10 @@ def export(client: Client, day: str | None, out: str | None, *, days: bool, forc
         raise UsageError("give --day, or --list to see the available days")
     which = given_keywords(which)
     if which and days:
-        raise UsageError(f"--list together with --{min(which)}: filters select the runs of a --day")
+        raise UsageError(f"--list together with --{min(which)}: filters work only with --day")
     if which and out is None:
         raise UsageError(
-            f"--{min(which)} exports a part of the day, and the default file stands for all of it: give --out"
+            f"--{min(which)} exports only part of the day, but the default file name is for a whole day: give --out"
         )
     if day is None:
         output.listing([dict(row) for row in client.history_days()], COLUMNS["day"], "no runs")

@@ -51,15 +51,15 @@ def list_(client: Client) -> None:
     "rota limits set queue:reports --running 2",
     "rota limits set stripe --key acme --weight 3",
     options={
-        "running": count("The most runs at a time."),
-        "rate": text("The most starts, such as 10/s, 100/m or 5/h.", "RATE"),
+        "running": count("Maximum number of concurrent runs."),
+        "rate": text("Maximum rate of starts, such as 10/s, 100/m or 5/h.", "RATE"),
         **KEY,
-        "weight": count("The number of runs that the key starts in each of its turns. Default: 1."),
+        "weight": count("The key's share: the runs that it starts per round-robin turn. Default: 1."),
     },
     group=group,
 )
 def set_(name: Name, client: Client, **rules: Any) -> None:
-    """Set a limit, also for runs that are waiting already.
+    """Set a limit, which also applies to waiting runs.
 
     This overrides the numbers in the code. Runs that have started continue.
     """
@@ -114,8 +114,8 @@ def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
 def _state(row: Row) -> str:
     if row["paused_until"] is None:
         if keys := row.get("paused_keys"):
-            return f"pauses {count_text(len(keys), 'key')}"
-        return "tries whether the service is back" if row["trying"] else "holds runs" if row["held"] else "open"
+            return f"{count_text(len(keys), 'key')} paused"
+        return "testing whether the service is back" if row["trying"] else "holds runs" if row["held"] else "open"
     until = "until it is resumed" if row["paused_until"] > "9999" else f"until {output.when(row['paused_until'])}"
     who = f" by {row['paused_by']}" if row["paused_by"] else ""
     return f"paused {until}{who}" + (f": {row['paused_reason']}" if row["paused_reason"] else "")

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rota.sched.store.views import RowKind
 
 SHOWN = 50
-LIMIT = {"limit": count(f"The most entries to list. Default: {SHOWN}.")}
+LIMIT = {"limit": count(f"List at most this many entries. Default: {SHOWN}.")}
 
 
 @command(
@@ -67,7 +67,7 @@ def runs(client: Client, limit: int | None, *, history: bool, **which: Any) -> N
     "rota dead --handler send_invoice",
     "rota dead --error timeout --since 2h --json",
     "rota dead --causes",
-    options={**OF_RUNS, **LIMIT, "causes": flag("--causes", "Group the latest deaths by their cause.")},
+    options={**OF_RUNS, **LIMIT, "causes": flag("--causes", "Group the latest dead runs by cause.")},
 )
 def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> None:
     """List dead runs, which have failed for good.

@@ -35,7 +35,7 @@ CHOSEN = {
     "rota parked list --reason 'no handler' --body",
     options={
         "reason": CHOSEN["reason"],
-        "limit": count("The most messages to list. Default: 100."),
+        "limit": count("List at most this many messages. Default: 100."),
         "body": flag("--body", "Also print the bodies, which may contain personal data."),
         **BROKER,
         **STORE,

@@ -47,10 +47,10 @@ def preview(
     batch: str | None,
     encoding: str | None,
     expr: Annotated[str | None, typer.Argument(metavar="EXPR", help="The cron expression.")] = None,
-    count: Annotated[int, typer.Option(metavar="N", min=1, max=1000, help="The number of fires to print.")] = 5,
+    count: Annotated[int, typer.Option(metavar="N", min=1, max=1000, help="The number of fire times to print.")] = 5,
     **how: Any,
 ) -> None:
-    """Print the next fires of a cron expression.
+    """Print the next times at which a cron expression fires.
 
     The times are local and in UTC, with a note if a clock change affects them. This command needs no store.
 
@@ -62,7 +62,7 @@ def preview(
     if batch is not None:
         answer_batch(batch, count, encoding, **options)
     elif encoding is not None:
-        raise UsageError("--encoding belongs to --batch: leave it out")
+        raise UsageError("--encoding works only with --batch: leave it out")
     else:
         show_schedule(count, cron=expr, **options)
 

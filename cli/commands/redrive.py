@@ -43,7 +43,7 @@ WHICH = {
     "members_of": text("Select the dead members of this job at all depths, instead of runs or filters.", "ID"),
     **OF_RUNS,
     "everything": flag("--all", "Select all dead runs, instead of runs or filters."),
-    "limit": count("The most runs to process. Default: all that match."),
+    "limit": count("Process at most this many runs. Default: all that match."),
     "max_redrives": count("Skip runs with this many redrives or more.", least=0),
     **DRY_RUN,
 }
@@ -59,7 +59,7 @@ WHICH = {
     options={
         **WHICH,
         **RATE,
-        "args": text("All new arguments for the runs, as a JSON object.", "JSON", callback=json_object),
+        "args": text("Replace all arguments of the runs with this JSON object.", "JSON", callback=json_object),
         "set_arg": NEW_ARG,
         "from_step": text("Repeat this step and all later ones. Default: continue after the last step.", "NAME"),
     },
@@ -69,7 +69,7 @@ def redrive(
 ) -> None:
     """Run dead runs again.
 
-    Name the runs, or select them with filters. The runs get all their attempts again, and keep their recorded errors.
+    Name the runs, or select them with filters. The runs get a fresh set of attempts, and keep their recorded errors.
     """
     pairs = split_pairs(which.pop("set_arg") or (), "--set-arg")
     from_step, which = which.pop("from_step"), keywords(which)

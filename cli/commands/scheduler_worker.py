@@ -51,7 +51,7 @@ def config(**links: Any) -> None:
 @command(
     "rota migrate",
     "rota migrate --sql > schema.sql",
-    options={**STORE, "sql": flag("--sql", "Only print the schema for an empty database, not the changes to yours.")},
+    options={**STORE, "sql": flag("--sql", "Change nothing, and print the SQL that sets up an empty database.")},
 )
 def migrate(store: str | None, *, sql: bool) -> None:
     """Create or update the store's schema.
@@ -74,10 +74,10 @@ def migrate(store: str | None, *, sql: bool) -> None:
     "rota scheduler --drain-timeout 10s",
     options={
         **MEMBER,
-        "batch": text("The most jobs to claim at once. Default: 500.", "N"),
-        "confirm_window": text("The most messages to publish ahead of the broker's confirms. Default: 2000.", "N"),
+        "batch": text("Claim at most this many jobs at once. Default: 500.", "N"),
+        "confirm_window": text("Maximum number of messages awaiting the broker's confirm. Default: 2000.", "N"),
         "reconcile_after": text(
-            "Time after which a run that has not started may have lost its message. Default: 120s.", "D"
+            "Check for a lost message if a run has not started after this time. Default: 120s.", "D"
         ),
         "history_keep": text("Time to keep ended runs after the end of their day (UTC). Default: 14d.", "D"),
         "history_days": text("Deprecated: use --history-keep.", "N"),
@@ -105,12 +105,12 @@ def scheduler(**options: Any) -> None:
         "app": several("MODULE:app...", "The apps to run. Default: ROTA_APP."),
         **QUEUES,
         **MEMBER,
-        "concurrency": text("The most runs at a time in each process. Default: 16.", "N"),
+        "concurrency": text("Maximum number of concurrent runs in each process. Default: 16.", "N"),
         "processes": text("The number of processes. Default: 1.", "N"),
         "max_runs": text("Replace a process after this many runs. Default: never.", "N"),
         "max_memory": text("Replace a process that uses more memory, such as 500MB. Default: never.", "SIZE"),
         "prefetch": text(
-            "The messages to hold for each queue. By default, this follows the rate at which runs start.", "N"
+            "Number of messages to prefetch per queue. By default, it adapts to the rate at which runs start.", "N"
         ),
     },
 )

@@ -59,7 +59,7 @@ def explain(client: Client, job: Target) -> None:
     "rota members report-7 --state dead --json",
     options={
         "state": text("Only members in this state, such as running, succeeded or dead.", "STATE"),
-        "deep": flag("--deep", "Also their members, at all depths, as `rota show` counts them."),
+        "deep": flag("--deep", "Include nested members at all depths, as `rota show` counts them."),
     },
 )
 def members(
@@ -71,7 +71,7 @@ def members(
 ) -> None:
     """List the jobs that a job needs.
 
-    Each member has a line with its id, its state, and its result or the reason why it has none. `rota show` prints their numbers.
+    Each line shows a member's id, its state, and its result or the reason why it has none. `rota show` prints totals.
     """
     found = False
     for member in client.members(job, state=state, deep=deep):

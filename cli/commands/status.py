@@ -36,7 +36,7 @@ def status(client: Client) -> None:
     options={
         **OF_RUNS,
         **STORE,
-        "broker": text("A broker to name in the title. The command reads only the store.", "URL"),
+        "broker": text("A broker URL to show in the title. The command does not connect to it.", "URL"),
     },
 )
 def top(
@@ -47,8 +47,8 @@ def top(
 ) -> None:
     """Show the live status, schedules, runs, dead runs and queues.
 
-    The last line shows the keys, which also open, pause, cancel and redrive what you choose. Filters narrow the lists of schedules,
-    runs and dead runs. With --json, it prints the status as a JSON line at each update.
+    The last line lists the keys that open, pause, cancel or redrive the selected row. Filters narrow the lists of
+    schedules, runs and dead runs. With --json, it prints the status as a JSON line at each update.
     """
     need_unix("`rota top`", ", or use `rota status`")
     from rota.cli.top.terminal import follow, run_top  # noqa: PLC0415
@@ -67,7 +67,7 @@ def top(
 @command(
     "rota load",
     "rota load --queue mail --jitter 10m --json",
-    options={**OF_JOBS, "limit": count("The most schedules to read, the next due first. Default: all.")},
+    options={**OF_JOBS, "limit": count("Read at most this many schedules, soonest first. Default: all.")},
 )
 def load(
     client: Client,

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 FILE = {
     "file": text("Submit a job for each row of this CSV or JSON Lines file. - is stdin.", "FILE"),
     **ENCODING,
-    "separator": text("The character between the cells of --file. Default: the header's.", "CHAR"),
+    "separator": text("The character between the cells of --file. Default: detected from the header.", "CHAR"),
     "decimal": text("The decimal mark in --file, for numbers such as 1,234: point or comma.", "MARK"),
     "dates": text("The order of dates such as 01/02/2026 in --file: dmy or mdy.", "ORDER"),
     "ignore": repeated("Skip this column of --file: a name or number. Repeatable.", "COLUMN"),
@@ -59,7 +59,7 @@ FILE = {
 NEEDS = {
     "needs": repeated("Run after this stored job has succeeded: an id or key. Repeatable.", "ID"),
     "needs_file": text("Also submit a job for each row of this file, as --file does, and run after them.", "FILE"),
-    "needs_handler": text("The handler of the rows of --needs-file. Default: their column handler.", "HANDLER"),
+    "needs_handler": text("The handler of the rows of --needs-file. Default: the file's `handler` column.", "HANDLER"),
     "regardless": flag("--regardless", "Run once the needed jobs have ended or died, whatever the outcomes were."),
 }
 """The options for a job that waits for other jobs."""
@@ -143,7 +143,7 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
         with common.on_ctrl_c(f"The job may be stored: {_how_to_check(handler, key, **single)}"):
             ref = client.submit(call, when, key=key, **single, **options, **policy, **members)
         if wait is not None and not ref.cancelled:
-            with common.on_ctrl_c(f"Job {ref.id} is stored, and is not cancelled: `rota show {ref.id}` follows it"):
+            with common.on_ctrl_c(f"Job {ref.id} is stored, and is not cancelled: see `rota show {ref.id}`"):
                 _print_result(client, ref, wait)
             return
     output.report(_described(ref), ref.id)
@@ -169,10 +169,10 @@ def _check_options(reading: dict[str, Any], needs: dict[str, Any], single: dict[
     if reading["file"] is not None:
         refuse(single | needs, "is for a single job: leave it out with --file")
     elif needs["needs_file"] is not None:
-        refuse({"dry_run": reading["dry_run"]}, "belongs to --file: check the rows with --file instead of --needs-file")
+        refuse({"dry_run": reading["dry_run"]}, "works only with --file: to check the rows, pass the file as --file")
     else:
-        refuse(reading, "belongs to a file of jobs: give --file")
-        refuse({"needs_handler": needs["needs_handler"]}, "belongs to a file of members: give --needs-file")
+        refuse(reading, "applies only to a file of jobs: give --file")
+        refuse({"needs_handler": needs["needs_handler"]}, "applies only to a file of members: give --needs-file")
         if not needs["needs"]:
             refuse(needs, "is for jobs that wait for others: give --needs or --needs-file, or leave it out")
 
@@ -219,7 +219,7 @@ def _described(ref: JobRef) -> dict[str, Any]:
         "job": argument("ID", "The job's id, a unique prefix of the id, its name or its key."),
         **DEFINITION,
         "name": text("The job's name, instead of ID.", "NAME"),
-        "args": text("All new arguments, as a JSON object.", "JSON", callback=json_object),
+        "args": text("Replace all arguments with this JSON object.", "JSON", callback=json_object),
         "arg": NEW_ARG,
         "queue": text("A new queue, from the next run on.", "QUEUE"),
         "version": count("Reject the change unless the job has this version. `rota show` prints it."),
@@ -230,8 +230,8 @@ def _described(ref: JobRef) -> dict[str, Any]:
 def update(client: Client, job: str | None, name: str | None, queue: str | None, **definition: Any) -> None:
     """Change a stored job.
 
-    Everything that you do not name stays the same. The value `none` restores a default, as in `--jitter none`. No run is lost or
-    doubled: the new schedule starts with its next tick.
+    Everything that you do not name stays the same. The value `none` restores a default, as in `--jitter none`. No run
+    is lost or duplicated: the new schedule starts with its next tick.
     """
     target = job or name
     if target is None or (job and name):

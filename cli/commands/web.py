@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 def web(store: str | None, listen: str | None) -> None:
     """Serve the console for browsers.
 
-    It shows jobs, runs and workers, explains why a job has not run, and has buttons for what operators do. Only this host can
-    open it, unless you set a password: see the settings ROTA_WEB_*.
+    It shows jobs, runs and workers, explains why a job has not run, and lets operators pause, cancel and redrive. Only
+    this host can open it, unless you set a password: see the settings ROTA_WEB_*.
     """
     need_unix("`rota web`")
     settings = common.settings("store", store=store, web=listen)
@@ -48,7 +48,7 @@ async def _serve(settings: Settings) -> None:
 
 
 def load_server() -> Any:
-    """Returns the module that serves the console. Raises UsageError if a package is missing, or has a version that does not fit."""
+    """Returns the module that serves the console. Raises UsageError if a package is missing or incompatible."""
     try:
         from rota.cli.web import server  # noqa: PLC0415 - an extra
 

@@ -148,7 +148,7 @@ COLUMNS: dict[str, Columns] = {
         "RUNS": lambda day: f"~{day['rows']}",
         "SIZE": lambda day: size_text(day["bytes"]),
         "DELETED AT (UTC)": "goes_at",
-        "": lambda day: "not over" if day["open"] else "",
+        "": lambda day: "incomplete" if day["open"] else "",
     },
 }
 """The columns of each list that `Store.find` returns."""
@@ -166,8 +166,8 @@ _NOTES = {
     "retry_at": "next attempt at {retry_at}",
     "catchup": "claimed late",
     "missed": "ticks skipped before this run: {missed}",
-    "expires_at": "expires at {expires_at} unless it starts before",
-    "unknown_since": "waiting for a worker that has its handler since {unknown_since}",
+    "expires_at": "expires at {expires_at} unless it has started by then",
+    "unknown_since": "waiting since {unknown_since} for a worker that has its handler",
     "progress": "{progress[fraction]:.0%} at {progress[at]}: {progress[note]}",
     "checkpoint": "checkpoint {checkpoint}",
     "cancel_requested": "cancel requested: {cancel_reason}",
@@ -249,7 +249,7 @@ def _run(title: str, run: Row, state: str, more: Iterable[str], *, whole: bool, 
     if run.get("result") is not None:
         yield f"  result {brief(run['result'])}"
     if run.get("late_result"):
-        yield f"  result {run['late_result']}: the transaction has committed, but the handler's end has not followed"
+        yield f"  result {run['late_result']}: its transaction has committed, but the handler has not reported a result"
     if run["losses"]:
         yield f"  {count_text(run['losses'], 'worker was', 'workers were')} lost while running it"
     yield from more

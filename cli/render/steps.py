@@ -38,7 +38,7 @@ def step_text(step: Row, most: int = 200) -> str:
         return f"got signal {step['signal_name']!r} with the value {_value(step, 'result', most)}"
     until = f"until {when(step['until'])} UTC" if step["until"] else "without a timeout"
     if not step["signals"]:
-        return f"{'slept' if step['ended_at'] else 'was to sleep' if step['over'] else 'sleeps'} {until}"
+        return f"{'slept' if step['ended_at'] else 'was sleeping' if step['over'] else 'sleeps'} {until}"
     awaited = f"for signal {' or '.join(map(repr, step['signals']))}"
     if step["ended_at"]:
         return f"waited {awaited} {until}, and none came"

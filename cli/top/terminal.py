@@ -68,7 +68,7 @@ class Feed:
         head = [Text.assemble(self._top.tabs(), (f"   {title}", "dim"))]
         if self._error:
             away = output.duration(time.monotonic() - self._answered)
-            head.append(Text(f"store away for {away}, retrying: {self._error}", "bold red"))
+            head.append(Text(f"store unavailable for {away}, retrying: {self._error}", "bold red"))
         if self._top.view is None:
             return head if self._error else [*head, Text("reading the store")]
         body = self._top.lines(width, height - len(head))

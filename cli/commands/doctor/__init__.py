@@ -56,7 +56,7 @@ _SYMPTOMS = (
         **STORE,
         **BROKER,
         "fix_fence": flag(
-            "--fix-fence", "Continue dispatch numbers and fences above all numbers that were used before."
+            "--fix-fence", "After a restore, advance dispatch numbers and fences past all that were used before."
         ),
         "take_broker": flag("--take-broker", "Take over the vhost from a store that no longer exists."),
     },
@@ -81,7 +81,7 @@ def doctor(
         checks = examine(common.settings("store", **links), fix_fence=fix_fence, take_broker=take_broker)
     elif fix_fence or take_broker:
         raise UsageError(
-            "--fix-fence and --take-broker repair servers, which the check of an app does not use: leave out the app"
+            "--fix-fence and --take-broker repair the store and the broker, not a Celery app: leave out the app"
         )
     else:
         checks = call_adapter(app, "checkup", "examine")
@@ -207,7 +207,7 @@ def clocks(members: Sequence[Row], own: float) -> Check:
     text = f"this host's clock differs by {own:+.3f} s from the store's, which schedules follow"
     if wrong:
         text += f"; clocks of members differ: {_some(wrong)}"
-    remedy = "synchronize the clocks of these hosts, and of the store's, with NTP"
+    remedy = "synchronize the clocks of these hosts and the store's host with NTP"
     state: Literal["ok", "warning"] = "warning" if wrong or abs(own) > CLOCK_SECONDS else "ok"
     return Check("clock", state, text + _unknown(members, "clock_s"), remedy, {"this host": own, **offsets})
 
