@@ -170,11 +170,11 @@ class Pipeline:
             await self._filled.wait()
             batch = self._outbox[:BATCH]
             try:
-                with self.stats.stalls.watch("end", "unsettled", "it cannot store the ends of runs"):
+                with self.stats.stalls.watch("end", "unsettled", "it cannot store the outcomes of runs"):
                     await self._breakers.send(self.store, self.end_link)  # comes first, because the ends free slots
                     refused = await self._write(batch)
             except Unreachable as error:  # some of the ends may have been stored anyway
-                log.warning("the ends of %s runs are waiting for the store: %s", len(batch), error)
+                log.warning("the outcomes of %s runs are waiting for the store: %s", len(batch), error)
                 for attempt, _ in batch:
                     attempt.end_sent = True
                 await asyncio.sleep(backoff.pause())
@@ -368,7 +368,7 @@ class Pipeline:
                     refused |= await self._write([each])
                 return refused
             ((attempt, end),) = batch
-            log.error("run %s: the store rejects its end: %s", end.key, error)  # noqa: TRY400 - the message is enough
+            log.error("run %s: the store rejects its outcome: %s", end.key, error)  # noqa: TRY400 - the message is enough
             reason = f"the handler's result or error cannot be stored: {error}"
             mark = json.dumps({"attempt": attempt.run.attempt, "type": "StoreFault", "message": "", AFTER_COMMIT: True})
             plain = end._replace(reason=reason, result=None, error=mark if end.failed_after_commit else None)
@@ -458,7 +458,9 @@ class Pipeline:
         if attempt.completed:
             if end.failed_after_commit:
                 log.error(
-                    "run %s counts as succeeded, because this worker was declared dead, but %s", end.key, end.reason
+                    "run %s counts as succeeded, because this worker was declared dead and cannot store its error: %s",
+                    end.key,
+                    end.reason,
                 )
             self.stats.ended("succeeded")
             return
@@ -466,7 +468,7 @@ class Pipeline:
         later = end.kind in {"retry", "snooze", "release"}
         what: Refusal = "transaction" if attempt.superseded else "retry" if later else "finish"
         self.stats.superseded(what)
-        log.warning("run %s has continued without attempt %s, whose %s is rejected", end.key, attempt.run.attempt, what)
+        log.warning("run %s no longer belongs to attempt %s, whose %s is rejected", end.key, attempt.run.attempt, what)
 
     def _report_refused(self, begins: Begins) -> None:
         """Reports runs that have expired or died, and runs whose handler this worker does not have."""
@@ -522,7 +524,7 @@ class Pipeline:
             news = {attempt: attempt.progress for attempt in self.running.values() if attempt.progress is not None}
             progress = [attempt.end("progress", result=text) for attempt, text in news.items()]
             comparison = self.store.compare(self.member, set(self.running), set(self._doubtful), progress)
-            cancelled = await tolerant(log, "cannot compare the runs with the store", self.end_link.run(comparison))
+            cancelled = await tolerant(log, "cannot sync the runs with the store", self.end_link.run(comparison))
         if cancelled is None:
             return
         for run in cancelled & self.running.keys():

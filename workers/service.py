@@ -127,7 +127,7 @@ def refuse_green_threads() -> None:
     gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
     if (gevent and gevent.is_module_patched("threading")) or (eventlet and eventlet.is_monkey_patched("thread")):
         raise UsageError(
-            f"the app has applied the patches of {'gevent' if gevent else 'eventlet'}, but a worker needs real threads: "
+            f"the app has applied the monkey patches of {'gevent' if gevent else 'eventlet'}, but a worker needs real threads: "
             "patch only in the module that your web server starts, which the worker's modules must not import"
         )
 
@@ -196,7 +196,7 @@ class Worker:
         )
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
-        """By member id, the runs of earlier memberships that ended because the store was unreachable. `_undo_losses` reports them."""
+        """For `_undo_losses`: the runs of each earlier member id that expired while the store was unreachable."""
         self._limited = "limit" in options
         self._clashes: set[str] = set()
         """The clashes of handler names that this worker has logged."""
@@ -308,7 +308,7 @@ class Worker:
             self._stats.superseded("begin")
             log.warning("%s; joining under a new id", error)
         except RotaError as error:
-            log.warning("the membership ends: %s", error)
+            log.warning("this worker gives up its member id: %s", error)
 
     async def _membership(self, stop: asyncio.Event) -> None:
         """Runs one membership, until the process stops or a scheduler declares the member dead."""
@@ -418,10 +418,10 @@ class Worker:
             except Unreachable:
                 return
             except RotaError as error:
-                log.warning("cannot take back the losses of worker %s: %s", member, error)
+                log.warning("cannot record that worker %s was only disconnected, and did not crash: %s", member, error)
             else:
                 log.warning(
-                    "worker %s could not reach the store, so its loss does not count for its %s runs", member, len(runs)
+                    "worker %s could not reach the store, so its %s runs are not blamed for a crash", member, len(runs)
                 )
             del self._cut_off[member]
 
@@ -447,7 +447,7 @@ class Worker:
         """
         pipeline.executor.give_up_overdue()
         if (stuck := max(len(pipeline.executor.stuck), run_threads.stuck(PATIENCE))) > self._settings.concurrency:
-            log.critical("%s handlers do not end: draining and exiting", stuck)
+            log.critical("%s handlers do not end despite their timeout or cancel: draining and exiting", stuck)
             self.code = 1
             stop.set()
 

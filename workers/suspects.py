@@ -67,7 +67,8 @@ class Suspects:
         if self.turn is None and (now >= self._rested or not self.slots.running):
             if self.locks.take(Lock.TURN) and self.locks.take(Lock.PAUSE):
                 log.warning(
-                    "run %s has lost two workers: no other run begins here, so that it runs alone", delivered.key
+                    "run %s may have crashed two workers: pausing new runs on this worker, so that it runs alone",
+                    delivered.key,
                 )
                 self.turn, self._waiting, self._last_refusal = delivered.key, delivered, -math.inf
                 self._pause_ends = now + 2 * PROVEN_SECONDS  # another process may hang

@@ -1,4 +1,4 @@
-"""Takes back the losses that runs were charged with when their worker was declared dead only for lack of a connection.
+"""Undoes the losses counted against runs whose worker was declared dead only because it could not reach the store.
 
 A scheduler's sweep cannot distinguish such a worker from one that a handler has crashed. So it counts a loss for each of the
 worker's runs, and the third loss makes a run dead as "poison". Only the worker knows the real cause, and it corrects
@@ -23,7 +23,7 @@ _POISON = cause_of(f"poison: {LOSSES_LIMIT} workers were lost while they ran it"
 
 
 async def undo_losses(store: Store, link: AsyncLink, member: int, runs: Sequence[Begun]) -> None:
-    """Takes back the losses of the runs that `member` had.
+    """Undoes the loss that was counted against each run of `member`.
 
     Hands back the runs that no sweep has recovered yet, and redrives the runs that this loss has made dead.
     """

@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 Phase = Literal["active", "returned", "raised", "given_up"]
-"""How far the handler is.
+"""The state of the handler.
 
 active: it is running, or waits for a thread.
 returned, raised: it has ended, so nothing more can become pending.
 given_up: its thread or coroutine did not end in time, and may still be running. The store rejects its later writes.
 """
 Commit = Literal["none", "sent", "confirmed"]
-"""How far the commit is with which the handler's own transaction completes the run. A commit that is `sent` may have succeeded."""
+"""The state of the commit with which the handler's own transaction completes the run. `sent` may have succeeded."""
 Ownership = Literal["owned", "dropped", "released"]
 """Whether the run still belongs to this worker.
 

@@ -31,7 +31,7 @@ DETAILS = "_rota_details"
 """The attribute of an exception for a dict of extra fields, which the store keeps with the error. `django.tasks` uses it."""
 FOOTNOTE = "_rota_footnote"
 """The attribute of an exception for a last line of its stored traceback. `add_note` does not work on every exception."""
-ONE_BLOCK = "a block completes the run, so make it the last step, and give each earlier block checkpoint=..."
+ONE_BLOCK = "a transaction block completes the run, so put it last, and give each earlier block checkpoint=..."
 _SUSPECT = 2
 """After this many errors, the run itself may be the cause of its next error, and not the service (`End.hold_again`)."""
 _SHORTEST_PAUSE = 0.001
@@ -88,8 +88,8 @@ def _sleep(attempt: Attempt) -> End:
 def unsure(attempt: Attempt) -> Unreachable:
     """The error for an attempt that goes on after the answer to the commit of a checkpoint was lost."""
     return Unreachable(
-        f"run {attempt.run.key} does not know whether its latest checkpoint or step was committed: let that error leave the "
-        "handler, and the next attempt continues at the right place"
+        f"run {attempt.run.key} does not know whether its latest checkpoint or step was committed: do not catch that error, "
+        "so that the next attempt continues at the right place"
     )
 
 

@@ -97,6 +97,6 @@ def checkpoint(value: Any) -> str:
     if loaded != value:
         deprecation.warn(
             "a checkpoint with a tuple, or with a key that is not text",
-            "it comes back as a list or as text, so pass these",
+            "JSON turns them into a list and into text, so use lists and text keys",
         )
     return for_jsonb(text)

@@ -1,8 +1,9 @@
 """Forms the groups in which a worker commits the writes of its runs.
 
-A committer is a loop that commits one transaction after the other. One committer commits groups of runs, and waits only briefly
-for locks. If a run's statement fails or waits there, that run moves to one of the committers for single runs, and the rest
-of its group tries again. So the error of one run never fails the attempt of another. Ends without writes use no committer.
+A *committer* is a loop that commits one transaction after another. One committer handles groups of runs, and waits only
+briefly for locks. The others handle single runs. If a run's statement fails or waits in a group, that run is committed
+alone, and the rest of its group tries again. So the error of one run never fails the attempt of another. Runs without
+writes bypass the committers.
 
 Two groups can deadlock where single runs would not. So for a while after a conflict, the groups of this worker take
 turns with those of other workers.
@@ -50,9 +51,9 @@ Postgres checks for a deadlock after a second. A group gives up sooner, so a use
 victim.
 """
 SHORTEST_LOCK = 0.01
-"""The wait for a lock while many runs are blocked. It is short, because each run holds up its committer for that long."""
+"""The wait for a lock while many runs are blocked. It is short, because the committer is blocked meanwhile."""
 SPARED, SPARED_BYTES = 2 * LARGEST, 10 * MOST_BYTES
-"""Up to these limits, runs with the committers take no slot of the worker. The next group then fills while one commits."""
+"""Up to these limits, runs that wait for their commit take no slot. So the next group fills while one commits."""
 TURN_SECONDS, TURNS_FOR = 1.0, 10.0
 """The longest wait for a group's turn, and how long groups take turns after a conflict."""
 _WAITS = json.dumps({"fraction": 1, "note": "its writes wait for a lock of another transaction"})
@@ -72,7 +73,7 @@ class Committers:
 
     def __post_init__(self) -> None:
         self.since: dict[Attempt, float | None] = {}
-        """The attempts of all committers, each with the time since which it has been retrying its commit, or None."""
+        """The attempts that wait for their commit, each with the time at which it began to retry, or None."""
         self._waiting: deque[Entry] = deque()
         self._filled = asyncio.Event()
         self._single: asyncio.Queue[Entry] = asyncio.Queue()
@@ -83,7 +84,7 @@ class Committers:
 
     @property
     def spared(self) -> int:
-        """The number of runs with the committers that take no slot."""
+        """The number of runs that wait for their commit and take no slot."""
         return min(SPARED, len(self.since)) if self._bytes < SPARED_BYTES else 0
 
     def put(self, attempt: Attempt, end: End) -> None:

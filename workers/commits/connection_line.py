@@ -62,7 +62,7 @@ class Line:
                         self._refusal, self._ask_at = str(error), time.monotonic() + ASK_SECONDS
                 if not may_wait(attempt, since):
                     raise Unreachable(
-                        f"it has waited {time.monotonic() - since:.0f} s in vain, because {self._refusal}"
+                        f"the run got no connection within {time.monotonic() - since:.0f} s, because {self._refusal}"
                     )
                 if not in_line:
                     self._waiting.append(ticket)

@@ -34,11 +34,11 @@ log = logging.getLogger("rota.workers.transaction")
 
 _DOUBLED = (
     "a ctx.write from before a block commits with that block's checkpoint, and the next attempt may record it again: move it into "
-    "the block if it belongs to that portion, or below the last portion if it belongs to the whole run"
+    "the block if it belongs to that checkpoint, or below the last block if it belongs to the whole run"
 )
 _LOST = (
-    "a job of ctx.follow or ctx.add_members is stored only with the completion, so it is lost if the next attempt skips the portion "
-    "that has recorded it: use ctx.submit in the block, or record the job outside the portions"
+    "a job of ctx.follow or ctx.add_members is stored only with the completion, so it is lost if the next attempt skips the block "
+    "that has recorded it: use ctx.submit in the block, or record the job outside all blocks with a checkpoint"
 )
 _INSIDE: ContextVar[object] = ContextVar("transaction", default=None)
 """The latest block that this thread or task has entered. A task or thread with a copied context inherits the block."""
@@ -145,8 +145,8 @@ class HandlerTransaction:
         if not (self._takes_calls and _INSIDE.get() is self):
             raise Refused(
                 f"run {self._attempt.run.key}: another thread or task is entering, using or leaving ctx.transaction(), whose "
-                "rollback would undo this call: wait for that block, or make the call in its own thread or task. A thread that "
-                "it starts with asyncio.to_thread or contextvars.copy_context().run is inside it"
+                "rollback would undo this call: wait for that block to end, or make the call inside it. Threads that "
+                "the block starts with asyncio.to_thread or contextvars.copy_context().run count as inside"
             )
 
     # Beginning and ending.
@@ -304,7 +304,7 @@ def refuse_if_over(attempt: Attempt, pools: Pools) -> None:
         raise Refused(f"a forked process cannot write for run {attempt.run.key}: pass the data to the handler")
     if attempt.completed and attempt.step is not None:
         raise Refused(
-            f"step {attempt.step!r} has ended, so this call cannot commit with it: let it wait for its threads and tasks"
+            f"step {attempt.step!r} has ended, so this call cannot commit with it: let the step wait for its threads and tasks"
         )
     if attempt.asleep and not attempt.over:
         raise Suspend

@@ -185,7 +185,9 @@ def _check_names(needed: Iterable[str], given: Collection[str], used: Collection
     for name in given:
         if name not in used:
             remedy = (
-                "leave out the quotes, or join the texts in SQL" if f":{name}" in text else "use it, or leave it out"
+                "leave out the quotes, or concatenate the strings in SQL"
+                if f":{name}" in text
+                else "use it, or leave it out"
             )
             raise UsageError(f"ctx.write has no column or parameter {name!r} in {quoted(text)}: {remedy}")
 

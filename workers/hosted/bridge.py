@@ -299,7 +299,7 @@ class Bridge(Worker):
                 self._store.note_starts([(p.attempt.run.key, p.attempt.run.attempt) for p in batch])
             )
         except RotaError as error:
-            log.warning("cannot note that %s runs have started: %s", len(batch), error)
+            log.warning("cannot record that %s runs have started: %s", len(batch), error)
             return False
         return True
 
@@ -309,9 +309,9 @@ class Bridge(Worker):
         """Logs an error while no scheduler is running. Users who come from a plain broker do not expect to need one."""
         await asyncio.sleep(LOOK_SECONDS[0])
         while True:
-            members = await tolerant(log, "cannot look for a scheduler", self._end_link.run(_members(self._store)))
+            members = await tolerant(log, "cannot list the schedulers", self._end_link.run(_members(self._store)))
             if members is not None and all(kind != "scheduler" for kind, *_ in members):
-                log.error("no scheduler of Rota is live, so no task reaches this worker: start `rota scheduler`")
+                log.error("no Rota scheduler is running, so no task reaches this worker: start `rota scheduler`")
             await asyncio.sleep(LOOK_SECONDS[1])
 
     async def _watch_wear(self) -> None:

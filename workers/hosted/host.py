@@ -129,7 +129,7 @@ class BridgeProcess:
         try:
             client.run(client.store.settle(list({end.key: end for end in ends}.values())))
         except RotaError as error:
-            log.warning("cannot store the latest ends of runs, which may count as lost: %s", error)
+            log.warning("cannot store the outcomes of the latest runs, so they may count as lost: %s", error)
 
 
 def attempt_of(order: Order, handler: Handler[..., Any]) -> Attempt:
@@ -153,9 +153,8 @@ def execute(attempt: Attempt) -> End:
         value, error = None, raised
     finally:
         INHERITANCE.reset(before)
-        attempt.phase = (
-            "raised"  # also after a return: a leftover thread may submit only while the attempt holds its run
-        )
+        # Also after a return: a leftover thread may submit only while the attempt holds its run.
+        attempt.phase = "raised"
         here.reporting.discard(attempt)
     if here.pools.most:
         here.tend()

@@ -127,7 +127,7 @@ class ProcessMetrics:
         except Exception as error:  # a collector of the app may raise anything
             if repr(error) != self._failure:
                 self._failure = repr(error)
-                log.exception("a collector of metrics has failed, so the app's metrics keep their last values")
+                log.exception("a metrics collector has failed, so the app's metrics keep their last values")
 
     # The processes below.
 

@@ -1,4 +1,4 @@
-"""Decides when to recycle a process: it has reached `--max-runs` or `--max-memory`, and a new process should replace it."""
+"""Decides when to recycle a process, that is, replace it because it has reached `--max-runs` or `--max-memory`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def resident_memory() -> int:
 def recycle_reason(settings: Settings, runs: int, memory: int) -> str | None:
     """Returns why a process that has begun `runs` runs and uses `memory` bytes should be recycled, or None.
 
-    A process without runs is never recycled, because the next one would use the same memory.
+    A process that has begun no run is never recycled, because its successor would use the same memory.
     """
     if runs and 0 < settings.max_memory < memory:
         return f"uses {memory / 1e6:.0f} MB, and ROTA_MAX_MEMORY is {settings.max_memory / 1e6:.0f} MB"

@@ -1,8 +1,8 @@
 """Runs worker processes under one parent. Each is a member of its own, and none outlives the parent.
 
-The parent serves the metrics and the health of all of them. It replaces a process that has ended, and one that
-has reached `--max-runs` or `--max-memory`. Such an outgoing process retires only after its successor consumes
-the queues. It then takes no more runs, and has unlimited time to finish those that it has.
+The parent serves the metrics and the health of all of them. It restarts a process that has ended, and *recycles* one
+that has reached `--max-runs` or `--max-memory`. The outgoing process keeps working until its successor consumes the
+queues. Then it *retires*: it takes no more runs, and has unlimited time to finish its current ones.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("rota.workers.family")  # users configure this name
 
 MOST_RETIRED = 3
-"""The most retired processes for each of `--processes`. At this limit, an outgoing process goes on until a retired one has ended."""
+"""The most retired processes for each of `--processes`. At this limit, recycling waits until one has ended."""
 REPORT_SECONDS = 0.2
 """The time between two reports of a worker process."""
 _TEND_SECONDS = 0.1
@@ -158,10 +158,10 @@ class _Place:
         self.due: float | None = None
         """The time at which the next process starts. None while the process lives."""
         self.successor: _Process | None = None
-        """The process that is starting in order to replace an outgoing one."""
+        """The process that is starting in order to replace `process`."""
         self._successor_due = 0.0
         self._crowded = False
-        """Whether the parent has logged that there are too many retired processes to replace the outgoing one."""
+        """Whether the parent has logged that recycling has to wait, because there are too many retired processes."""
         self.retired: list[_Process] = []
 
     def living(self) -> list[_Process]:
@@ -229,7 +229,7 @@ class _Place:
 
 
 def run_children(settings: Settings, child: Callable[[Settings, ParentLink], int]) -> int:
-    """Runs `settings.processes` workers, and replaces workers that end unexpectedly or are due for recycling. Returns the exit code.
+    """Runs `settings.processes` workers, and restarts or recycles them as needed. Returns the exit code.
 
     child: the function that each process calls. It has to be picklable.
 

@@ -63,7 +63,7 @@ class WorkerHeartbeat(Heartbeat):
         """
         cause, returns = blocker(), []
         for attempt in list(self._running.values()):
-            number, why = attempt.run.attempt, "a blocked event loop has ended its worker"
+            number, why = attempt.run.attempt, "its worker exited because the event loop was blocked"
             error = entry(number, "WorkerStopped", why)
             if cause is not None and attempt.handler is cause.handler:
                 error = describe(attempt.run.attempt, _blocked(cause, seconds), trace=stack())

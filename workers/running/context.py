@@ -146,7 +146,7 @@ class RunContext:
         jobs = self._inheriting(new_jobs, items, shared)
         if len(jobs) > MOST_WRITES:
             remedy = "add one member that has the others as its needs"
-            raise UsageError(f"{len(jobs)} members are more than the {MOST_WRITES} that a run can add: {remedy}")
+            raise UsageError(f"a run can add at most {MOST_WRITES} members, not {len(jobs)}: {remedy}")
         for job in jobs:
             check_once(job)
         self._record(writes.of_jobs([job._replace(joins=self.job_id) for job in jobs], shared.known))
@@ -306,7 +306,7 @@ class RunContext:
         if not isinstance(fraction, Real | Decimal) or not 0 <= float(fraction) <= 1:
             raise UsageError(f"progress {quoted(fraction)} is not from 0 to 1")
         if not isinstance(note, str):
-            raise UsageError(f"the note of a progress is {quoted(note)}: give text")
+            raise UsageError(f"the note of ctx.progress is {quoted(note)}: give text")
         self._attempt.progress = json.dumps({"fraction": round(float(fraction), 4), "note": clean(note)[:REASON_LIMIT]})
 
     def checkpoint(self, value: Any) -> None:

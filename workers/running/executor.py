@@ -125,7 +125,7 @@ class Executor:
                 attempt.phase = "given_up"
                 attempt.took = now - (attempt.started or attempt.began)
                 self.stuck.add(attempt)
-            why = "run %s: giving up on its handler, which does not end after its timeout or cancel"
+            why = "run %s: giving up on its handler, which is still running after its timeout or cancel"
             in_run(attempt, log.error, why, attempt.run.key)
             if not attempt.in_loop:
                 self._start_thread()

@@ -8,8 +8,8 @@ Loading an app takes as long as hundreds of short attempts. So an attempt that f
 a new one or a used one. Only a few processes start at a time, because more would slow each other down. That number doubles while
 an attempt keeps waiting: the handlers may be long, or the app's import may wait for something other than a core.
 
-An outgoing process, which has reached `--max-runs` or `--max-memory`, keeps taking attempts until a new process has loaded
-the app. After that, it ends as soon as it is idle.
+A process that reaches `--max-runs` or `--max-memory` is recycled. This *outgoing* process keeps taking attempts until
+its successor has loaded the app. After that, it ends as soon as it is idle.
 
 No process is a fork. Apps open connections and start threads on import, and each process needs its own.
 """
@@ -197,7 +197,7 @@ class Isolated:
         return offer.result()
 
     def _grow(self) -> None:
-        """Starts processes for the waiting attempts and the outgoing processes, as many as may start at this time."""
+        """Starts a process for each waiting attempt and each outgoing process, up to the limit of parallel starts."""
         now = time.monotonic()
         waited = now - next(iter(self._waiting.values()), now)
         allowed = self._spare_cores << int(waited / DOUBLE_SECONDS)
@@ -217,9 +217,9 @@ class Isolated:
         self._grow()
 
     def _replace(self, outgoing: _Child, successor: _Child | BaseException) -> None:
-        """Replaces an outgoing process. If the successor has failed to start, the next attempt of the outgoing process starts another."""
+        """Replaces an outgoing process. If its successor failed to start, its next attempt starts another one."""
         if isinstance(successor, BaseException):
-            log.warning("%s continues, because it has no successor: %s", outgoing, successor)
+            log.warning("%s continues, because its replacement did not start: %s", outgoing, successor)
             return
         outgoing.replaced = True
         if outgoing in self._idle:
@@ -410,7 +410,7 @@ class _Child:
                 os.killpg(self._pid, signal.SIGKILL)
             await self._end_session()
         if not await until(lambda: self._process.exitcode is not None, _END_SECONDS):
-            log.error("process %s of a handler was killed but does not end", self._pid)
+            log.error("process %s of a handler was killed but has not exited", self._pid)
             return None
         if self._listening is not None:
             await asyncio.wait([self._listening], timeout=_END_SECONDS)
@@ -426,7 +426,7 @@ class _Child:
         deadline = time.monotonic() + _END_SECONDS
         while living := await asyncio.to_thread(kill_session, self._pid):
             if time.monotonic() > deadline:
-                log.error("processes %s of a handler were killed but do not end", living)
+                log.error("processes %s of a handler were killed but have not exited", living)
                 return
             await asyncio.sleep(0.005)
 

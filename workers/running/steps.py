@@ -86,7 +86,7 @@ class Steps:
 
     def __init__(self, attempt: Attempt, pools: Pools, deadline: float) -> None:
         if attempt.handler.hosted:
-            raise UsageError("a task of Celery cannot have steps or waits: write a handler of Rota, and submit it")
+            raise UsageError("a Celery task cannot have steps or waits: write a Rota handler, and submit it")
         self._attempt, self._pools, self._store = attempt, pools, keeping_steps(pools.store)
         pools.step_commits = pools.step_commits or StepCommits(pools)
         self._stored: dict[str, Step] | None = None if attempt.run.returned else {}
@@ -313,7 +313,7 @@ class Steps:
     def _why_not(self, name: str) -> str | None:
         attempt, outer = self._attempt, IN_STEP.get()
         if name in self._used:
-            return "the run has already used that name: give each step its own, for example with the id of its item"
+            return "the run has already used that name: make each name unique, for example with the id of its item"
         if outer is not None and outer.whole is attempt:
             return "it is inside another step: call it from the handler"
         if attempt.block is not None:
@@ -402,7 +402,7 @@ def _call(name: str, call: Callable[[], Any], *, awaited: bool) -> Any:
     if inspect.isawaitable(value := call()) and not awaited:
         getattr(value, "close", lambda: None)()
         remedy = "give an `async def` function and its arguments to `await ctx.astep`, without a lambda"
-        raise NoRetry(f"the function of step {name!r} has returned something to await: {remedy}")
+        raise NoRetry(f"the function of step {name!r} has returned an awaitable: {remedy}")
     return value
 
 

@@ -68,7 +68,7 @@ def _parts(value: Any) -> Iterable[object] | None:
 
 def _problem(value: Any) -> str | None:
     if inspect.isgenerator(value) and value.gi_frame and value.gi_frame.f_globals.get("__name__") in _EXECUTORS:
-        return "whose errors nobody has seen: return list(pool.map(...))"
+        return "whose errors would go unnoticed: return list(pool.map(...))"
     remedy = _remedy(value)
     return remedy and f"whose work is not done: {remedy}"
 
