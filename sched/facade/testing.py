@@ -256,7 +256,7 @@ class Sandbox:
                     self._run(dispatch)
                 if len(self.runs) - before > ENDLESS:
                     raise RotaError(
-                        f"more than {ENDLESS} runs at {rfc3339(self.now)}: do the jobs submit each other without end?"
+                        f"more than {ENDLESS} runs at {rfc3339(self.now)}: do the jobs submit each other in an endless loop?"
                     )
         finally:
             self._busy.discard(threading.get_ident())

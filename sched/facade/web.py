@@ -54,7 +54,7 @@ class Console:
         if not settings.store:
             raise UsageError("the console has no store: give its URL, or set ROTA_STORE")
         if user is not None and (password or read_password):
-            raise UsageError("the console has `user` and a password, but `user` alone decides: leave one out")
+            raise UsageError("the console has `user` and a password, but `user` replaces the passwords: leave one out")
         if user is not None and not callable(user):
             raise UsageError(f"user is {user!r}: give a function that returns the User of a request")
         if user is None and not (settings.web_password or settings.web_read_password):

@@ -38,7 +38,9 @@ log = logging.getLogger("rota.celery")
 
 CANCEL_SECONDS = 30
 """The interval at which a schedule searches for tasks that were cancelled through Rota, to report them to Celery."""
-_OTHER_CODE = "If this worker has older code than others, or another project has the name of its app, run `rota apply` with the right code"
+_OTHER_CODE = (
+    "If this worker has outdated code, or another project has this app name, run `rota apply` with the right code"
+)
 _BY_CELERY = Retry(attempts=1_000_000_000, base=1, cap=60, on=RetryAfter)
 """The retry policy of tasks. It has no practical limit, because Celery decides about retries and counts them."""
 _REPORTS = Retry(attempts=20, cap="10m")

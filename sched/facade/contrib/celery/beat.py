@@ -53,7 +53,7 @@ def declare_entry(app: App, celery: Any, name: str, entry: Mapping[str, Any]) ->
     own = name_of(f"{app.name}-backend-cleanup" if name == CLEANUP else name)  # names are unique among all apps
     with naming(f"the entry {name!r} of beat_schedule"):
         if unknown := entry.keys() - _KEYS:
-            raise UsageError(f"Rota has no equal of its key {min(unknown)!r}: leave that out")
+            raise UsageError(f"Rota does not support its key {min(unknown)!r}: leave that out")
         # Add the header that the scheduler of django-celery-beat adds, and that django-celery-results stores.
         if "django_celery_beat" in sys.modules:
             options = entry.get("options") or {}
@@ -105,12 +105,12 @@ def times_of(celery: Any, given: Any, *, relative: bool = False) -> Schedule:
     zoned = (kind.__module__, kind.__name__) == ("django_celery_beat.tzcrontab", "TzAwareCrontab")
     if not zoned and kind not in {schedules.schedule, schedules.crontab}:
         raise UsageError(
-            f"Rota has no equal of a schedule of the class {kind.__name__}: use a crontab or an interval, "
+            f"Rota does not support a schedule of the class {kind.__name__}: use a crontab or an interval, "
             "and let that task send the work with an eta"
         )
     if kind is schedules.schedule:
         if given.relative:
-            raise UsageError("Rota has no equal of relative=True: use a crontab for times that follow the clock")
+            raise UsageError("Rota does not support relative=True: use a crontab for times that follow the clock")
         return every(given.run_every)
     if not zoned and given.nowfun is not None:  # `nowfun` may imply a time zone, which matters only to a crontab
         raise UsageError("Rota cannot call its nowfun: leave that out, and set the app's timezone")
@@ -145,7 +145,7 @@ def expression_of(crontab: Any) -> str:
             weekday = f"*/7,{weekday}"
         else:
             raise UsageError(
-                f"no cron expression of Rota means both day_of_month {day} and day_of_week {weekday}: "
+                f"no cron expression in Rota can require both day_of_month {day} and day_of_week {weekday}: "
                 "leave out day_of_week, and let the task return on the other weekdays"
             )
     # If the minute and the hour have no `*`, Rota runs each time of day once across a clock change, as Celery does.
@@ -210,7 +210,7 @@ def _read(arguments: Mapping[str, Any]) -> messages.Message:
     """Unpacks the arguments of a schedule as a worker will. Raises UsageError if the worker would refuse them."""
     if "body" in arguments[ENVELOPE]:
         raise UsageError(
-            "JSON in a store cannot hold its arguments exactly: look for an argument that is given twice, "
+            "the store's JSON cannot hold its arguments exactly: look for an argument that is given twice, "
             "dicts with the same keys in different orders, a NUL, or a huge float"
         )
     try:

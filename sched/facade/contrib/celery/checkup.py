@@ -24,7 +24,7 @@ UNREADABLE = (
     "the arguments are one opaque body, which the console, filters and limits cannot read",
     "if you need these, use the serializer json without compression",
 )
-SHARED_RATE = ("it holds for all workers together, not for each", "multiply it by their number")
+SHARED_RATE = ("it applies to all workers together, not to each", "multiply it by the number of workers")
 _NO_URL = 'set it to "rota://" together with the transport'
 _KEEP_BEAT = "keep `celery beat`, and start workers with `celery worker`"
 
@@ -58,15 +58,15 @@ def _settings(celery: Any) -> Iterator[Check]:
     """Checks Celery's settings. The messages contain no values, because some values are secret."""
     conf = celery.conf
     if conf.broker_transport not in {TRANSPORT, TRANSPORT.replace(":", "."), Transport}:
-        yield _warn("broker_transport", "tasks still go to Celery's broker", f'to move, set it to "{TRANSPORT}"')
+        yield _warn("broker_transport", "tasks still go to Celery's broker", f'to switch, set it to "{TRANSPORT}"')
     if "+" in str(conf.broker_url).partition("://")[0]:
-        yield Check("broker_url", "failed", "kombu takes the transport from a scheme with a +", _NO_URL)
+        yield Check("broker_url", "failed", "its scheme contains a +, so kombu ignores broker_transport", _NO_URL)
     elif str(conf.broker_url).startswith(("redis", "sentinel")):
-        yield _warn("broker_url", "code that looks at it may call Redis through Celery's broker", _NO_URL)
+        yield _warn("broker_url", "code that reads this URL may try to call Redis through Celery's broker", _NO_URL)
     if others := sorted((conf.broker_transport_options or {}).keys() - {"apply_schedules"}):
         yield _warn("broker_transport_options", f"Rota ignores {', '.join(others)}", "they do no harm")
     if "auth" in conf.accept_content:
-        text = "jobs that Celery has not sent run, too, so signatures do not protect the workers"
+        text = "workers also run jobs that were not sent through Celery, so message signing does not protect them"
         yield _warn("accept_content", text, "restrict who may write to the store")
     if conf.task_queue_max_priority:
         yield _warn("task_queue_max_priority", *PRIORITY)
@@ -97,7 +97,7 @@ def _queues(celery: Any) -> Iterator[Check]:
     for name, queue in sorted(celery.amqp.queues.items()):
         where, arguments = f"queue {getattr(queue, 'alias', None) or name}", dict(queue.queue_arguments or {})
         if is_broadcast(queue):
-            text = "a broadcast reaches only the workers that are live, and is no job with a history"
+            text = "a broadcast reaches only the workers that are live, and is not stored as a job"
             yield _warn(where, text, "route tasks that must not be lost to an ordinary queue")
         if arguments.pop("x-max-priority", None) or queue.max_priority:
             yield _warn(where, *PRIORITY)
@@ -126,7 +126,7 @@ def _names(celery: Any) -> Iterator[Check]:
 
 def _schedules(celery: Any) -> Iterator[Check]:
     """Checks the beat entries. The findings matter only to projects that replace beat with Rota's schedules."""
-    app, entries, only = App("celery"), beat.entries(celery), "With Rota's schedules in place of beat,"
+    app, entries, only = App("celery"), beat.entries(celery), "If Rota's schedules replace beat,"
     for name, entry in entries.items():
         try:
             own = beat.declare_entry(app, celery, name, entry)
@@ -144,8 +144,8 @@ def _schedules(celery: Any) -> Iterator[Check]:
             yield _warn(where, f"{only} a tick does not call the task's own apply_async", _KEEP_BEAT)
     if entries.keys() - {beat.CLEANUP}:
         if any(getattr(signals, name).receivers for name in ("before_task_publish", "after_task_publish", "task_sent")):
-            yield _warn("beat", f"{only} a tick sends none of the signals of a publish", _KEEP_BEAT)
+            yield _warn("beat", f"{only} a tick does not send Celery's publish signals", _KEEP_BEAT)
         if "sentry_sdk" in sys.modules:
             yield _warn("beat", f"{only} Sentry's monitor_beat_tasks gets no check-ins", _KEEP_BEAT)
         if not (celery.conf.timezone or celery.conf.enable_utc):
-            yield _warn("timezone", f"{only} the zone is that of the worker that has started last", "set timezone")
+            yield _warn("timezone", f"{only} they use the time zone of the worker that started last", "set timezone")

@@ -89,7 +89,8 @@ def resume(task: Any, request: dict[str, Any], message: messages.Message, done: 
     if task.app.conf.result_backend and task.backend.get_state(request["id"]) == states.SUCCESS:
         return 0, None, 0.0
     log.warning(
-        "task %s has committed before its process died: only its result and its next steps follow", request["id"]
+        "task %s committed before its process died: storing its result and sending its next steps, without running it again",
+        request["id"],
     )
 
     def run(*_: Any, **__: Any) -> Any:

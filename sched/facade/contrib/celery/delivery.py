@@ -116,6 +116,6 @@ def _check_key(task: Any, attempt: Attempt, arguments: Mapping[str, Any], messag
     given = (*sending.parameters(task)[: len(message.args)], *message.kwargs) if key not in {None, "tenant"} else ()
     if key in given and key not in arguments:
         raise NoRetry(
-            f"the task's limit counts by {key}, which the job does not show by that name: "
+            f"the task's limit counts by {key}, but the job does not store that argument by name: "
             f"send the task again with {key}=..., as JSON and without compression"
         )

@@ -250,7 +250,7 @@ class Intake:
             self._retire()
             self._check_at = time.monotonic() + self._backoff.pause()
             if bridge.process.returncode:
-                log.warning("Rota's process beside this worker has ended with the code %s", bridge.process.returncode)
+                log.warning("this worker's Rota subprocess ended with exit code %s", bridge.process.returncode)
 
     def _on_run(self, bridge: host.BridgeProcess, number: int, order: Order) -> None:
         if not bridge.retired:

@@ -104,7 +104,7 @@ def _words(celery: Any, own: App, start: Start) -> list[str]:
     if "gevent" in pool or "eventlet" in pool:
         words += ["--pool", pool := "threads"]
     if settings.replaces_processes and ("thread" in pool or "solo" in pool):
-        log.warning("the pool %s replaces no processes, so --max-runs and --max-memory do not hold for its tasks", pool)
+        log.warning("the pool %s does not recycle processes, so --max-runs and --max-memory do not apply to it", pool)
     words += ["--max-tasks-per-child", str(settings.max_runs)] if settings.max_runs else []
     words += ["--max-memory-per-child", str(settings.max_memory // 1024)] if settings.max_memory else []
     if settings.queues:
@@ -113,6 +113,7 @@ def _words(celery: Any, own: App, start: Start) -> list[str]:
         words += ["--queues", ",".join(known.get(queue, queue) for queue in parse_queues(settings.queues))]
     elif routed := sorted({h.queue for h in own.handlers.values() if h.hosted} - own.queues):
         log.warning(
-            "like Celery's, this worker leaves the queues %s to others, unless you give --queue", ", ".join(routed)
+            "as in Celery, this worker does not consume the queues %s unless you name them with --queue",
+            ", ".join(routed),
         )
     return words

@@ -129,7 +129,7 @@ def _unusual(fields: Mapping[str, Any], implied: Mapping[str, Any]) -> dict[str,
         try:
             kept[name] = value if type(value) in _SCALARS else json.loads(kombu_json.dumps(value))
         except (TypeError, ValueError) as error:
-            raise UsageError(f"the option or header {name} of a task is no JSON ({error}): convert it") from None
+            raise UsageError(f"the option or header {name} of a task is not JSON ({error}): convert it") from None
     return kept
 
 

@@ -133,7 +133,7 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
     error = ends.error_of(value) if failed else None
     if error is not None and sender.resumes:
         adapted.reopen()
-        raise Unreachable(f"the task may have committed, and the next attempt does the rest: {error!r}") from error
+        raise Unreachable(f"the task may have committed, so the next attempt finishes the run: {error!r}") from error
     if failed and not isinstance(error, Ignore) and sender.pending:
         adapted.discard_pending()  # as in Celery, the messages of a failed task are still sent
     again = _same_run(task, sender, attempt.arguments()) if isinstance(error, Retry) else None

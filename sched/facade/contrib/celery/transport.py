@@ -46,7 +46,7 @@ _LOOK_FIRST = (
     "look for the task in `rota jobs` and `rota runs`. If you send it again, it may run twice, even with the same id"
 )
 _ONLY_TASKS = (
-    "Rota keeps only tasks for Celery's workers, and short-lived messages: give this one a Connection of its own"
+    "Rota carries only Celery's tasks and short-lived messages: use a separate kombu Connection to another broker"
 )
 _failed: WeakSet[Any] = WeakSet()
 """The connections of kombu whose last request has not reached the store."""
@@ -103,7 +103,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
 
     @property
     def client(self) -> NoReturn:
-        remedy = 'set broker_url to "rota://" if the code looks at that, or else give it a client of Redis'
+        remedy = 'set broker_url to "rota://" if the code reads that setting, or else give it its own Redis client'
         raise _NoRedis(f"this code calls Redis through Celery's broker, which is Rota now: {remedy}")
 
     # Sending.
@@ -122,11 +122,11 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
         if exchange.endswith(".pidbox"):
             self._command(message, exchange, key)
         elif exchange == celery.conf.event_exchange:
-            self.connection.tolerantly("drops Celery's events", lambda: self._post(message, exchange, key))
+            self.connection.tolerantly("is dropping Celery's events", lambda: self._post(message, exchange, key))
         elif (task := in_protocol_2(message)) is None:
             # An rpc:// result need not have a listener.
             if not (self._post(message, exchange, key) or "correlation_id" in message["properties"]):
-                raise UsageError(f"nothing listens to {exchange or key!r}, and the message is no task. {_ONLY_TASKS}")
+                raise UsageError(f"nothing listens to {exchange or key!r}, and this is not a task. {_ONLY_TASKS}")
         elif (queues := self._queues(celery, exchange, key)) is None:
             self._post(message, exchange, key)
         else:
@@ -163,7 +163,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
         if exchange.startswith("reply.") or body.get("method") != "revoke":
             self._post(message, exchange, key)
             return
-        self.connection.tolerantly("cannot tell the workers of a revoke", lambda: self._post(message, exchange, key))
+        self.connection.tolerantly("cannot notify the workers of a revoke", lambda: self._post(message, exchange, key))
         ids = body["arguments"]["task_id"]
         for task_id in ids if isinstance(ids, list | tuple | set) else [ids]:
             sending.revoke(str(task_id), terminate=bool(body["arguments"].get("terminate")))
@@ -308,7 +308,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         It suppresses errors of the store, which would end remote control.
         """
         letters: list[tuple[str, Any]] = []
-        self.tolerantly("gets no commands", lambda: letters.extend(self.boxes.take(self._callbacks, most)))
+        self.tolerantly("cannot read control commands", lambda: letters.extend(self.boxes.take(self._callbacks, most)))
         return letters
 
     def look(self, *, after: float | None = None) -> bool:

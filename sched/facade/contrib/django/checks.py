@@ -108,9 +108,7 @@ def check_databases(**_: Any) -> list[Any]:
     for alias, database in connections.settings.items():
         if store not in {None, alias} and not database["TEST"]["MIRROR"]:
             why = "With ATOMIC_REQUESTS, each view" if database["ATOMIC_REQUESTS"] else "Code that writes to it"
-            text = (
-                f"jobs commit with {store!r}, and run even if {alias!r} rolls back. {why} can have a transaction there"
-            )
+            text = f"jobs commit with {store!r}, and run even if {alias!r} rolls back. {why} may submit jobs inside such a transaction"
             hint = f'Submit with transaction.on_commit(call.submit, using="{alias}"), and add this id to SILENCED_SYSTEM_CHECKS.'
             found.append(checks.Warning(text, hint=hint, id="rota.W003"))
         if pool := database["OPTIONS"].get("pool"):

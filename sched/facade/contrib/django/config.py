@@ -120,7 +120,7 @@ def store_url(alias: str | None) -> str:
     if alias is not None and (store is None or is_for_tests(alias)):
         store = _url(connections[alias].vendor, connections[alias].settings_dict)
     if store is None:
-        raise UsageError(f'the NAME of Django\'s database {alias!r} does not lead to a store: set it, or ROTA["STORE"]')
+        raise UsageError(f'the NAME of Django\'s database {alias!r} is empty or in memory: set it, or ROTA["STORE"]')
     return store
 
 

@@ -121,7 +121,7 @@ class Atomic:
             with block:
                 yield
         elif self.in_worker:
-            raise Refused("atomic() knows no run in this thread: pass the handler's context, as in atomic(ctx)")
+            raise Refused("atomic() finds no run in this thread: pass the handler's context, as in atomic(ctx)")
         else:
             with transaction.atomic(self._using or config.store_alias()):
                 yield
