@@ -165,7 +165,7 @@ class _Wait:
         self.unanswered_since = min(self.unanswered_since, now) if error.late else math.inf
         self.unknown_since = min(self.unknown_since, now)
         over = now - self.unanswered_since >= NO_ANSWER_SECONDS or now - self.unknown_since >= REFUSED_SECONDS
-        return f"the server cannot be asked about it: {error}" if over else None
+        return f"the server could not be queried about it: {error}" if over else None
 
 
 class _Watchdog:
@@ -211,7 +211,7 @@ class _Watchdog:
             try:
                 self._look()
             except Exception:
-                log.exception("cannot check the connections that wait")
+                log.exception("cannot check the connections that are waiting for an answer")
             quiet = 0 if self.waiting else quiet + 1
             if quiet >= _LINGER_TICKS:
                 with self._lock:
@@ -247,7 +247,7 @@ def _ask(server: Server, waits: list[tuple[Watch, _Wait]]) -> None:
     except Unreachable as error:
         verdicts = [wait.unanswered(time.monotonic(), error) for _, wait in waits]
         if error.late and (names := [watch.name for watch, wait in waits if watch.wait is wait]):
-            report(SILENT, f"{names[0]} gets no answer, and neither does a new one", AFTER)
+            report(SILENT, f"{names[0]} gets no answer, and neither does a new connection", AFTER)
     else:
         verdicts = [
             wait.answered(time.monotonic(), working=each) for (_, wait), each in zip(waits, answers, strict=True)

@@ -119,7 +119,7 @@ async def join(
             raise
         # Members with another broker have sent no recent heartbeat. That does not prove them dead, because the same
         # happens after an outage of the store. So wait for one lease, and try again.
-        log.warning("silent members use another broker: waiting %g s for a heartbeat of theirs", error.wait)
+        log.warning("members on another broker may be dead: waiting %g s for their heartbeats", error.wait)
         await asyncio.sleep(error.wait)
         sent, member = now(), await link.run(store.join(replace(new, waited=True)))
     trust.renewed(sent)

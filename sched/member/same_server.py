@@ -113,6 +113,6 @@ class SameServer:
                 if len(self._seen[key]) >= PROOF:
                     raise OtherBroker(
                         f"this member keeps its messages in {own['name']}, but {other['process']} uses another server or "
-                        "cluster with that vhost, so their jobs would not meet. Give all members the same ROTA_BROKER, whose "
+                        "cluster with that vhost, so they would not get each other's messages. Give all members the same ROTA_BROKER, whose "
                         "hosts are nodes of one cluster. To change the server, stop all members first"
                     )

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 _SHORTEST = {
     "reconcile_after": (1.0, "messages need time to arrive"),
     "unknown_after": (1.0, "messages need time to arrive"),
-    "ack_timeout": (6.0, "workers hand messages over three times in it, and delays are whole seconds"),
-    "history_keep": (3600.0, "runs that end just before midnight can be committed after it"),
+    "ack_timeout": (6.0, "a worker republishes a message after a third of this time, and delays are whole seconds"),
+    "history_keep": (3600.0, "runs that end just before midnight can be committed after midnight"),
 }
 """The lower limits of durations, each with the reason."""
 _NUMBERS = {
@@ -221,7 +221,7 @@ def path_prefix(text: str, what: str) -> str:
     elsewhere.
     """
     if not re.fullmatch(r"(/(?!\.\.?(/|$))[\w.~@:+=-]+)*/?", text, re.ASCII):
-        raise UsageError(f"{what} is {quoted(text)}, which is no plain path: give one such as /rota or /ops/rota")
+        raise UsageError(f"{what} is {quoted(text)}, which is not a plain path: give one such as /rota or /ops/rota")
     return text.removesuffix("/")
 
 

@@ -146,10 +146,10 @@ class Scheduler:
             self._stats.superseded("claim")
             log.warning("%s; joining under a new id", error)
         except RotaError as error:
-            log.warning("membership %s ends: %s", self._member, error)
+            log.warning("scheduler %s gives up its member id: %s", self._member, error)
         except Exception:
-            log.exception("membership %s ends after an error; the scheduler continues under a new id", self._member)
-        await tolerant(log, "leave", self._leave())  # so that other schedulers take over its partitions at once
+            log.exception("scheduler %s hit an error, and continues under a new id", self._member)
+        await tolerant(log, "cannot deregister", self._leave())  # lets other schedulers take its partitions at once
 
     async def _membership(self, stop: asyncio.Event) -> None:
         """Runs one membership, from joining to leaving."""
@@ -232,7 +232,7 @@ class Scheduler:
         for filling in itertools.cycle((False, True, True, True)):
             if self._publisher.up:
                 closed = self._depths.closed
-                await tolerant(log, "depths", self._depths.refresh(self._publisher, filling=filling))
+                await tolerant(log, "cannot read queue depths", self._depths.refresh(self._publisher, filling=filling))
                 if closed - self._depths.closed:
                     self._wake()
             await dispatcher.pause(DEPTH_SECONDS / 4)
@@ -245,7 +245,7 @@ class Scheduler:
             live = await self._command_link.run(self._store.figures())
             bundler.run_seconds = {queue: run_seconds(live, queue) for each in live for queue in each.get("run_s", ())}
         except Exception as error:  # noqa: BLE001 - a manually edited row must not stop claims
-            log.warning("cannot read the lengths of recent runs: %s", error)
+            log.warning("cannot read the durations of recent runs: %s", error)
 
     async def _sweep(self) -> None:
         """Declares members with expired leases dead, and recovers the runs that have lost their worker or message."""
