@@ -458,7 +458,7 @@ class Pipeline:
         if attempt.completed:
             if end.failed_after_commit:
                 log.error(
-                    "run %s counts as succeeded, because this worker was declared dead and cannot store its error: %s",
+                    "run %s counts as succeeded, because this worker has lost the run and cannot store its error: %s",
                     end.key,
                     end.reason,
                 )

@@ -34,7 +34,7 @@ async def undo_losses(store: Store, link: AsyncLink, member: int, runs: Sequence
     ]
     taken = await link.run(store.settle(releases))
     lost = [run for run in runs if run.key in taken]
-    await link.run(store.settle([End(run.key, run.fence, "undo_loss", waits=True) for run in lost]))
+    await link.run(store.settle([End(run.key, run.fence, "pardon", waits=True) for run in lost]))
     if any(taken[run.key].state is None for run in lost):
         which: DeadFilter | None = DeadFilter(cause=_POISON, error=f"worker {member} was lost")
         while which is not None:

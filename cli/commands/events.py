@@ -67,7 +67,7 @@ def events(
     with common.client(store) as client:
         view = client.run(client.store.events())
         if not view.types:
-            raise Refused("this store does not support events: use PostgreSQL, MariaDB or SQLite")
+            raise Refused("this store does not support events: use PostgreSQL, MariaDB, MySQL or SQLite")
         if unknown := [name for name in types or [] if name not in view.types]:
             raise UsageError(f"event {unknown[0]!r}: use one of {', '.join(view.types)}")
         states = {name: state for name, state in view.types.items() if name in (types or view.types)}

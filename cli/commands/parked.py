@@ -73,8 +73,9 @@ def drop(**which: Any) -> None:
 
 async def _settle(done: str, ids: list[str] | None, reason: str | None, *, everything: bool, **links: Any) -> None:
     """Replays or drops the selected messages. Exits with code 1 if one was rejected or does not exist."""
-    if sum([bool(ids), bool(reason), everything]) != 1:
-        raise UsageError("no messages selected: give ids, --reason TEXT, or --all")
+    if (selectors := sum([bool(ids), bool(reason), everything])) != 1:
+        why = "messages are selected in several ways" if selectors else "no messages selected"
+        raise UsageError(f"{why}: give either ids, --reason TEXT, or --all")
     settled, missing, errors = 0, set(ids or []), list[tuple[str, str]]()
     async with _messages(links) as (publisher, messages):
         async for message, remove in messages:

@@ -80,7 +80,9 @@ def show_schedule(
     """Prints the next fires of a schedule, its fires near clock changes, or the effect of an outage."""
     if (jitter is None) != (job is None):
         raise UsageError("--jitter and --job belong together, because jitter depends on the job's id: give both")
-    if jitter and not outage:
+    if jitter and (outage is not None or around_dst):
+        raise UsageError("--outage and --around-dst show ticks without jitter: leave out --jitter and --job")
+    if jitter:
         policies["jitter"] = jitter
     schedule = Schedule(**policies)
     begin = datetime.now(UTC) if after is None else instant_in(after, "after", schedule.tz)

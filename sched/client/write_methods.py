@@ -134,7 +134,7 @@ class WriteMethods(Base):
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` cancels a single run.
-            members: also cancel the jobs that it needs, and theirs, even if other jobs need them, too. Dead ones stay dead.
+            members: also cancel the jobs that it needs, at all depths, even if other jobs need them, too. Dead ones stay dead.
             running: also stop runs that are running. Async handlers are cancelled, and sync handlers see `ctx.cancelled`.
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
@@ -227,7 +227,7 @@ class WriteMethods(Base):
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
-            members: also pause the jobs that it needs, and theirs, even if other jobs need them, too. Members that are added later are
+            members: also pause the jobs that it needs, at all depths, even if other jobs need them, too. Members that are added later are
                 stored as paused. If the call is interrupted, the same call continues with the rest.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.

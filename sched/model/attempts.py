@@ -129,7 +129,7 @@ EndKind = Literal[
     "checkpoint",
     "progress",
     "completed",
-    "undo_loss",
+    "pardon",
     "step",
 ]
 
@@ -150,7 +150,7 @@ class End(NamedTuple):
     completed: the handler's transaction has already completed the run, and now the handler has returned or raised. The
         store replaces the placeholder NO_RESULT with `result`, adds `error`, and clears `goes_on`. A `result` of
         NO_RESULT means that the handler returned None. With `failed_after_commit`, the run becomes dead.
-    undo_loss: a scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
+    pardon: undoes a loss. A scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
         store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
     step: the attempt continues. The step named `reason` has this `result` and `number`, and took `seconds`. The store
         resets the run's count of attempts, and with `redispatch` also restarts its `retry_for`. It rejects a step that

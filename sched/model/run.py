@@ -263,7 +263,7 @@ class Run(NamedTuple):
         """Applies a worker's report to the run. Returns None if the store has to reject the report."""
         if end.kind == "completed":
             return self._completed(end, now)
-        if end.kind == "undo_loss":
+        if end.kind == "pardon":
             return (
                 self._replace(losses=self.losses - 1) if self.live and self.losses and self.fence != end.fence else self
             )

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     Entry = tuple[Attempt, End]
     Outcome = Mapping[RunKey, Standing] | Failure
 
-log = logging.getLogger("rota.workers.write_lanes")
+log = logging.getLogger("rota.workers.write_lanes")  # users configure this name
 
 LARGEST = 500
 """The most runs in a group."""

@@ -163,7 +163,7 @@ class Bridge(Worker):
         if spec.prepare is None:
             logging.root.addHandler(_Forward(self))
             logging.getLogger("rota").setLevel(spec.settings.log_level.upper())
-        parts = (self._listen(reader, received), self._note_starts(), self._watch_schedulers(), self._watch_wear())
+        parts = (self._listen(reader, received), self._note_starts(), self._watch_schedulers(), self._watch_recycling())
         tasks = [asyncio.create_task(each) for each in parts]
         try:
             if spec.main is None:
@@ -314,7 +314,7 @@ class Bridge(Worker):
                 log.error("no Rota scheduler is running, so no task reaches this worker: start `rota scheduler`")
             await asyncio.sleep(LOOK_SECONDS[1])
 
-    async def _watch_wear(self) -> None:
+    async def _watch_recycling(self) -> None:
         """Asks the host to replace this bridge once it has reached the worker's limit of runs or memory."""
         if self._spec.loads and self._settings.replaces_processes:
             while not (self._pipeline and self._pipeline.executor.runs and self._state().recycle_reason):  # noqa: ASYNC110 - it has no event

@@ -363,9 +363,11 @@ class Steps:
         except Exception as error:  # the serializers of a user's class may raise anything
             why = str(error).replace("of the handler", "of its function")
             raise NoRetry(f"the result of step {name!r} cannot be stored: {why}") from error
-        if size > VALUE_LIMIT or clean_json(text) != text:
-            why = f"{size} bytes or more, the limit is {VALUE_LIMIT}" if size > VALUE_LIMIT else "a NUL character"
+        if size > VALUE_LIMIT:
+            why = f"{size} bytes or more, the limit is {VALUE_LIMIT}"
             raise NoRetry(f"the result of step {name!r} has {why}: store the data elsewhere, and return a reference")
+        if clean_json(text) != text:
+            raise NoRetry(f"the result of step {name!r} has a NUL character or a lone surrogate: remove or encode it")
         self._bytes += size
         return text
 

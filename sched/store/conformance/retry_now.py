@@ -8,7 +8,7 @@ import pytest
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import Limit
 from rota.sched.store.conformance.limits import _ERROR, _Gate
-from rota.sched.store.optional import EarlyRetries
+from rota.sched.store.optional import EarlyRetries, lacks
 
 if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun, EndKind
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def _wait_an_hour(house: House, begun: Begun, kind: EndKind = "retry") -> dict[str, str | None]:
     """Ends an attempt. Returns the request that starts the next one now."""
-    if getattr(type(house.store), "hasten", EarlyRetries.hasten) is EarlyRetries.hasten:
+    if lacks(house.store, EarlyRetries):
         pytest.skip("the store cannot start a retry early")
     end = End(begun.key, begun.fence, kind, error=_ERROR if kind == "retry" else None, seconds=3600)
     assert house.run(house.store.settle([end])) == {}

@@ -12,7 +12,7 @@ from rota.sched.base.ids import PARTITIONS, RunKey, new_job_id
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import NewJob
-from rota.sched.store.optional import Events
+from rota.sched.store.optional import Events, lacks
 from rota.sched.store.values import NewMember
 from rota.sched.store.views import Filter, JobView
 from rota.sched.timing.schedule import Once
@@ -155,8 +155,7 @@ class House:
 
     @property
     def has_events(self) -> bool:
-        """Whether the store replaces the default, which has no events."""
-        return type(self.store).events is not Events.events
+        return not lacks(self.store, Events)
 
     def keep_house(self, keep: float = 14 * 86_400.0, *empty: str) -> list[str]:
         """Runs a round of maintenance. `empty` lists queues that the broker can delete."""

@@ -163,7 +163,7 @@ def _settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         after = runs[end.key].settled(end, now) if end.key in runs else None
         if after is not None and (end.kind != "step" or (yield from keep_step(end, now))):
             runs[end.key] = (yield from fallen_asleep(after, end, now)) if end.sleeps else after
-        elif end.kind not in {"completed", "undo_loss"}:
+        elif end.kind not in {"completed", "pardon"}:
             refused.append(end.key)
     runs |= yield from without_stopped(runs.values(), now)
     yield from store.write(run for key, run in runs.items() if run != before[key])

@@ -603,7 +603,7 @@ async def test_the_least_permissions_read_the_queue_of_an_operator(broker_url, u
     name = f"{urlsplit(url).username}.events"
     queue = f"{vhost}/{quote(name)}"
     async with publishing(broker_url) as publish, client_of(url) as client:
-        with pytest.raises(NotFound, match="let an operator create it"):
+        with pytest.raises(NotFound, match="ask an operator to create it"):
             await anext(client.events(name=name))
         for other in (None, "alerts"):
             with pytest.raises(Refused, match=f"bind a queue such as {name}"):

@@ -93,6 +93,7 @@ async def test_parked_messages_are_listed_replayed_and_dropped(store_url, broker
         assert await rota("drop", "--all") == "no parked message matches\n"
         assert await rota("list", "--json") == []
         assert "no messages selected" in await rota("drop", code=2)
+        assert "in several ways" in await rota("drop", "--all", "--reason", "any", code=2)
 
 
 async def test_an_interrupted_replay_loses_no_message(broker_url):

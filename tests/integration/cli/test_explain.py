@@ -63,7 +63,7 @@ def test_jobs_that_are_not_due_or_paused(empty, client):
     )
     client.submit(call("noop"), cron(f"30 2 {gap.day} {gap.month} *", tz="Europe/Paris"), name="spring")
     (spring,) = client.explain("spring")
-    assert "(03:00 in Europe/Paris), right after a gap of local time that swallowed 02:30." in spring.text
+    assert "(03:00 in Europe/Paris), right after a clock change that skipped 02:30." in spring.text
     client.pause("spring", reason="the books are closed")
     (paused,) = client.explain("spring")
     assert re.fullmatch(r"ops@web-1 paused it at [-0-9 :]+ UTC: the books are closed\.", paused.text)

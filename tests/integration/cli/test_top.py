@@ -38,9 +38,9 @@ def test_top_shows_outages_recovers_by_itself_and_restores_the_terminal(make_pos
         node.crash()
         fleet.until("the broker's outage to be shown", lambda: "broker" in top.degraded)
         database.crash()
-        fleet.until("the store's outage to be shown", lambda: "store away for" in top.screen)
+        fleet.until("the store's outage to be shown", lambda: "store unavailable for" in top.screen)
         database.start()
-        fleet.until("the store to be back", lambda: top.screen and "store away" not in top.screen)
+        fleet.until("the store to be back", lambda: top.screen and "store unavailable" not in top.screen)
         node.start()
         fleet.until("the broker to be back", lambda: top.degraded == ["no_worker"])
         assert top.press(b"q") == 0

@@ -291,7 +291,7 @@ def test_links_and_redirects_stay_below_the_prefix_of_a_proxy(fleet, console):
     assert console.headers["Location"] == "/ops/rota/?done=t"
     for bad in ("//other.example", "/\\other.example", "https://other.example", "rota", "/a/..", "/%2e", '/"', "/a?b"):
         status, why = console.send("/", X_Forwarded_Prefix=bad)
-        assert (status, "no plain path" in why) == (400, True), bad
+        assert (status, "not a plain path" in why) == (400, True), bad
         with pytest.raises(UsageError, match="ROTA_WEB_PREFIX"):
             Settings(web_prefix=bad)
     with console_of(fleet, ROTA_WEB_PREFIX="/rota") as fixed:

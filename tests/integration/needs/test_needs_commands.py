@@ -98,7 +98,7 @@ FROM_FILE = ["report", "--needs-file", "-"]
         (FROM_FILE, "n\n1", 2, "give --needs-handler"),
         (FROM_FILE, "", 2, "has no jobs"),
         ([*FROM_FILE, "--every", "1h"], "handler,n\npart,1", 2, "jobs that run once"),
-        ([*FROM_FILE, "--dry-run"], "handler,n\npart,1", 2, "--dry-run belongs to --file"),
+        ([*FROM_FILE, "--dry-run"], "handler,n\npart,1", 2, "--dry-run works only with --file"),
         (["report", "--regardless"], "", 2, "give --needs"),
         (["report", "--needs-handler", "part"], "", 2, "give --needs-file"),
         (["part", "--file", "-", "--needs", "k"], "n\n1", 2, "--needs is for a single job"),

@@ -75,7 +75,7 @@ def test_the_defaults_refuse_with_a_remedy_or_do_the_work_in_another_way(monkeyp
         client.submit(second.call(), every("1h", start="2020-01-01T00:00:00Z"), name="hourly")
         with pytest.raises(UsageError, match="cannot backfill"):
             client.backfill("hourly", "2020-01-01", "2020-01-01")
-        with pytest.raises(UsageError, match="does not keep the figures"):
+        with pytest.raises(UsageError, match="keeps no statistics per handler"):
             client.handler_figures()
         with pytest.raises(UsageError, match="has no mailboxes"):
             client.store.take_letters(["a"], 1)

@@ -132,7 +132,9 @@ async def test_a_run_that_cannot_wait_any_longer_spends_no_attempt(worker, taken
     if why == "timeout":
         attempt.policy, attempt.began = Policy(timeout=1.0), time.monotonic()
     attempt.cancelled = why == "cancel"
-    with pytest.raises(Unreachable, match=r"in vain, because the store is out of connections") as raised:
+    with pytest.raises(
+        Unreachable, match=r"got no connection within \d+ s, because the store is out of connections"
+    ) as raised:
         await in_block(ctx, "sync")
     assert judge(attempt, None, raised.value, 0.0).kind == {"timeout": "snooze", "cancel": "cancelled"}[why]
 

@@ -165,7 +165,9 @@ def test_a_schedule_offers_the_backfill_of_its_gaps(place):
     assert f"from: {run.scheduled_for} to: {run.scheduled_for}" in text(page(place.url, "/do", html.unescape(question)))
     with Client.open(place.url) as client:
         client.update("often", every("1h"))
-    assert "when the schedule got its present times. Earlier ticks are unknown" in page(place.url, "/job", "id=often")
+    assert "when the timing of the schedule last changed. Earlier ticks are unknown" in page(
+        place.url, "/job", "id=often"
+    )
 
 
 def buffers(house, statement, values):

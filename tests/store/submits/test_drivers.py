@@ -374,7 +374,7 @@ async def test_connections_outside_a_transaction_are_refused(place, client):
 @on(POSTGRES)
 def test_a_connection_to_another_database_gets_the_remedy(place, client, empty_store_url, tmp_path):
     with closing(psycopg2.connect(empty_store_url)) as other, Client.open(f"sqlite:///{tmp_path}/dev.db") as dev:
-        with pytest.raises(NotMigrated, match="another database than the store"):
+        with pytest.raises(NotMigrated, match="a database other than the store"):
             client.submit(send.call(), connection=other)
         with pytest.raises(UsageError, match=r"one to Postgres, but the store is sqlite.*ROTA_STORE"):
             dev.submit(send.call(), connection=other)

@@ -195,7 +195,7 @@ def test_a_run_cannot_use_the_connection_after_its_block(handler):
 
     def late():
         before = CURRENT.set(handler.ctx)
-        with pytest.raises(Refused, match="is not open for it"):
+        with pytest.raises(Refused, match="outside its own"):
             kept.execute("insert into charge values (1)")
         CURRENT.reset(before)
 

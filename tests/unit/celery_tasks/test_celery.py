@@ -355,10 +355,10 @@ def test_what_rota_cannot_do_raises_an_error_that_names_it(celery, start):
     start()
     with celery.connection() as connection:
         for call, text_ in (
-            (lambda: connection.SimpleQueue("own").put("text"), "nothing listens to 'own', and the message is no task"),
+            (lambda: connection.SimpleQueue("own").put("text"), "nothing listens to 'own', and this is not a task"),
             (lambda: connection.SimpleQueue("own").get(), "cannot deliver the messages of queue 'own'"),
             (lambda: connection.default_channel.client.llen("celery"), "calls Redis through Celery's broker"),
-            (lambda: celery.note.apply_async(user=object()), "option or header user of a task is no JSON"),
+            (lambda: celery.note.apply_async(user=object()), "option or header user of a task is not JSON"),
         ):
             with pytest.raises(UsageError, match=text_):
                 call()

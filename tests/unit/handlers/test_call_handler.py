@@ -231,7 +231,7 @@ def test_the_map_of_an_executor_has_its_own_remedy():
         with ThreadPoolExecutor(1) as pool:
             return pool.map(int, "x")
 
-    assert "whose errors nobody has seen: return list(pool.map(...))" in str(run(work).error)
+    assert "whose errors would go unnoticed: return list(pool.map(...))" in str(run(work).error)
 
 
 @pytest.mark.parametrize(

@@ -199,7 +199,7 @@ def test_explain_says_that_a_scheduler_has_yet_to_see_the_end_of_the_members(hou
         last = client.submit(total.call(), needs=[part.call()])
         (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
         house.run(house.store.settle([End(run.key, run.fence, "succeeded")]))
-        assert "All jobs that it needs have ended. A scheduler decides" in client.explain(last.id)[0].text
+        assert "All jobs that it needs have ended. Once their results are stored" in client.explain(last.id)[0].text
 
 
 def test_the_short_ids_of_a_batch_differ_so_that_a_remedy_names_one_job():

@@ -235,6 +235,8 @@ def test_a_preview_shows_due_times_with_the_jitter_of_a_job():
     )
     assert "full id" in rota("preview", *args, "--job", "nightly").stderr
     assert "belong together" in rota("preview", *args).stderr
+    for other in (["--outage", "2h"], ["--around-dst"]):
+        assert "leave out --jitter" in rota("preview", *args, "--job", job, *other).stderr
 
 
 def test_a_redrive_that_fails_at_once_is_not_reported_as_interrupted(capsys):

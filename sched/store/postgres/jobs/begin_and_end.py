@@ -320,7 +320,7 @@ _STATEMENTS = {
     "checkpoint": KEEP,
     "step": KEEP_STEP,
     "progress": REPORT,
-    "undo_loss": UNDO_LOSS,
+    "pardon": UNDO_LOSS,
 }
 """The statement for each kind of end, except `completed`, whose table depends on the day."""
 
