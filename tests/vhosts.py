@@ -46,7 +46,7 @@ class Vhosts:
         self._used: deque[Used] = deque()
         self._spare: list[str] = []
         self._shared: Definitions = {}
-        """What a vhost has once a member has declared the shared topology."""
+        """The contents of a vhost after a member has declared the shared topology."""
 
     @contextmanager
     def lend(self, *, declared: bool) -> Iterator[str]:

@@ -42,7 +42,7 @@ def broker(store_url):
 
 @pytest.fixture
 def no_polls(monkeypatch):
-    """After their first look, consumers find a message only if they are told of it."""
+    """After their first poll, consumers find a message only through a notification."""
     monkeypatch.setattr(consumer, "BEAT_SECONDS", 2 * BOUND)
     monkeypatch.setattr(consumer, "FIRST_PAUSE", 2 * BOUND)
 

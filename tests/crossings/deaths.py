@@ -102,7 +102,7 @@ class EachDeathIsHeardOfOnce(Promise):
             _note(self.world, job)
 
     def _listeners(self, run: Run) -> set[str | None]:
-        """The handlers of which one has to hear of a death. None stands for silence."""
+        """One of these handlers has to be called for a death. None means that no call is also right."""
         job = run.job
         live = [app for app in self.model.apps if app.name == job.queue]
         killed = [self.model.gone[-1]] if run.losses and self.model.gone[-1].name == job.queue else []

@@ -1,4 +1,4 @@
-"""What the machine knows about jobs and limits, from its own requests and from what its members have seen.
+"""The state machine's model of jobs and limits, built from its own requests and from the observations of its members.
 
 The model shares no rule with Rota. The promises compare the two.
 """
@@ -53,7 +53,7 @@ class Job:
     kept_out: it is dead, and `keep` has given its key to a later job.
     key_at: when a redrive has given it its key back.
     stems: the run whose death has caused it, directly or through other jobs.
-    waits: no scheduler has let it go yet.
+    waits: no scheduler has released it yet.
     explained: the states of its members when `explain` was last checked.
     behind_at: when it was last seen behind another job of its order key. `expires` counts from its turn.
     runs: the runs of a schedule that were published, by tick. Another job has its one run from its submit on, under "".

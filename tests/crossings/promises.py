@@ -1,4 +1,4 @@
-"""What must never happen. `causes.py` has the promises about runs that wait."""
+"""The invariants of the state machine. `causes.py` has the promises about runs that wait."""
 
 from __future__ import annotations
 

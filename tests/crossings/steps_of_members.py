@@ -1,4 +1,4 @@
-"""What schedulers, workers, deploys and the clock do."""
+"""The state machine's steps for schedulers, workers, deploys and the clock."""
 
 from __future__ import annotations
 

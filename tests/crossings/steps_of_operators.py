@@ -1,4 +1,4 @@
-"""What people do to jobs, queues and limits."""
+"""The state machine's steps in which an operator changes jobs, queues and limits."""
 
 from __future__ import annotations
 

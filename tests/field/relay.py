@@ -153,7 +153,7 @@ class Silenceable(Connection):
 
     @property
     def name(self) -> str:
-        """What the client has called itself in Postgres or RabbitMQ, such as `rota heartbeat`."""
+        """The client's name in Postgres or RabbitMQ, such as `rota heartbeat`."""
         found = re.search(rb"rota [a-z ]+", self._greeting)
         return found[0].decode() if found else ""
 

@@ -116,7 +116,7 @@ class Node(Instance):
 
     @property
     def status(self) -> dict[str, Any]:
-        """What Patroni says about its node. Empty if it does not answer."""
+        """The node's status in Patroni. Empty if Patroni does not answer."""
         return _http(self.port("api"), "/patroni") or {}
 
     def crash(self) -> None:
@@ -138,7 +138,7 @@ class Node(Instance):
         return not self._home.exists()
 
     def _signal(self, number: signal.Signals) -> None:
-        """Only Patroni freezes. Its PostgreSQL goes on, and nobody demotes it."""
+        """Only Patroni freezes. Its PostgreSQL keeps running, and is not demoted."""
         if (pid := self.pid) is not None:
             os.kill(pid, number)
 

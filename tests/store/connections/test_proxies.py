@@ -1,4 +1,4 @@
-"""A connection with a session of its own counts as direct, whatever id of a process it was told. Any other one counts as pooled."""
+"""A connection with a session of its own counts as direct, even if a proxy reports another process id. Any other one counts as pooled."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""On every store, a submit in the caller's transaction exists if and only if that commits, and holds up nobody else."""
+"""On every store, a submit in the caller's transaction exists if and only if that commits, and blocks no other request."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a run hands over, where only the store can show it. tests/handlers compares the paths on generated handlers."""
+"""The writes and jobs that commit with a run, in the cases that need a real store. tests/handlers compares the paths on generated handlers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What screens show of a task of Celery, for messages that Celery itself has written."""
+"""Screens show the tasks of Celery. These tests use messages that Celery itself has written."""
 
 import json
 from datetime import date

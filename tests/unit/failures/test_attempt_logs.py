@@ -1,4 +1,4 @@
-"""What the log of a failed attempt contains, and how large it can be. Real processes are in tests/integration/workers/test_failure_logs.py."""
+"""The contents and the size limit of a failed attempt's log. Real processes are in tests/integration/workers/test_failure_logs.py."""
 
 import json
 import logging

@@ -122,6 +122,7 @@ async def later():
         (lambda ctx: ctx.step("a", ctx.result, 1), "which a resume skips"),
         (lambda ctx: ctx.step("a", object), "cannot be stored"),
         (lambda ctx: ctx.step("a", lambda: "x" * 1_100_000), "the limit is 1048576"),
+        (lambda ctx: ctx.step("a", lambda: "\0"), "a NUL character or a lone surrogate: remove"),
         (lambda ctx: ctx.step("a", later), "await ctx.astep"),
         (lambda ctx: [ctx.step(str(n), int) for n in range(6)], "limit of 5 steps"),
         (lambda ctx: ctx.wait_for("a", timeout=0), "no signal 'a' has come"),

@@ -1,4 +1,4 @@
-"""Members tell two servers from one that was replaced."""
+"""Members distinguish two RabbitMQ servers from one server that was replaced."""
 
 import pytest
 from rota import Unreachable

@@ -1,4 +1,4 @@
-"""What works in a worker works in a sandbox, and an eager one needs no `run_due`."""
+"""Code that works in a worker also works in a sandbox, and an eager sandbox needs no `run_due`."""
 
 from __future__ import annotations
 

@@ -195,7 +195,7 @@ _DAY = {
     "late": f"coalesce(goes_at < clock_timestamp() - {LATE}, false)",
     "why": "told->'why'->>to_char(day, 'YYYYMMDD')",
 }
-# `told` stores the results of the last round of maintenance: how long a day is kept, and why a day could not be dropped.
+# The column `told` stores the results of the last round of maintenance: how long a day is kept, and why a day could not be dropped.
 DAYS = f"""(
   select *, case when attached then (day + 1 + make_interval(secs => (told->>'keep_s')::float8)) at time zone 'utc' end as goes_at
   from (select {ATTACHED} as attached, c.oid, c.reltuples, to_date({DAY}, 'YYYYMMDD') as day, (clock_timestamp() at time zone 'utc')::date as today,
