@@ -43,7 +43,10 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 DropQueues = Callable[[Sequence[str]], Awaitable[Sequence[str]]]
-"""Deletes the named queues from the broker if they are empty and have no consumers. Returns the names of the deleted queues."""
+"""Deletes the named queues from the broker if they are empty and have no consumers.
+
+Returns the names that the broker no longer has, including those that it never had.
+"""
 
 PATIENCE = 40.0
 """The default time limit of a transaction on a link, in seconds. The store cancels its own statements earlier."""
@@ -275,8 +278,9 @@ class Reading(Protocol):
     def checkup(self, seen: int = 0, *, renumber: bool = False) -> Transaction[list[Check]]:
         """Checks the store's health for `rota doctor`. If the schema has another version, returns only the check `store`.
 
-        `seen` is the highest dispatch number found in any message. `renumber` repairs a store that was restored from a backup:
-        dispatch numbers and fences then continue far above `seen` and all other known numbers.
+        A dispatch number identifies a run's current message, and a fence its current attempt. `seen` is the highest
+        dispatch number that `rota doctor` has found in the broker's queues. `renumber` repairs a store that was restored
+        from a backup: both kinds of number then continue far above `seen` and all other known numbers.
         """
 
 

@@ -23,7 +23,7 @@ class Threshold:
         """The app's own threshold, saved while Rota has raised it. 0 means that the app has switched the collector off."""
 
     def follow(self, runs: int) -> None:
-        """Sets the threshold for the number of runs that have ended in the last tenth of a second."""
+        """Adjusts the collector's threshold. `runs` is the number of short runs that have ended in the last tenth of a second."""
         if runs >= FEW:
             self._own = gc.get_threshold()[0] if self._own is None else self._own
             gc.set_threshold(self._own and self._own + OBJECTS * runs)

@@ -34,9 +34,10 @@ The gate names the run's own job if that job's runs must not overlap. Otherwise 
 replaces (`Policy.after`).
 """
 SWEPT = "swept"
-"""An entry in the state of a limit: when the idle rows of its keys were last deleted.
+"""An entry in the state of a limit: when the outdated rows of its keys were last deleted.
 
-Without it, no such rows count.
+A key that has failed or is paused has a row of its own (`circuit.py`). If this entry is missing, schedulers ignore
+those rows.
 """
 
 ESCAPED = r'[\x00-\x1f"\\]'

@@ -70,7 +70,7 @@ class Base(FullStore):
     A sandbox need not, because there each run begins as soon as it is admitted.
     """
     latest_turn: str | None = None
-    """When a claim of this process last made a job with an order key due."""
+    """When this scheduler last let the next job of an order key start. The longer ago that is, the less often it polls."""
     adjust: Callable[[datetime], datetime] = staticmethod(lambda now: now)
     """Replaces the time that the clock shows. Only for tests."""
 

@@ -41,8 +41,8 @@ select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
 
 KEPT = "select (told ->> 'keep_s')::float8 from rota.duty where name = 'retention'"
 
-# The runs get their gates (`limits`) at once. So they still do not overlap if their schedule ends before they are
-# ready.
+# Each run gets its column `limits` now, and not when it is due to start. That column also records that the job's runs
+# must not overlap, so the rule still holds if the schedule ends in between.
 ADD = f"""
 with added as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN},
