@@ -28,7 +28,7 @@ class Collector(Inbox):
     queue = DEAD
 
     async def flush(self, batch: list[Delivery]) -> None:
-        """Dispatches runs again if they have lost their message, and parks unreadable messages."""
+        """Has runs published again if they have lost their message. Moves unreadable messages to `rota.parked`."""
         lost: list[tuple[RunKey, int]] = []
         good: list[Delivery] = []
         for delivery in batch:

@@ -63,7 +63,7 @@ def size(backlog: int, workers: int, run_seconds: float | None) -> int:
 class Bundler:
     """Groups the runs of a claim into messages.
 
-    fixed: the setting `bundle`.
+    fixed: the number of runs in each message (the setting `bundle`). With 0, `size` chooses it.
     run_seconds: the mean length of recent runs by queue, as workers report it.
     busy: set when a queue has a backlog. The scheduler reads `run_seconds` only then.
     """
@@ -106,7 +106,7 @@ class Dispatcher:
 
     batch: the most runs of one claim.
     window: the most runs that may be published but unconfirmed.
-    bundle: the setting `bundle`.
+    bundle: the number of runs in each message. With 0, it depends on the backlog.
     dispatched: is called with each batch of claimed runs.
     """
 

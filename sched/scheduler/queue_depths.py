@@ -89,7 +89,7 @@ class Depths:
         self._queues: dict[str, _Queue] = {}
         self._bad: set[str] = set()
         self.parked = 0
-        """The number of parked messages."""
+        """The number of messages in `rota.parked`, the queue for messages that cannot be read or delivered."""
 
     def know(self, queues: Mapping[str, int]) -> None:
         """Sets the queues to track, with their caps: all queues that are not paused. Logs each invalid name once."""

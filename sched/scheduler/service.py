@@ -254,8 +254,8 @@ class Scheduler:
             done = await tolerant(log, "sweep", self._link.run(txn)) or Swept()
             if done != Swept():
                 self._swept(done)
-            # A sweep takes over a limited number of unpublished runs, and a change of the broker leaves many. So repeat
-            # until none is left.
+            # One sweep takes over only a limited number of the runs whose message no broker has confirmed. A switch to
+            # another broker leaves many of those, so repeat until none is left.
             if not done.adopted:
                 return
 
@@ -283,7 +283,7 @@ class Scheduler:
             await dispatcher.pause(EVENT_SECONDS)
 
     async def _keep_house(self) -> None:
-        """Runs one round of housekeeping. It has its own link, so that waiting for locks does not delay claims."""
+        """Runs one round of housekeeping, on its own link to the store, so that its lock waits do not delay claims."""
         work = self._store.keep_house(self._house_link, self._settings.history_keep, self._drop_queues)
         for line in await tolerant(log, "housekeeping", work) or ():
             log.info(line)

@@ -69,8 +69,8 @@ class SimulatedScheduler:
     def _settle_waiters(self) -> bool:
         """Releases or cancels jobs whose needed jobs have ended. Returns whether anything has changed.
 
-        Merely recording an outcome counts as a change: it can reopen the dependency on a redriven job, which needs
-        another scan.
+        Recording how a needed job has ended also counts as a change. The store may notice at that point that another
+        needed job was redriven, and only a further call reads that job's new outcome.
         """
         done = _finish(settle_all(keeping_needs(self._store), self._link))
         return bool(done.released or done.cancelled or done.noted)

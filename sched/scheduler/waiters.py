@@ -107,7 +107,7 @@ class Waiters:
     def _plan(self, waiter: str, now: float, seconds: float | None, open_edges: int = 0) -> None:
         """Schedules a poll of a waiter for just after `seconds`, when a member can end at the earliest.
 
-        None means now.
+        With `seconds=None`, the poll is due at once.
         """
         pause = pause_for(now - self._since.setdefault(waiter, now), len(self._since), open_edges)
         at = now if seconds is None else ((now + seconds) // pause + 1) * pause
@@ -212,8 +212,8 @@ class Waiters:
     async def _scan(self, pause: Callable[[float], Awaitable[None]]) -> None:
         """Scans all open edges in a loop, one page per step.
 
-        The first pass takes only short pauses, because the watch list of the previous scheduler is lost. The same goes
-        for a step that has found ended members.
+        The first scan takes only short pauses, because the watch list of the previous scheduler is lost. The pause is
+        also short after a step that has found ended members.
         """
         after: Place | None = None
         first = True

@@ -154,7 +154,7 @@ def _check_numbers(limit: Limit | Each, what: str) -> None:
 class EnforceLimits:
     """Applies new limits to runs that are already published.
 
-    Use a separate transaction, after the limits are stored.
+    Use a separate transaction, after the limits are committed, so that it also finds runs that were claimed meanwhile.
     """
 
 

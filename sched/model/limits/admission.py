@@ -52,7 +52,10 @@ PACE = 0.025
 AGAIN = 1.0
 """The longest pause between two checks of held runs, in seconds."""
 PLACE = "place"
-"""A state entry of a limit with many keys: where its next window begins, and the starts left in that key's turn."""
+"""An entry in the state of a limit with many keys: the *place* in its line at which the next window begins.
+
+The entry also has the number of starts that are left in the turn of the key at that place.
+"""
 
 Lane = HeldGroup
 """The former name of `HeldGroup`, which third-party stores import."""
@@ -220,7 +223,7 @@ class _Plan:
         return {name: state for name, state in states.items() if name in limits and state != limits[name].state}
 
 
-def plan(  # noqa: PLR0913 - all that a look has read
+def plan(  # noqa: PLR0913 - all that the store has read
     limits: Mapping[str, StoredLimit],
     slots: Iterable[Slot],
     groups: Sequence[HeldGroup],
@@ -230,7 +233,10 @@ def plan(  # noqa: PLR0913 - all that a look has read
     windows: Sequence[Window] = (),
     weights: Mapping[str, int] | None = None,
 ) -> Turns:
-    """Decides which held runs may start now, at most `most`. No group may belong to a job that has a published run."""
+    """Decides which held runs may start now, at most `most`.
+
+    The caller must leave out each group whose runs would overlap a published run of their job.
+    """
     slots, every = list(slots), [*groups, *(group for each in windows for group in (*each.groups, *each.spare))]
     made = _Plan(measure(limits, slots, every, now), every)
     gauges = made.gauges

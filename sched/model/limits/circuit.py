@@ -91,7 +91,7 @@ class Circuit:
         until = NEVER if seconds is None else rfc3339(self._now + timedelta(seconds=seconds))
         if not (extend and self.state.get("until", "") >= until):
             self.state.update(until=until, by=by, why=why, since=self._time)
-            self.state.pop("out", None)  # the pause recalls published runs, which must not count as successes
+            self.state.pop("out", None)  # the pause takes published runs back, and those are no successes
 
     def close(self) -> None:
         """Ends the pause, and closes the breaker."""

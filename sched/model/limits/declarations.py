@@ -35,7 +35,7 @@ _STRICTER: dict[str, Callable[[list[float]], float]] = {
 
 
 class Declaration(NamedTuple):
-    """The limit and the `on_dead` of a handler in one version of its app.
+    """The limit and the `on_dead` (the handler to call for a dead run) of a handler in one version of its app.
 
     limit: its name and rules, or None if the handler has no limit.
     since: when it was first declared.
@@ -209,8 +209,9 @@ def _deciding(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> li
 def _foreign_queues(namesakes: Sequence[Announced], apps: Collection[str], fleet: Fleet) -> list[str]:
     """Returns the queues in which a handler's name refers to another app's handler, so that the limit does not apply.
 
-    `apps` are the apps that declare the limit. In a queue that they share with another app, the limit applies, unless
-    only the other app has live workers. That happens after an app was renamed.
+    `namesakes` are the rows of all handlers with that name, and `apps` are the apps that declare the limit. In a queue
+    that these apps share with another app, the limit applies, unless only the other app has live workers. That happens
+    after an app was renamed.
     """
     queues: defaultdict[tuple[bool, bool], set[str]] = defaultdict(set)
     for row in namesakes:

@@ -191,7 +191,10 @@ def only_alone(limits: str) -> bool:
 
 
 def outside(limits: Iterable[StoredLimit], run: Any, name: str | None) -> bool:
-    """Whether a published run has to pass its limits again, because its limit `name` or its gates have changed."""
+    """Whether a published run has to pass its limits again.
+
+    It has to if its stored gates are outdated, or if it is subject to the limit `name`, whose rules have changed.
+    """
     mine = {tuple(_gate(each, run)) for each in limits if each.covers(run.queue, run.handler, run.tenant)}
     passed = {tuple(gate) for gate in json.loads(run.limits or "[]")[1:] if not gate[0].startswith(JOB)}
     return mine != passed or any(gate[0] == name for gate in mine)

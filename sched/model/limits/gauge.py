@@ -1,4 +1,8 @@
-"""Measures how many more runs each limit lets start, given its used slots, its rates and its pauses. Pure."""
+"""Measures how many more runs each limit lets start, given its used slots, its rates and its pauses. Pure.
+
+A published run uses a *slot* in each of its limits. A *held* run still waits in the store for room. A run's *key* in a
+limit is a value such as a customer id, which can have its own rules, pause and breaker.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +72,7 @@ class Gauge:
         return [self.circuits[scope] for scope in (None, key) if scope in self.circuits]
 
     def opened(self, key: str) -> int:
-        """How often the breakers of a key have opened. Unless this is 0, a run that starts is a probe."""
+        """How often the breakers of a key have opened. Unless this is 0, a run that starts tests the service."""
         return sum(circuit.state.get("opened", 0) for circuit in self._circuits(key))
 
     def wait(self, queue: str, key: str | None) -> float:
@@ -79,10 +83,10 @@ class Gauge:
         return pause or max(self._wait(queue, None), self._wait(queue, key))
 
     def room(self) -> int:
-        """The number of runs that may start now, with any keys, and without a plan.
+        """The number of runs, with any keys, that a claim may publish at once, without holding them first.
 
-        It is 0 if the limit is paused, or if each start has to update its state: for a rate, a breaker or the rows of
-        keys.
+        It is 0 if the limit is paused, or if each start has to check or update its state. That is so with a rate, with
+        a breaker, and while single keys may be paused (SWEPT).
         """
         if self.circuits[None].wait() or SWEPT in self.state or self._rated or self._rule.get("breaker"):
             return 0
@@ -187,7 +191,10 @@ def _name(scope: str | None) -> str:
 def measure(
     limits: Mapping[str, StoredLimit], slots: Iterable[Slot], groups: Iterable[HeldGroup], now: datetime
 ) -> dict[str, Gauge]:
-    """Returns a gauge for each limit, and for each gate of `groups`. `limits` also includes the rows of single keys."""
+    """Returns a gauge for each limit in `limits`, and for each further limit that the held runs in `groups` name.
+
+    `limits` also includes the rows that store the pauses and breakers of single keys (`circuit.py`).
+    """
     gauges = {name: Gauge(limit, now) for name, limit in limits.items() if not name.startswith(KEY_ROW)}
     for row in (row for name, row in limits.items() if name.startswith(KEY_ROW)):
         gauge, key = gauges.get(row.own["limit"]), row.own["key"]

@@ -1,7 +1,9 @@
-"""The counts of held and published runs that a store passes to admission. Pure.
+"""The counts of runs from which `admission.py` decides which runs may start. Pure.
+
+A *held* run waits in the store until its limits have room. A published run uses a *slot* in each of its limits.
 
 The store groups runs by their column `limits`. That JSON text has the run's queue and its *gates*: the limits that it
-has to pass, each with the run's key (`gates.py`).
+has to pass, each with the run's key (`gates.py`). The keys of a limit take *turns* at its free slots.
 """
 
 from __future__ import annotations
@@ -75,7 +77,7 @@ def shared_in(limits: str) -> list[str]:
 
 @lru_cache(maxsize=20_000)
 def turn_in(limits: str) -> tuple[str, str]:
-    """Returns the gate at which a run takes its turn: the first one with a key, or else the first one."""
+    """Returns the limit and key under which a run takes turns: its first gate with a key, or else its first gate."""
     gates = gates_in(limits)
     return next((gate for gate in gates if gate[1]), gates[0])
 

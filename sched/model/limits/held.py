@@ -50,7 +50,7 @@ def waits_for_resume(run: Mapping[str, Any]) -> bool:
 
 
 def is_first_attempt(run: Mapping[str, Any]) -> bool:
-    """Whether the first attempt of a run is on its way to a worker, or runs. A pause does not recall it."""
+    """Whether the first attempt of a run is on its way to a worker, or runs. A pause does not stop that attempt."""
     if run["state"] == "running":
         return not run["errors"] and run["attempt"] <= 1
     return run["state"] == "waiting" and not (run["begun_at"] or run["lineage"])

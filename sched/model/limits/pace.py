@@ -2,9 +2,10 @@
 
 Schedulers already publish runs at the allowed rate. But messages can wait in the broker and then arrive together, so
 the store's `begin` checks the rate again here. A run that is at most MOMENT too early waits in its worker. A run that
-is earlier than that returns to the schedulers, which for slow rates also count from the latest real start.
+is earlier than that returns to the schedulers. Under a slow rate, they compute its next start from the latest real one.
 
-A *scope* identifies one rate: the rate of a whole limit, or of one of its keys.
+A *scope* identifies one rate: the rate of a whole limit, or of one of its keys. A run's *gates* are its limits, each
+with the run's key.
 """
 
 from __future__ import annotations

@@ -72,7 +72,7 @@ def apply_schedules(store: Applying, app: str, jobs: Sequence[NewJob], by: str, 
 class _Apply:
     """The state of an apply.
 
-    known: the stored memories, by name and app.
+    known: the stored records (`Memory`) of the declared schedules, by name and app.
     learned: the memories of this app that have changed.
     new: the jobs to store.
     before: by name, the old job of each schedule that gets a new job with the same timing. The new job continues at the
@@ -165,7 +165,7 @@ class _Apply:
         left, before = row.runs_left, self.before.get(str(job.name))
         if schedule.max_runs is not None and left is not None:
             left = min(left, schedule.max_runs - memory.runs)
-        if before is not None:  # claims may have passed its due time
+        if before is not None:  # claims read forward in time, and would miss a due time in the past
             due = max(before.next_run_at, self.now)
             row = row._replace(scheduled_for=before.scheduled_for, next_run_at=due, zone_data=before.zone_data)
         if before is not None or left != row.runs_left:
@@ -198,7 +198,11 @@ class _Apply:
         return difference(None, job)
 
     def _after_end(self, job: NewJob) -> Steps[Memory]:
-        """The memory of a schedule whose job is gone. History helps if an earlier release has stored or cancelled the job."""
+        """The memory of a schedule whose job is gone.
+
+        An earlier release may have stored or cancelled the job without updating the memory. The number of runs is then
+        estimated from the job's history, or from `max_runs`.
+        """
         name, most, memory = str(job.name), _schedule(job).max_runs, self._memory(job)
         if memory is None:
             former = (yield from self.store.former_jobs([name])).get(name)

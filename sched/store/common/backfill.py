@@ -1,8 +1,11 @@
-"""Backfills a schedule in batches, the oldest tick first. Every store that can backfill uses this, and provides the statements.
+"""Backfills a schedule: adds runs for ticks (scheduled times) in the past that it has missed.
 
-History has no unique key. So each batch locks the schedule, as a claim does, and then reads its live, dead and ended runs in one
-snapshot. A run that ends or dies meanwhile appears exactly once in that snapshot. Only a redrive adds a run without the
-lock, and the snapshot already has that run as dead. A dry run locks nothing.
+It works in batches, the oldest tick first. Every store that can backfill uses this, and provides the statements.
+
+History has no unique key that would keep a tick from running twice. So each batch locks the schedule, as a claim does,
+and then reads its live, dead and ended runs in one snapshot. A run that ends or dies meanwhile appears exactly once in
+that snapshot. Only a redrive adds a run without the lock, and the snapshot already has that run as dead. A dry run
+locks nothing.
 """
 
 from __future__ import annotations

@@ -14,9 +14,10 @@ if TYPE_CHECKING:
     from rota.sched.store.values import EventView
 
 NUMBER_MARGIN = 1_000_000_000
-"""After a restore from a backup, dispatch numbers continue this far above all known ones.
+"""After a restore from a backup, `rota doctor --fix-fence` moves the store's counter this far above all known numbers.
 
-The restore cannot have lost more numbers than this.
+The counter numbers each publication of a run (dispatch number) and each attempt (fence), so it must never repeat. The
+margin covers the numbers that were issued after the backup, and of which no record is left.
 """
 READ_ONLY = {"read_only": True}
 """The figures of `read_only_check`."""

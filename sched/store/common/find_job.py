@@ -67,7 +67,8 @@ def find_job(store: Finding, text: str, sender: Sender | None = None) -> Steps[s
 def describe(store: Any, rows: Sequence[Row]) -> Steps[list[Row]]:
     """Adds `label` to jobs or runs: the name or key of the job, if it is known.
 
-    Held runs also get `waits`, which names the limits that they wait for. Unlike in `show`, it has no count `ahead`.
+    A run that waits for limits (state `held`) also gets `waits`, which names these limits. Unlike in `rota show`,
+    `waits` does not count the runs that are ahead of it.
     """
     ids = sorted({row.get("job_id") or row["id"] for row in rows if not row.get("name")})
     of_runs = sorted({row["job_id"] for row in rows if "job_id" in row})

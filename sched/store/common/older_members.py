@@ -25,7 +25,10 @@ class Feature(NamedTuple):
 
 
 FEATURES = [Feature("order_key", (0, 5), lambda job: isinstance(job, NewJob) and job.order_key is not None)]
-"""The features that some members which can still join do not know. After an upgrade with a stop, the list is empty."""
+"""The features that an older scheduler or worker, which can still join this store, does not know.
+
+A release whose migration locks out all older members can empty the list.
+"""
 
 
 def refuse_new_features(store: MemberFigures, jobs: Sequence[NewJob | Definition]) -> Steps[None]:

@@ -53,15 +53,16 @@ class Lines(Protocol):
         """
 
     def revive_places(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """Clears the mark `died` on the places of these jobs. Returns the jobs that have a place."""
+        """Clears the mark `died` on the places of these redriven jobs. Returns the jobs that still have a place."""
 
     def lock_first_waiter(self, key: str) -> Steps[int | None]:
-        """Locks the first job of a line that waits for its members, and returns its position. None if there is none."""
+        """Locks the first job in a line that still waits for its `needs`. Returns its position, or None."""
 
     def leave_lines(self, ids: Sequence[str], *, dead: bool) -> Steps[None]:
         """Deletes the places of ended jobs.
 
-        With `dead`, a place without `release_on_dead` stays, and is marked as `died`.
+        With `dead`, a place without `release_on_dead` stays, and is marked as `died`. It blocks its line until the job
+        is redriven or discarded.
         """
 
     def note_lines(self, keys: Collection[str]) -> Steps[None]:
@@ -123,7 +124,7 @@ def _at_the_end(store: Lines, places: Sequence[Place]) -> Steps[list[Place]]:
 
 
 def _members_first(jobs: Sequence[NewJob]) -> list[NewJob]:
-    """The jobs in the order of their submit, each after its new members.
+    """The jobs in the order of their submit, each after the new jobs that it needs (its *members*).
 
     So no job ever needs a job that is behind it in its line.
     """

@@ -46,7 +46,7 @@ class DeadRow(NamedTuple):
 
     matches: whether its reason or errors contain the text of the filter.
     redrives: how often it was redriven.
-    revived: whether its tick has a live run again.
+    revived: whether a live run exists again for the same job and scheduled time (tick).
     failed_after_commit: whether its handler failed after `ctx.transaction()` had committed, so that the run has taken effect.
     args: its arguments, as JSON text. A store may replace large ones by LEFT_OUT_JSON.
     """
@@ -211,7 +211,7 @@ def _with_all_args(store: DeadStatements, rows: Sequence[DeadRow]) -> Steps[list
 def _one_of_each_key(store: Keys, batch: DeadResult, lost: dict[str, tuple[object, str | None]]) -> Steps[set[RunKey]]:
     """Moves a run to `batch.left` if another job has its idempotency key, and is live or is being redriven.
 
-    lost: the result of `lock_former_keys`.
+    lost: for each dead job that has lost its key to `on_conflict="keep"`, the key and the job that has it now.
 
     Returns the runs whose jobs get their key back.
     """

@@ -38,13 +38,13 @@ class Stepping(Finding, KeptSteps, Protocol):
     """The statements that a store provides for steps and signals."""
 
     def lock_attempt(self, key: RunKey, fence: int) -> Steps[str | None]:
-        """Locks a run, and returns the store's time. None if the run is not running under this fence."""
+        """Locks a run, and returns the store's time. None unless the attempt that `fence` identifies is running."""
 
     def write_wait(self, key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
         """Stores a wait, and replaces any wait of the same name.
 
-        If the wait has ended, this resets the run's attempts, losses and expiry, as any finished step does. With
-        `renews`, it also sets the run's due time to now.
+        If the wait has ended, this resets the run's attempts, count of lost workers and expiry, as any finished step
+        does. With `renews`, it also sets the run's due time to now, which restarts its `retry_for`.
         """
 
     def take_signal(self, key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
@@ -77,7 +77,7 @@ def stored_steps(store: Stepping, key: RunKey, name: str | None = None) -> Steps
 
 @transaction(pinned=True)
 def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step | None]:
-    """Begins a wait, or ends it if a signal has come or its time is over. None if the attempt has lost its fence.
+    """Begins a wait, or ends it if a signal has come or its time is over. None if the attempt is superseded.
 
     The deadline is stored once, when the wait begins. The signal names are updated on each call, because a deploy may
     change them.

@@ -28,8 +28,8 @@ def submit_jobs(
 ) -> Transaction[list[JobRef | Refused]]:
     """Like `Requests.submit`, for any number and any kind of jobs, in one transaction.
 
-    It locks the lines of order keys first. Each statement then locks its idempotency keys and names in sorted order.
-    That order has to hold across the statements, too, or two submits could deadlock.
+    It locks the jobs' order keys first (`order.py`). Each statement then locks its idempotency keys and names in sorted
+    order. That order has to hold across the statements, too, or two submits could deadlock.
     """
     how, ordered = {"repeated": repeated, "own_transaction": own_transaction}, _names_in_order(jobs)
     if any(job.needs or job.joins for job in jobs):

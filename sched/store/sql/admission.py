@@ -1,7 +1,7 @@
 """Starts held runs in the SQL store when their limits have room. `rota.sched.model.limits.admission` decides which.
 
-A held run's *gates* are its queue and its limits, each with the run's key, as JSON text in the column `limits`. Held
-runs with equal gates form a *group*.
+A *held* run waits for room in its limits. Its *gates* are its queue and its limits, each with the run's key, as JSON
+text in the column `limits`. Held runs with equal gates form a *group*.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(~t.queue.c.paused)
 
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED)
 FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
-"""Schedules that can continue, because their runs have ended. Backfilled runs do not count."""
+"""Schedules that have waited for their runs to end (`job.held`), and can continue. Backfilled runs do not count."""
 
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
@@ -114,7 +114,7 @@ def next_starts(store: Base, now: datetime, most: int, *, dry: bool = True) -> S
 def admit(store: Base, member: int, most: int) -> Steps[list[Run]]:
     """Starts held runs whose limits have room.
 
-    A run whose limits have changed becomes ready instead, and is checked again.
+    A run whose gates are outdated does not start. It returns to the schedulers, whose next claim computes new gates.
     """
     at = yield from store.lock_turns()
     turns, runs = (yield from next_starts(store, at, most, dry=False)), []

@@ -50,8 +50,8 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
         )
         for fill in fills
     ]
-    # The runs get their gates (`limits`) at once. So they still do not overlap if their schedule ends before they are
-    # ready.
+    # The runs get their column `limits` now, because it also records that they must not overlap. By the time that they
+    # are due, the schedule that says so may have ended.
     mine = gates((yield from limits_of(store, [job]))(job), runs[0], alone=takes_turns(job.schedule))
     replaced = yield from store.runs_of([run.key for run in runs])
     yield from store.replace_rows([run._replace(limits=mine) for run in runs])

@@ -63,7 +63,7 @@ class Base(FullStore):
 
     dialect: str
     closed: Collection[str] = ()
-    """The queues that the latest claim skipped."""
+    """The queues that the latest claim skipped, because too many of their runs wait in the broker."""
     paces = True
     """Whether `begin` checks rate limits.
 
@@ -76,7 +76,7 @@ class Base(FullStore):
 
     @cached_property
     def bookmarks(self) -> Bookmarks:
-        """The state that this process's scheduler keeps between its searches for held runs (`find_turns.look`)."""
+        """The state that this process's scheduler keeps between its searches for runs whose limits have room."""
         return Bookmarks()
 
     def now(self) -> Steps[str]:
@@ -88,7 +88,10 @@ class Base(FullStore):
 
     @staticmethod
     def numbers(count: int) -> Steps[list[int]]:
-        """The next dispatch numbers or fences. Other claims and begins wait until this transaction ends."""
+        """The next numbers of the store's counter. Other claims and begins wait until this transaction ends.
+
+        Such a number identifies one publication of a run (*dispatch number*), one attempt (*fence*), or one event.
+        """
         yield Query(_COUNT_ON, {"count": count})
         ((last,),) = yield Query(_LAST)
         return list(range(last - count + 1, last + 1))
@@ -152,10 +155,10 @@ class Base(FullStore):
     @staticmethod
     @abstractmethod
     def after_ends(runs: Sequence[Run]) -> Steps[None]:
-        """Removes the ended runs among these from the lines of their order keys."""
+        """Lets the next job of each order key start, for those of these runs that have ended (`order.py`)."""
 
     def dispatch(self, runs: Sequence[Run], member: int, now: str) -> Steps[list[Run]]:
-        """Gives each run a new dispatch number."""
+        """Assigns runs to the scheduler `member` for publishing. A new dispatch number outdates earlier messages."""
         if not runs:
             return []
         numbers = yield from self.numbers(len(runs))

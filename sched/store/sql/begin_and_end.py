@@ -119,9 +119,9 @@ def latest_starts(store: Base, scopes: Collection[str]) -> Steps[dict[str, float
 
 
 def _lack(runs: Iterable[Run], now: str, after: float) -> Steps[list[Run]]:
-    """Returns these runs as they are after a worker has lacked their handlers.
+    """Records on these runs that a worker has received them, but does not have their handlers. Returns the new runs.
 
-    A run dies once that has lasted for `after` seconds.
+    A run dies once its handler has been missing for `after` seconds.
     """
     runs, h = list(runs), t.handler.c
     if not runs:

@@ -60,7 +60,10 @@ def _delete(element: Delete, compiler: SQLCompiler, **options: Any) -> str:
 
 
 def insert_missing(table: sa.Table, rows: Sequence[dict[str, Any]]) -> Steps[None]:
-    """Inserts the rows that do not exist, with empty values in the other columns. Locks all of them, and no gap."""
+    """Inserts the rows that do not exist, with empty values in the other columns. Only for MariaDB and MySQL.
+
+    It locks both the new and the existing rows. Unlike a locking read, it locks no gap in the index (`gap_locks.py`).
+    """
     empty = {c.name: None if c.nullable else c.type.python_type() for c in table.c}
     key = table.primary_key.columns[0]
     yield Query(mysql.insert(table).on_duplicate_key_update({key.name: key}), [empty | row for row in rows])

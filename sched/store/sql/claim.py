@@ -1,4 +1,7 @@
-"""A scheduler's claims in the SQL store: one-off jobs that are due, and runs that are ready to be published again."""
+"""A scheduler's claims in the SQL store: one-off jobs that are due, and *ready* runs.
+
+A run is ready if it needs a new message, for example after a redrive, and its `ready_at` has come.
+"""
 
 from __future__ import annotations
 

@@ -76,7 +76,7 @@ class _Latest:
 
     @staticmethod
     def is_there(job_id: str) -> Steps[bool]:
-        """Whether the job has a live or dead run. Only a cancel calls this, which has already deleted the job's row."""
+        """Whether the job has a live or dead run. Callers first cancel the job, which deletes its row in `job`."""
         return any(ended_at is None or state == "dead" for _, ended_at, state in (yield from _lock_runs(job_id)))
 
     @staticmethod

@@ -76,11 +76,11 @@ def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
 
 
 def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
-    """Holds those of these locked runs that the pause of their job stops, and returns them.
+    """Puts those of these locked runs that the pause of their job stops into the state `held`, and returns them.
 
     A run that was triggered or redriven during the pause is not stopped. If another transaction has locked the
-    schedule, it may be a resume that has not seen the run. The run is then held without the mark of a pause, so the
-    next admission checks it again.
+    schedule, that may be a resume that has not seen the run. The run is then held without the mark of a pause
+    (NO_QUEUE), so a scheduler checks the pause again before it starts the run.
     """
     since = dict((yield from in_portions(_PAUSED, {run.job_id for run in runs})))
     stopped = [
@@ -90,8 +90,8 @@ def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
         return {}
     locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"keys": sorted(since)})))
     held = {}
-    # A held run needs at least one gate. A run without limits gets the gate of its job, until its gates are computed
-    # again.
+    # A held run must name at least one limit in its column `limits`. So a run without any gets the one that forbids
+    # overlapping runs of its job, until a scheduler computes the column again.
     for run in stopped:
         limits = json.loads(str(run.limits or gates((), run, alone=True)))
         held[run.key] = run.held(with_queue(limits, NO_QUEUE if run.paused_by or run.job_id in locked else run.queue))

@@ -41,7 +41,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
     if gone:
         lines.append(f"deleted queues without jobs or workers: {', '.join(gone)}")
     ended, before = 0, await link.run(_old_before(store, keep))
-    if before and (await settle_all(store, link)).locked:  # a locked waiter may need an outcome from these days
+    if before and (await settle_all(store, link)).locked:  # a job with `needs` still lacks an old outcome
         before = ""
     while gone_now := await link.run(_forget(store, keep, before)):
         ended += gone_now
@@ -61,7 +61,10 @@ def _old_before(store: Base, keep: float) -> Steps[str]:
 
 @transaction()
 def _forget(store: Base, keep: float, before: str) -> Steps[int]:
-    """Deletes a portion of the runs that ended `before` a day, expired keys and old members."""
+    """Deletes up to PORTION runs that ended before the day `before`, and returns their number.
+
+    It also deletes expired keys, old members, and other rows that no job needs any more.
+    """
     now, m = (yield from store.now()), t.member.c
     if gone := [(job_id, tick) for job_id, tick in (yield Query(_ended_before(before).limit(PORTION)))]:
         yield from store.forget(gone)

@@ -1,6 +1,7 @@
 """Large arguments in the SQL store.
 
-Statements that read many rows leave them out, and such a row must not be written back.
+Statements that read many rows replace large arguments by a placeholder. Such a row must not be written back, because
+the placeholder would overwrite its arguments.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Limits in the SQL store, and the *gates* of each run: the limits that it has to pass, each with the run's key."""
+"""Limits in the SQL store, and the *gates* of each run: the limits that it has to pass, each with the run's key.
+
+A run that has gates is *held*: it waits in the store until all of these limits have room.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,8 @@ _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", e
 _HAS_MESSAGE = sa.or_(_r.ready_at.is_(None), _r.dispatch != 0)
 """Selects runs that may have a valid message.
 
-A run that has lost its worker has a `ready_at`, but its message can still arrive.
+A `ready_at` normally means that the run waits for a new message. But if the run has lost its worker, its old message
+can still arrive.
 """
 _ALONE = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.ended_at.is_(None))
 _ALONE = _ALONE.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
@@ -90,7 +94,7 @@ def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
 
 
 def withdraw(store: Base, name: str | None) -> Steps[None]:
-    # Waits for claims that do not know a new limit yet.
+    # Each claim locks its scheduler's row. So this waits for the running claims, which may not have seen a new limit.
     live = (t.member.c.kind == "scheduler", t.member.c.state == "live")
     yield Query(sa.select(t.member.c.id).where(*live).order_by(t.member.c.id).with_for_update())
     runs = yield from store.lock_free_runs(_r.state.in_(states_that(is_admitted)), _HAS_MESSAGE)

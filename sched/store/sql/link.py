@@ -1,4 +1,6 @@
-"""Links to an SQL database. All are synchronous underneath, and an `AsyncLink` runs its transactions in a thread.
+"""Links to an SQL database. A *link* is a connection that runs Rota's transactions, retries them, and reconnects.
+
+All links are synchronous underneath, and an `AsyncLink` runs its transactions in a thread.
 
 SQLite has one writer at a time. So the links of a process share a lock, which is faster than SQLite's own polling.
 If another process or a handler's transaction has locked the file, a link releases that lock and tries again.

@@ -132,7 +132,7 @@ def forget(store: Base) -> Steps[bool]:
 
 
 def _forget(table: sa.Table, over: sa.ColumnElement[bool]) -> Steps[int]:
-    """Deletes a portion of the rows that are `over`, and skips locked ones. Returns their number."""
+    """Deletes up to MOST_KEYS rows that match the condition `over`, and skips locked ones. Returns their number."""
     rows = yield Query(sa.select(*table.primary_key).where(over).limit(MOST_KEYS).with_for_update(skip_locked=True))
     yield from _delete(table, map(tuple, rows))
     return len(rows)

@@ -89,7 +89,7 @@ def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
 def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
     """The ids that name no one-off job.
 
-    Once a schedule has ended, only its number of runs distinguishes it from one.
+    A schedule that has ended has no row in `job`, so it is recognized only by having several runs.
     """
 
     def counts(some: list[str]) -> Any:

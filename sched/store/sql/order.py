@@ -1,7 +1,7 @@
 """Order keys in the SQL store (`sched/store/common/order.py`).
 
 The jobs of a key form a *line*, in which each job has a *place*. A *note* records for the schedulers that a line has
-changed.
+changed. Only the first job of a line may run: the others have the due time BEHIND, which lies in the far future.
 """
 
 from __future__ import annotations
@@ -143,8 +143,8 @@ def note_lines(keys: Collection[str]) -> Steps[None]:
 def give_turns(store: Base, now: str) -> Steps[float]:
     """Makes the first job of each noted line due. Returns the seconds after which the scheduler should look for notes again.
 
-    MariaDB and MySQL cannot notify a scheduler when that job ends. So the scheduler checks often at first, and then
-    less and less often.
+    MariaDB and MySQL cannot notify a scheduler when such a job ends. So the scheduler checks often just after it has
+    made a job due, and then less and less often.
     """
     notes = yield Query(_NOTES)
     if notes:

@@ -286,7 +286,10 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
 
 
 def _check_numbers(seen: int, *, renumber: bool) -> Steps[Check]:
-    """Whether the store repeats numbers, as after a restore from a backup. `renumber` repairs that."""
+    """Checks whether the counter that numbers messages and attempts has gone back, as after a restore from a backup.
+
+    `renumber` moves the counter ahead. `seen` is the highest number that the caller has found elsewhere.
+    """
     r, m = t.run.c, t.member.c
     ((last,),) = yield Query(sa.select(t.number.c.last))
     ((dispatch, fence),) = yield Query(sa.select(sa.func.max(r.dispatch), sa.func.max(r.fence)))
@@ -306,7 +309,11 @@ def _ended(c: Any) -> sa.ColumnElement[bool]:
 
 
 def _late_result(c: Any) -> sa.Label[Any]:
-    """The column `late_result` of ended runs with the columns `c`."""
+    """The column `late_result` of ended runs with the columns `c`.
+
+    `ctx.transaction()` ends a run before its handler returns. The result is `pending` until then, and `lost` if the
+    worker is gone without having stored it.
+    """
     worker = sa.select(t.member.c.state).where(t.member.c.id == c.owner).scalar_subquery()
     due = c.result == NO_RESULT
     return sa.case(((due | c.goes_on) & (worker == "live"), "pending"), (due, "lost")).label("late_result")

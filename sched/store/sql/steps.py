@@ -161,7 +161,7 @@ def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:
 
 @transaction()
 def forget(store: Base, keep: float) -> Steps[bool]:
-    """Deletes the steps and signals of a portion of the jobs whose history is gone. Returns whether more may be left."""
+    """Deletes the steps and signals of a batch of jobs whose history is gone. Returns whether more may be left."""
     before, r, more = shifted((yield from store.now()), -min(keep, 1e10)), t.run.c, False
     for table in (t.step, t.signal):
         c = table.c

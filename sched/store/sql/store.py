@@ -423,7 +423,10 @@ class SqlStore(Base):
         return await connection.run_sync(self.drive, txn)
 
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
-        """Settles the ends of a group, and limits how long its writes wait for a row, or for a table in MariaDB and MySQL."""
+        """Stores the outcomes of a group of runs whose `ctx.write` statements commit together.
+
+        In MariaDB and MySQL, it also limits how long these statements wait for a locked row or table.
+        """
         if self.dialect in MYSQL:  # they count in whole seconds
             limits = "set innodb_lock_wait_timeout = %s, lock_wait_timeout = %s"
             connection.exec_driver_sql(limits, (math.ceil(patience.lock),) * 2)

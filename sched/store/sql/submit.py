@@ -141,9 +141,10 @@ def _remember(jobs: Sequence[NewJob], new: set[str], now: str) -> Steps[None]:
 
 
 def _cancelled(job_id: str, job: NewJob) -> Steps[str | None]:
-    """Returns the name of the user who cancelled a job, with the time and reason. None if it was not cancelled.
+    """Returns a text that says who has cancelled a job, why and when. None if it was not cancelled.
 
-    If a schedule itself was cancelled, and not just one of its runs, the cancelled tick was never claimed.
+    A cancelled schedule leaves a run that was never claimed. That distinguishes it from a schedule of which only one
+    run was cancelled.
     """
     if (yield Query(sa.select(t.job.c.id).where(t.job.c.id == job_id))):
         return None

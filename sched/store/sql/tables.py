@@ -167,7 +167,8 @@ run = _table(
 )
 """Live, dead and ended runs.
 
-`goes_on` has no default, so older clients cannot write a run. They would drop the columns that they do not know.
+Older clients do not know the column `goes_on`. It has no default, so that their writes of a run fail. Otherwise they
+would erase the columns that they do not know, because each write replaces the whole row.
 """
 key = _table(
     "key",
@@ -192,7 +193,7 @@ latest_start = _table("latest_start", "scope", "began matters")
 """The latest real start under each rate (`sched/model/limits/pace.py`)."""
 former_key = _table("former_key", "job_id", "id request")
 regating = _table("regating", "name", "again", "after_job after_tick")
-"""`sched/store/postgres/schema.sql` explains the seven tables from `run_checkpoint` to here.
+"""`sched/store/postgres/schema.sql` explains the tables from `run_checkpoint` to here.
 
 Each `id` is a hash, which one of the functions above returns.
 """
@@ -299,7 +300,10 @@ migration = _table("migration", "version_num", "")
 """One row: the latest migration that has run. Members do not read it, and they work without this table."""
 
 number = _table("number", "name", "last")
-"""The last dispatch number or fence. It has a table of its own, because all claims and begins wait for its row."""
+"""The counter that numbers each publication of a run (dispatch number), each attempt (fence) and each event.
+
+It has a table of its own, because all claims and begins wait for its row.
+"""
 
 RUN = [run.c[name] for name in Run._fields]
 """The columns of a `Run`, in order."""

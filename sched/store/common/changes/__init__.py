@@ -50,7 +50,11 @@ def _has_key(store: Changing, text: str) -> Steps[bool]:
 
 
 def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-    """Tries twice, because another change can turn a held run into a job between the statements for jobs and for runs."""
+    """Cancels a job or one of its runs.
+
+    If it finds nothing of a job, it tries again. A concurrent pause or update can turn a run that waits for a limit
+    back into a job, after the store has searched the jobs and before it searches the runs.
+    """
     with suppress(ValueError, TypeError, RecursionError):  # a row that someone has damaged can still be cancelled
         if tick is None and (row := (yield from store.lock_job(job_id, None))):
             yield from note_declared(store, job_id, row, cancelled=True)
@@ -87,7 +91,7 @@ def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[
     row = yield from store.lock_job(job_id, change.sender)  # another change may have turned the run into a job
     if row is not None:
         result = yield from LockedJob.of(store, job_id, row).carry_out(change)
-        if taken:  # its due time is past, so claims would not find it
+        if taken:  # it is a job again, with a due time in the past that claims may already have read beyond
             yield from store.wake(job_id, at_once=True)
         return result
     if isinstance(change, Pause | Resume) and (state := (yield from pause_runs(store, job_id, change))):

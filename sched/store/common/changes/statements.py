@@ -82,7 +82,10 @@ class Changing(Finding, Holding, Declarations, Needs, MemberFigures, Protocol):
         """
 
     def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
-        """Applies the plan for ticks that were due before a change. `ready` has the due times of its runs."""
+        """Runs or skips the scheduled times (ticks) that were due before a change, as `plan` says.
+
+        ready: for each tick that gets a run, the time at which a scheduler may publish that run.
+        """
 
     def add_run(self, job_id: str, at: datetime) -> Steps[None]:
         """Adds a run whose tick is `at`, the current time. Schedulers dispatch it at once."""

@@ -26,7 +26,7 @@ class Limiting(Admitting, Protocol):
 
 
 def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row]]:
-    """Carries out a change. Without one, returns all limits, with what waits for them."""
+    """Carries out a change. Without one, returns all limits, with the numbers of their active and waiting runs."""
     if change is None:
         return (yield from limits_in_use(store))
     if isinstance(change, EnforceLimits):

@@ -58,10 +58,7 @@ class Admitting(ChangingLimits, Protocol):
         """
 
     def held_groups(self, most: int) -> Steps[list[HeldGroup]]:
-        """All groups of held runs, each counted up to `most`.
-
-        The name stays because third-party stores implement it.
-        """
+        """All groups of held runs, each counted up to `most`."""
 
     def ahead(self, limits: str, due_at: str, most: int) -> Steps[int]:
         """The number of held runs with the same limits that were due before this time, up to `most`."""
@@ -70,9 +67,10 @@ class Admitting(ChangingLimits, Protocol):
 def limits_of(
     store: Admitting, gates: Iterable[str], known: Mapping[str, StoredLimit] | None = None
 ) -> Steps[dict[str, StoredLimit]]:
-    """Returns `known`, plus the limits that these gates name, and the rows of their keys.
+    """Returns `known`, plus the limits that these gates name, and the rows with the pauses and breakers of their keys.
 
-    For a slow rate, the limit's state is corrected with the time at which its latest run really started.
+    For a rate of at most one start a second, the limit's next start is counted from the time at which its latest run
+    really started. Otherwise the next run could reach its worker too early, and be sent back.
     """
     found, named = dict(known or {}), {gate for each in gates for gate in gates_in(each)}
     if names := {name for name, _ in named if not name.startswith(JOB)} - found.keys():

@@ -79,7 +79,7 @@ def settle_limits(store: Declaring, former: Collection[str] = (), *, left: bool 
 
 
 def catch_up(store: Declaring) -> Steps[bool]:
-    """Applies a change of limits to the next batch of held runs (`renew_gates.py`).
+    """Applies a change of limits to the next batch of the runs that wait for limits (`renew_gates.py`).
 
     Returns whether the scheduler should continue at once.
     """
@@ -90,7 +90,7 @@ def catch_up(store: Declaring) -> Steps[bool]:
     if progress is None:
         return False
     if progress.after is None and (yield from settle_limits(store)):
-        return True  # the pass has to begin after this change is committed
+        return True  # the first batch has to wait until this further change of limits is committed
     return (yield from next_portion(store))
 
 

@@ -1,8 +1,8 @@
 """Finds the held runs that start next, at a cost that does not depend on the number of keys, tenants or limits.
 
 A held run waits until its limits have room. Its *gates* are a JSON text of its queue and its limits, each with the
-run's key. Held runs with equal gates form a *group*. Groups take turns, and one call of `look` decides whose turn it
-is.
+run's key. Held runs with equal gates form a *group*. Groups take turns, and one call of `look` (a *look*) decides whose
+turn it is.
 
 The index of held runs is sorted by gates. So the groups with the same queue and the same first limit are neighbours,
 and form a *section*. For this purpose all tenants' limits count as one limit, and so do all gates of jobs. `look` finds
@@ -87,7 +87,7 @@ class Bookmarks:
 
     @property
     def enough(self) -> int:
-        """With this many starts in a window, the next look comes at once."""
+        """If at least this many groups of a window start runs, the scheduler reads the next window without a pause."""
         return max(1, self.window // 10)
 
     def note(self, gates: Iterable[str]) -> None:

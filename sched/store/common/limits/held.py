@@ -8,8 +8,8 @@ Every store uses this, and provides the statements (`HeldChanges`).
 | belongs to a schedule | it is paused with the schedule | it gets the new definition, unless it has begun before |
 | is any other run, such as a retry | it records the pause itself | refused |
 
-If a job no longer has a row in `job`, the store records the pause on each of its other runs. It holds such a run when
-the run would next start.
+If a job no longer has a row in `job`, the store also records the pause on its live runs that are not held. Such a run
+becomes held when its next attempt would start.
 
 Each function locks the runs first. So a scheduler either has started a run before the change, or sees the change.
 """

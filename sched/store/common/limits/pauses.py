@@ -1,5 +1,6 @@
 """Stores the pauses of single keys of a limit, and the outcomes that workers report for circuit breakers.
 
+A *key* is a value such as a customer id. A key that has failed or is paused has a row of its own among the limits.
 `rota.sched.model.limits.circuit` has the rules.
 """
 
@@ -32,9 +33,10 @@ class Pausing(Limiting, Protocol):
     """The statements that a store provides for pauses."""
 
     def withdraw_groups(self, name: str, gates: Sequence[str]) -> Steps[None]:
-        """Takes back the published runs of limit `name` that have these gates, so that their limits are checked again.
+        """Takes back published runs of the limit `name`, so that their limits are checked again.
 
-        Runs that have begun continue.
+        It selects the runs whose column `limits` (queue, limits and keys) is one of `gates`. Runs that have begun
+        continue.
         """
 
 
@@ -76,7 +78,8 @@ def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps
 def _prune(store: Pausing, limit: StoredLimit, now: datetime) -> Steps[dict[str, StoredLimit]]:
     """The rows to write in order to delete the idle keys of a limit.
 
-    They also set SWEPT in the limit's state, so that schedulers read the rows of its other keys.
+    An empty `StoredLimit` deletes its row. The result also sets SWEPT in the limit's state, because schedulers ignore
+    the rows of a limit's keys without that entry.
     """
     if limit.state.get(SWEPT, "") > rfc3339(now - PRUNE_EVERY):
         return {}

@@ -1,4 +1,4 @@
-"""Applies a change of limits to the runs that wait.
+"""Applies a change of limits to the runs that wait for a worker, or for room in their limits (*held* runs).
 
 When a scheduler claims a run, it stores the run's *gates*: its limits, each with the run's key. A change that adds,
 removes or re-keys a limit makes these gates out of date. The change itself renews the gates of the first PORTION runs,
@@ -29,7 +29,7 @@ PORTION = 1000
 class Progress(NamedTuple):
     """The position of the pass over the held runs.
 
-    after: the job id and tick of the last run that it has seen. None before the first portion.
+    after: the job id and tick of the last run that it has seen. None before the first batch.
     again: whether another pass has to follow.
     """
 
@@ -68,15 +68,15 @@ class ChangingLimits(Protocol):
     def renew_gates(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
         """Renews the gates of the held runs among the next `most` runs, in key order.
 
-        A run that has no limits left becomes ready.
+        A run that has no limits left returns to the schedulers, which publish it.
 
         In the result, `after` is None at the end of the runs. `again` is True if a locked run was skipped.
         """
 
     def outdated(self, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
-        """The gates of each group in which one of the next runs has outdated gates.
+        """Finds the groups (held runs with equal gates) in which one of the oldest runs has outdated gates.
 
-        `take` has the number of runs to check.
+        Returns the stored gates of these groups. `take` has the number of runs to check in each group.
         """
 
 
@@ -133,7 +133,7 @@ def next_portion(store: ChangingLimits) -> Steps[bool]:
 
 
 def without_outdated(store: ChangingLimits, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
-    """Leaves out the groups whose gates are still outdated, because their runs would use up turns without starting.
+    """Leaves out the groups whose gates are still outdated, because their runs would be chosen but could not start.
 
     To keep the order, a group is also left out if an outdated group has an older run with one of the same gates. The
     remaining groups count only the runs that were checked.

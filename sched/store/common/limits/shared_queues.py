@@ -1,4 +1,8 @@
-"""The weights of queues that share a limit, and whether they have workers. `find_turns.look` needs both."""
+"""The weights of queues that share a limit, and whether they have workers.
+
+A published run uses a *slot* in each of its limits. `find_turns.look` divides the free slots among queues by weight,
+and takes slots back from queues without workers. The *figures* that members report with their heartbeats have the data.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +58,7 @@ class SharedQueues:
     ) -> list[Slot]:
         """The slots that queues without workers occupy, in limits that runs of other queues wait for.
 
-        `held` has the gates of the held runs.
+        `held` has the column `limits` (queue, limits and keys, as JSON text) of the runs that wait for a slot.
         """
         wanted = {
             name

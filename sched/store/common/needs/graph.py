@@ -58,11 +58,12 @@ class Edges(Protocol):
     def note_ends(self, edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
         """Copies outcome, reason and result of members to their edges. Returns how many edges it has closed, and the failures.
 
-        An edge stays open while the result of a `ctx.transaction()` may still arrive.
+        An edge stays open while the member's handler is still running after its `ctx.transaction()` has committed,
+        because its result is not stored yet.
         """
 
     def reopen(self, waiters: Sequence[str]) -> Steps[set[str]]:
-        """Reopens the edges that record a death, if the member is no longer dead.
+        """Reopens the edges that record a member as dead, if that member has since been redriven or discarded.
 
         Returns the waiters of these edges.
         """

@@ -43,7 +43,7 @@ class Submitting(Finding, Edges, Protocol):
     def submit(
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
     ) -> Transaction[list[JobRef | Refused]]:
-        """As in `Requests`. A job with `Policy.needs` is due NEVER."""
+        """As in `Requests`. A waiter gets the due time NEVER, so that no scheduler claims it yet."""
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
         """As in `Changing`."""

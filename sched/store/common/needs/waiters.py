@@ -44,7 +44,7 @@ _ALL = 2**31 - 1
 Counted = dict[str, tuple[int, list[str]]]
 """For each state, the number of members, and the ids of the first few."""
 Place = tuple[str, int, str]
-"""The key of an edge: waiter, place and member."""
+"""The key of an edge: the waiter, the member's position in the waiter's `needs`, and the member."""
 START: Place = ("00000000-0000-0000-0000-000000000000", -1, "00000000-0000-0000-0000-000000000000")
 
 
@@ -135,7 +135,7 @@ def scan(store: Waiting, after: Place | None, most: int = PAGE) -> Steps[list[Op
 def settle(store: Waiting, ended: Sequence[OpenEdge]) -> Steps[Settled]:
     """Records the outcomes of the ended members that a poll has found.
 
-    Then releases or cancels their waiters, where that is due.
+    Then cancels each waiter that needed the success of a failed member, and releases those without open edges.
     """
     ids = sorted({edge.waiter for edge in ended})
     waits = yield from store.lock_waiters(ids)
@@ -228,7 +228,11 @@ def next_place(edges: Sequence[OpenEdge]) -> Place | None:
 
 
 async def settle_all(store: Waiting, link: AsyncLink) -> Settled:
-    """Scans all open edges once. History may be dropped afterwards, unless a waiter was locked."""
+    """Scans all open edges once, and records the outcomes of ended members.
+
+    Housekeeping calls this before it drops history, which has these outcomes. If a waiter was locked, its edges still
+    lack them, so the history has to stay.
+    """
     done: list[Settled] = []
     after: Place | None = START
     while after is not None:
