@@ -75,7 +75,9 @@ class BaseStore(Capabilities):
 
     @transaction()
     def retry_now(self, job_id: str, begun: Mapping[str, str | None], *, repeated: bool = False) -> Steps[list[str]]:
-        """Makes retrying runs due now, and returns their ticks.
+        """Makes retrying runs of a job due now, and returns their ticks (the times that identify the runs).
+
+        begun: the `begun_at` of each run by its tick. A run that has begun again since stays as it is.
 
         A `repeated` request returns all ticks in `begun`, because its first try may already have started the runs.
         """
@@ -133,9 +135,9 @@ class BaseStore(Capabilities):
 
     @staticmethod
     def renewal() -> Steps[Progress | None]:
-        """By default, a change of limits starts no pass over the held runs.
+        """The progress of applying a changed limit to the runs that already wait for their limits.
 
-        The store updates a run's limits when the run is next in line.
+        By default there is none: the store updates a run's limits only when that run is about to start.
         """
         yield from ()
         return None

@@ -2,6 +2,8 @@
 
 A default either does the work in a slower way, or raises an error that suggests a remedy. A caller that has to know
 beforehand calls `lacks`.
+
+A *tick* is a time for which a job is scheduled. A job's id and a tick identify a run.
 """
 
 # ruff: noqa: ARG002 - stores that have a capability need the arguments
@@ -70,7 +72,7 @@ class HeldChanges(Protocol):
     """
 
     def lock_unpublished(self, job_id: str) -> Steps[list[str]]:
-        """Locks the runs of a job that are held or have a `ready_at`, and returns their ticks.
+        """Locks the runs of a job that are held or wait to be published (`ready_at` is set), and returns their ticks.
 
         Waits for a scheduler that is starting them.
         """
@@ -105,7 +107,7 @@ class EarlyRetries(Protocol):
     """Supports `Client.retry`. Without this capability, a run always waits for the time of its retry."""
 
     def hasten(self, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
-        """Applies `Run.hastened` to retrying runs of a job, wakes a scheduler, and returns their ticks.
+        """Makes retrying runs of a job due now (`Run.hastened`), wakes a scheduler, and returns their ticks.
 
         begun: the `begun_at` of each run by its tick. A run that has begun again since stays as it is.
         """
@@ -121,7 +123,7 @@ class FormerKeys(Protocol):
     """
 
     def note_former(self, job: NewJob, former: str) -> Steps[None]:
-        """If job `former` is dead, records that the locked key of the new `job` was its key.
+        """If job `former` is dead, records that it has lost its key to the new `job`. The caller has locked the key.
 
         The record lasts while `former` is live or dead.
         """
@@ -260,7 +262,7 @@ class SuspectRuns(Protocol):
     """Lets workers keep suspects apart from other runs. A suspect is a run that has lost two workers."""
 
     holds_suspects: bool = False
-    """Whether `begin` takes the keyword `suspects`. If that is False, `begin` refuses suspects, and marks them as `suspect`.
+    """Whether `begin` takes the keyword `suspects`. With `suspects=False`, it refuses suspects and marks them.
 
     `BaseStore` sets this for each subclass that defines `begin`, unless the subclass sets it.
     """
@@ -295,7 +297,7 @@ class KeptTrends(Protocol):
     def trends(self, part: str, seconds: float) -> Transaction[tuple[str, list[Mapping[str, Any]]]]:
         """The store's time, and `stats["trends"]` of each worker that is live or has ended within the last `seconds`.
 
-        The caller needs only the keys `app` and `part`.
+        The caller needs only two keys of each: `app`, and the one that `part` names, such as `handlers`.
         """
         raise UsageError("this store keeps no statistics per handler: use the workers' metrics")
 
@@ -365,7 +367,10 @@ class Mailboxes(Protocol):
 
 
 class Starts(Protocol):
-    """Records when the user's code really starts, because a hosted worker begins runs ahead of time (`workers/hosted`)."""
+    """Records when the user's code really starts.
+
+    Another framework's worker, such as Celery's, begins runs in the store before it executes them (`workers/hosted`).
+    """
 
     def note_starts(self, starts: Sequence[tuple[RunKey, int]]) -> Transaction[None]:
         """Stores that these attempts have started, each given by its run and its number. The store forgets that after the run's end."""
@@ -408,7 +413,8 @@ class KeyOrder(Protocol):
 class LockWaits(Protocol):
     """Lets a transaction fail instead of waiting for a lock.
 
-    Otherwise a client commits each job that has a key separately.
+    A client can then commit concurrent submits together, and one locked idempotency key does not block them all.
+    Without this capability, it commits each job that has a key separately.
     """
 
     def without_lock_waits(self, txn: Transaction[T]) -> Transaction[T]:
@@ -489,7 +495,7 @@ class SqlConnections(Protocol):
         raise UsageError(_NO_SQL)
 
     def commit_checkpoint(self, end: End) -> Transaction[dict[RunKey, Standing]]:
-        """Like `settle` for one end of the kind `checkpoint`. `begin` also returns this checkpoint after a redrive."""
+        """Stores a handler's checkpoint, as `settle` does, but so that `begin` still returns it after a redrive."""
         raise UsageError("this store cannot keep a checkpoint through a redrive: leave out `checkpoint`")
 
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:

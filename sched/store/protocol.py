@@ -3,9 +3,13 @@
 A store starts from `BaseStore` (base.py). That class has the calls that are the same in every store, and defaults for the
 capabilities that a store need not have (optional.py).
 
-Each method is one transaction. It returns a `Transaction`, which does nothing until a link runs it and then takes effect as a
-whole or not at all. Writes that must be atomic therefore share a method. Methods take and return batches. All times come from
-the store's clock.
+Each method is one transaction. It returns a `Transaction`, which does nothing until a *link* (a connection) runs it and
+then takes effect as a whole or not at all. Writes that must be atomic therefore share a method. Methods take and return
+batches. All times come from the store's clock.
+
+A *member* is a scheduler or worker process. A run's *key* is its job's id and its *tick*, the time for which it was
+scheduled. A *dispatch number* identifies the run's current message, and a *fence* its current attempt. The store
+rejects outdated numbers of both kinds.
 
 **Zero rows have a meaning**, and each method documents its own. A conditional write returns exactly the rows that it wrote. If
 a key is missing, its row was gone or had another state or fence. That is not an error, and never a reason to acknowledge a
@@ -129,7 +133,7 @@ class DeadSet(Protocol):
     """
 
     def redrive(self, which: DeadFilter, how: Redrive) -> Transaction[DeadResult]:
-        """Runs dead runs again. Attempts and losses restart at 0. Errors are kept."""
+        """Runs dead runs again. Their counts of attempts and of lost workers restart at 0. Errors are kept."""
 
     def discard(self, which: DeadFilter, why: str) -> Transaction[DeadResult]:
         """Moves dead runs to history, with `why` and the error that killed them."""
@@ -138,14 +142,15 @@ class DeadSet(Protocol):
 class Scheduling(Protocol):
     """A scheduler's transactions, which turn due jobs into runs to publish.
 
-    Both transactions raise Superseded if the member is no longer live. If a response is lost, the scheduler must join again
-    under a new id, and a sweep has the runs published.
+    Both transactions raise Superseded if the member is no longer live. If a response is lost, the scheduler does not
+    know which runs it has to publish. It must join again under a new id, so that `sweep` recovers those runs.
     """
 
     def claim(self, member: int, closed: Collection[str], limit: int) -> Transaction[Claimed]:
-        """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Skips the `closed` queues.
+        """Turns due one-off jobs into runs, and gives new dispatch numbers to runs that need a new message.
 
-        Takes at most `limit` in total. Runs that have limits are held.
+        Takes at most `limit` in total. Runs that have limits are held. Skips the `closed` queues, which already have as
+        many published runs as their cap allows.
         """
 
     def fire(self, member: int, limit: int) -> Transaction[Fired]:
@@ -170,9 +175,11 @@ class Working(Protocol):
         Ends runs that are too late to begin, and runs whose handler no worker has had for `unknown_after` seconds. Raises
         Superseded if the worker is no longer a live member.
 
-        A store with the capability `SuspectRuns` takes the further keyword `suspects`, which is True by default.
+        A store with the capability `SuspectRuns` takes the further keyword `suspects`, which is True by default. If it
+        is False, the store refuses runs that have lost two workers, so that the worker can run them alone.
 
-        With more than FEW `refs`, a store may refuse the runs that have large arguments, and mark them as `large`.
+        With more than `sizes.FEW` refs, a store may refuse the runs that have large arguments, and mark them as
+        `large`. That bounds the size of its response.
         """
 
     def settle(self, ends: Sequence[End]) -> Transaction[dict[RunKey, Standing]]:
@@ -204,7 +211,9 @@ class Membership(Protocol):
         """Adds a process as a live member and returns its new id."""
 
     def beat(self, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Transaction[str | None]:
-        """Records a heartbeat, and a scheduler's confirmed watermark. Adds the day to `stats`. Returns the store's time (RFC 3339, UTC).
+        """Records a heartbeat, and adds the day to `stats`. Returns the store's time (RFC 3339, UTC).
+
+        watermark: the dispatch number up to which the broker has confirmed all messages of this scheduler.
 
         Returns None if the member is no longer live. It must then drop all its work and join under a new id.
         """

@@ -1,4 +1,7 @@
-"""The status summary, from the store's own counts and the figures that members send with their heartbeats. Pure."""
+"""Builds the status summary. It does no I/O.
+
+It combines the store's own counts with the figures that *members* (schedulers and workers) send with their heartbeats.
+"""
 
 from __future__ import annotations
 
@@ -195,7 +198,8 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     due_s: how many seconds ago the oldest due job of each queue became due.
     deaths: dead runs, among them the newest.
     days, keep: the days of history, the oldest first, and how long a day is kept.
-    waiting: the queues that have waiting or retrying runs. Without it, every message counts as that of a run.
+    waiting: the queues that have waiting or retrying runs. Messages in other queues without consumers are leftovers,
+    and do not count unless a job is due there. With None, all messages count.
     """
     live = [m["stats"] for m in members if m["state"] == "live"]
     rows = [_member(m, now[:10]) for m in members]

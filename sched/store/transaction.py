@@ -1,8 +1,8 @@
 """Transactions as values: a store's method describes its statements, and any kind of connection can run them.
 
-A store writes each transaction as a generator that yields a `Query` and receives its rows. The generator does not know its
-connection. The same code therefore runs on a worker's asyncio link, on the synchronous link of a heartbeat thread, and inside
-the caller's own transaction (`submit(connection=...)`, `ctx.transaction()`).
+A store writes each transaction as a generator that yields a `Query` and receives its rows. The generator does not know
+its connection. The same code therefore runs on a *link* (one of Rota's own connections, asyncio or synchronous), and
+inside the caller's own transaction (`submit(connection=...)`, `ctx.transaction()`).
 
 The link begins the transaction, runs the generator and commits. After a deadlock or a serialization failure it starts the
 generator again, so every transaction must be safe to repeat.

@@ -44,7 +44,7 @@ class Patience(NamedTuple):
 
     lock: for a lock.
     statement: for each statement, unless the user has set a shorter limit.
-    turn: for other groups that take turns. None if this group takes no turns.
+    turn: for the commits of other groups. After a conflict, groups commit one at a time for a while. Otherwise None.
     """
 
     lock: float

@@ -1,4 +1,8 @@
-"""Arguments and results of the store. Times come from the store's clock unless stated otherwise. Ids are text."""
+"""Arguments and results of the store. Times come from the store's clock unless stated otherwise. Ids are text.
+
+A *member* is a scheduler or worker process. A *dispatch number* identifies a run's current message. A *tick* is a time
+for which a job is scheduled.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +50,7 @@ class Claimed:
 
     dispatches: runs to publish, by dispatch number.
     wait: seconds until the next claim is worthwhile, unless a notification arrives earlier.
-    firing: schedules are due or held runs may start, so call `fire`.
+    firing: schedules are due, or runs that wait for a limit may start, so call `fire`.
     queues: queues that are not paused, with their caps on runs that are published but have not begun. None: not read this time.
     quiet: nothing has happened for a while, so the scheduler checks events and queues only after each claim.
     """
@@ -76,7 +80,7 @@ class Fired:
 
 @dataclass(frozen=True, slots=True)
 class Swept:
-    """The members that a sweep declared dead, and how many runs it moved.
+    """The result of `sweep`: the members that it declared dead, and how many stuck runs it recovered or ended.
 
     - `requeued`: runs that lost their worker and wait again.
     - `adopted`: runs whose scheduler died before the broker confirmed them, or whose message is in a former broker. They are published again.

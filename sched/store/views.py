@@ -55,8 +55,9 @@ COLUMNS: dict[RowKind, str] = {
 }
 """The keys of the rows of each kind, in order. `overdue` has the fields of an `Expected`, or is None.
 
-`late_result` is None, unless a handler's transaction has completed the run and the handler's end has not followed. It is then
-`pending` while the worker can still store that end. Afterwards it is `lost`, if a result was due.
+A handler's `ctx.transaction()` completes the run before the handler returns its result. `late_result` is `pending`
+while the worker can still store how the handler ended. It is `lost` if the worker is gone and a result was expected. In
+all other cases it is None.
 """
 
 
@@ -184,7 +185,7 @@ class Filter(Selection):
 
     state: `scheduled` or `paused` for jobs, the state for live runs, the outcome for ended runs.
     jobs: the full ids of several jobs. `limit` then counts for each of them.
-    tick: the time that identifies a run, as `split_run` returns it.
+    tick: the `scheduled_for` of a run, as `split_run` returns it.
     day: a day of history (YYYY-MM-DD, UTC), read page by page, roughly in the order in which runs ended.
     page: read a list without a limit in pages of at most this many rows. The store chooses an order in which no row moves. A store
     that ignores this field returns all rows in one page.

@@ -1,7 +1,8 @@
-"""The confirmed watermark: the broker has confirmed all of a scheduler's dispatches up to this number.
+"""A scheduler's confirmed watermark: the broker has confirmed all its messages up to this dispatch number.
 
-When a scheduler dies, other schedulers publish only its runs above the watermark again. The watermark never comes from the
-sequence, because numbers commit out of order and other members draw from the same sequence.
+Each published message of a run gets a *dispatch number* from a sequence in the store. When a scheduler dies, other
+schedulers publish only its runs above the watermark again. The sequence's current value cannot serve as the watermark,
+because numbers commit out of order, and other schedulers and workers draw from the same sequence.
 """
 
 from __future__ import annotations

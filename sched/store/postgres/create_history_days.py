@@ -55,7 +55,7 @@ where c.relnamespace = 'rota'::regnamespace and c.relkind = 'r' and c.relname ~ 
 ATTACHED = "i.inhdetachpending is false"
 """SQL that is true if a table is part of history, and no detach of it has begun.
 
-Rota never detaches a table. So an operator has detached any other table, in order to keep it.
+Rota never detaches a table. So if this is not true, an operator has detached the table in order to keep it.
 """
 
 DAY = "right(c.relname, 8)"

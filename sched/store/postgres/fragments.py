@@ -1,4 +1,9 @@
-"""SQL fragments and array parameters that several statements share."""
+"""SQL fragments and array parameters that several statements share.
+
+A *tick* is a time for which a job is scheduled (`scheduled_for`). A *member* is a scheduler or worker process. A
+*sweep* is a scheduler's periodic search for dead members and stuck runs. A run's *key* in a limit is the value, such as
+a customer's id, by which that limit counts runs separately.
+"""
 
 from __future__ import annotations
 
@@ -111,7 +116,7 @@ def whole_policy(of: str, *, job: bool = False) -> str:
 
 _ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "begun_at", "lineage", "backfill")
 PAST = columns(("job_id", "scheduled_for", *INHERITED_BY_HISTORY, *_ATTEMPTS))
-"""The columns of a run that `history` keeps. It keeps `errors`, too, but FINISH adds to them first."""
+"""The columns that `history` copies from a run. `errors` is not among them, because a statement may add to it first."""
 
 CANCELLED_PAST = columns(
     PAST.split(", "),
@@ -136,7 +141,8 @@ DIED_AGAIN = f"""on conflict (job_id, scheduled_for) do update
 def with_error(errors: str, entry: str) -> str:
     """SQL that adds `entry`, with the current time, to a run's errors. Keeps the first failure and the latest, KEPT in total.
 
-    An interruption replaces one of the same type just before it. Three errors at most keep their logs.
+    An *interruption* is an entry that is no failure of the handler, such as a lost worker. It replaces an entry of the
+    same type just before it. Three errors at most keep their logs.
     """
     stamped = f"{entry} || jsonb_build_object('at', {tick('clock_timestamp()')})"
     shortened = f"{errors} - case when {errors} -> 0 ? 'interruption' then 0 else 1 end"
@@ -200,7 +206,7 @@ def covers(run: str, *, tenant: bool = True) -> str:
 
 
 def stored_key(text: str) -> str:
-    """SQL for the stored form of a key, as `rota.sched.model.limits.gates.stored_key` returns it."""
+    """SQL that shortens a long key of a limit, as `rota.sched.model.limits.gates.stored_key` does."""
     from rota.sched.model.limits.gates import DIGEST, ESCAPED, KEY_JSON, KEY_LIMIT
 
     return f"""case when length({text}) < {KEY_LIMIT} and length(to_json({text})::text) <= {KEY_JSON} then {text}
@@ -228,7 +234,7 @@ def key_of(run: str) -> str:
 
 
 def _limits_of(run: str) -> str:
-    """SQL for the limits of the handler and the queue of a run or job, in the order of its gates."""
+    """SQL for the limits of the handler and the queue of a run or job, in the order in which `gates` lists them."""
     return f"""select {_keyed_by(run)} from rota.limits l where {covers(run, tenant=False)}
       order by strpos(l.name, ':') > 0, l.name collate "C\""""
 
@@ -247,10 +253,13 @@ def tenant_limit(run: str) -> str:
 
 
 def gates(run: str, job_id: str, alone: str, *, batch: bool = False) -> str:
-    """SQL for the *gates* of a run: its queue, and each of its limits with its key, as in `rota.sched.model.limits.gates.gates`.
+    """SQL for the *gates* of a run: a JSON text of its queue, and of each of its limits with its key.
 
-    alone: whether the runs of its job must not overlap.
-    batch: the statement has `kinds`.
+    The column `limits` stores this text, which is null without limits. It mirrors
+    `rota.sched.model.limits.gates.gates`.
+
+    alone: SQL for whether the runs of its job must not overlap.
+    batch: the statement has the CTE `kinds`, from which to read the limits.
     """
     from rota.sched.model.limits.gates import JOB
 
@@ -269,10 +278,10 @@ ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"
 
 
 def alone(run: str) -> str:
-    """SQL that is true if a run must not overlap others of its job. `run` has its job as `id`.
+    """SQL that is true if a run must not overlap others of its job. The row `run` has the job's id in its column `id`.
 
-    Once a schedule has ended, its overlap policy is gone, and only the gates of its runs show it. A dead run keeps its
-    gates for that reason.
+    Once a schedule has ended, its overlap policy is gone, and only the column `limits` of its runs records that rule. A
+    dead run keeps the column for that reason.
     """
     from rota.sched.model.limits.gates import JOB
 
@@ -296,16 +305,16 @@ WAKE_CHANNEL = "rota_wake"
 """The NOTIFY channel of schedulers, for cancel requests and for jobs that are due before a scheduler wakes (see `late`)."""
 
 SLOT_NOTE = "!slot"
-"""The notification that a run with limits has given up its slot. One of the schedulers starts the next one."""
+"""The notification that a run no longer counts towards its limits, so that a scheduler can start a held run."""
 
 CANCEL_NOTE = "!cancel "
 """The prefix of a notification that asks for a job's running runs to stop. The job's id follows."""
 
 NEEDS_NOTE = "!needs "
-"""The prefix of a notification about new members. The ids of their waiters follow."""
+"""The prefix of a notification that jobs have begun to wait for other jobs (`needs`). The waiting jobs' ids follow."""
 
 UNFINISHED = f"(h.result = '{NO_RESULT}' or h.goes_on)"
-"""SQL that is true if a handler's transaction has written row `h` of history, and the handler's own end is not stored yet."""
+"""SQL that is true if a `ctx.transaction()` has written row `h` of history, and its handler's end is still missing."""
 RESULT_MAY_COME = "(select m.state from rota.member m where m.id = owner) = 'live'"
 """SQL that is true for a row of history to which its worker can still add the result."""
 
@@ -345,10 +354,10 @@ OF_HANDLER = """(%(handler)s::text is null or handler = %(handler)s or (
 
 ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
     and claimed_at <= (select clock_timestamp()) and ready_at is distinct from {HELD}"""
-"""Selects the live runs that were claimed between the sweep's low watermark and now (sched/store/postgres/upkeep/sweep.py).
+"""Selects the live runs that were claimed between `duty.low` and now.
 
-No live run was claimed before that watermark. A scan of the index run_claimed thus skips the entries of ended runs,
-which an old snapshot keeps from being vacuumed.
+Sweeps keep `low` at or before the oldest claim of a live run that is not held (upkeep/sweep.py). A scan of the index
+run_claimed thus skips the entries of ended runs, which an old snapshot keeps from being vacuumed.
 
 The condition leaves out held runs, and runs whose `claimed_at` is in the future: they sleep, or a redrive with a rate
 starts them later.

@@ -29,7 +29,7 @@ _LIVE = """
 select kind, host, pid, version from rota.member m
 where state = 'live' and beat_at > clock_timestamp() - make_interval(secs => coalesce(to_jsonb(m) ->> 'lease_s', '15')::float8) order by id
 """
-"""The members whose lease has not ended.
+"""The schedulers and workers (*members*) whose last heartbeat is recent enough for them to count as running.
 
 It reads `lease_s` through JSON, because the earliest schemas lack that column.
 """

@@ -421,7 +421,7 @@ class PostgresStore(Base):
             raise Unreachable(_NO_DAY) from error
 
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
-        """Settles the ends of a group, and sets the time limits of its writes (see `user_writes.py`)."""
+        """Ends the runs whose `ctx.write` statements commit together, and sets the time limits of those writes."""
         from rota.sched.store.postgres.connections import user_writes  # noqa: PLC0415 - it imports sqlalchemy, as above
 
         driver: Any = connection.connection.driver_connection

@@ -1,8 +1,9 @@
 """The versions of the schema that this release can use (docs/guides/upgrading.md).
 
-A version has four digits, and the first two are its series. Each release that changes the schema starts a series: 0101 and 0102
-belong to one release, 0201 to a later one. Migrations keep the code of the previous series working. So a release knows that it
-can use the next series, although that does not exist yet. A migration that needs a stop skips a series.
+A version has four digits, and the first two are its series. Each release that changes the schema starts a series: 0101
+and 0102 belong to one release, 0201 to a later one. Migrations keep the code of the previous series working. So a
+release knows that it can use the next series, although that does not exist yet. A migration that breaks older code
+skips a series, so that older releases refuse the schema.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ REQUIRED = "0505"
 """The last migration without which this code fails."""
 
 STOP = "0403"
-"""The last migration that needs a stop, because members of earlier releases cannot work with it."""
+"""The last migration that breaks earlier releases, so that all schedulers and workers have to stop before it runs."""
 
 VERSION = "select version_num from rota.migration"
 

@@ -154,7 +154,7 @@ class _Checking:
 
     def _check(self, query: Any) -> Any:
         connection, run = self.connection, CURRENT.get()
-        # A holder of None means that the connection serves a group of runs, which may all use it.
+        # None in _HOLDERS means that several runs commit together on this connection, and may all use it.
         if run is not None and _HOLDERS.get(connection, False) not in (run, None):
             raise Refused(
                 f"run {run.idempotency_key} uses a connection outside its own ctx.transaction() block, but other runs "

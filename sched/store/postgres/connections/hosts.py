@@ -48,7 +48,7 @@ SURVEY_SECONDS = 0.5
 TRIAL_SECONDS = 3.0
 """The time limit for testing whether a connection through a proxy has a session of its own (`own_session.py`)."""
 POOLED_SECONDS = 60.0
-"""After a failed trial, further connections to the host count as pooled for this long."""
+"""If that test fails, further connections to the host count as pooled for this long, without a test of their own."""
 _DEAD_PEERS = {"keepalives_idle": 10, "keepalives_interval": 5, "keepalives_count": 3, "tcp_user_timeout": 30_000}
 _PLACE = ("host", "hostaddr", "port")
 _TIMELINE = "select ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint"
@@ -86,7 +86,7 @@ class Hosts:
         self.pooled = False
         """Whether the latest connection may share its session with other clients of a pooler."""
         self.lenders = WeakSet[Any]()
-        """The links that can lend their connection to the watchdog."""
+        """The `Link` objects whose idle connection the watchdog can borrow, if the server refuses a new one."""
         self._backends = [
             Backends(partial(self._dial_for_check, host), partial(self._borrow, host))
             for host in range(len(self.places))

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rota.sched.store.protocol import SyncLink
 
 WAIT_SECONDS = 30.0
-"""The longest time that a transaction waits for its turn."""
+"""The longest time that a transaction waits for a spare server connection."""
 PROBE_SECONDS = 0.1
 """A probe has failed if it takes longer than this plus twice the time of the fastest probe."""
 PAUSES = 0.05, 1.0

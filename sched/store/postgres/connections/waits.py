@@ -30,9 +30,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SUSPECT_SECONDS = 1.0, 10.0
-"""The shortest and the longest interval at which a waiting connection requests a survey of the hosts (`hosts.py`).
+"""The shortest and the longest interval at which a waiting connection requests a *survey*.
 
-The interval grows with the wait.
+A survey checks whether another host has become the primary (`hosts.py`). The interval grows with the wait.
 """
 POLL_SECONDS = 0.1
 _WATCH_SECONDS = 0.25

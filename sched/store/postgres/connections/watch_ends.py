@@ -3,9 +3,10 @@
 This only reduces latency, because the callers also poll their runs at growing intervals.
 
 One thread and one connection serve all callers of a client. For each job, the connection listens on a channel, and
-holds a shared advisory lock. The trigger `awaited` notifies that channel only if it finds the lock taken, because a
-NOTIFY takes a database-wide lock at commit. A flag in the run's row cannot replace the advisory lock: setting it would
-make a handler's REPEATABLE READ transaction fail. Besides, a client needs no privilege to take the lock.
+holds a shared advisory lock, which shows that someone waits. When a run ends, the trigger `awaited` notifies that
+channel only if it finds the lock taken, because a NOTIFY takes a database-wide lock at commit. A flag in the run's row
+cannot replace the advisory lock: setting it would make a handler's REPEATABLE READ transaction fail. Besides, a client
+needs no privilege to take the lock.
 """
 
 from __future__ import annotations

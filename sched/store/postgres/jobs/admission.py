@@ -1,10 +1,10 @@
 """Admission: starts *held* runs, which wait until their limits have room.
 
-`rota.sched.model.limits.admission` decides which.
+`rota.sched.model.limits.admission` decides which runs start.
 
-A held run has no message and takes no slot of a limit. Its *gates* are its queue and its limits, each with the run's
-key, as JSON text in the column `limits`. Held runs with equal gates form a *group*. The index run_held finds a group,
-however many other runs are held.
+A *slot* is a limit's room for one run. A held run has no message and takes no slot. Its *gates* are its queue and its
+limits, each with the run's key (such as a customer's id), as JSON text in the column `limits`. Held runs with equal
+gates form a *group*. The index run_held finds a group, however many other runs are held.
 
 Only one transaction at a time starts held runs or changes limits. It locks the row `turns` of `rota.duty`, and only
 then reads which slots are free. If one statement did both, its snapshot would be older than the lock, and two
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
-# Runs with a `ready_at` have given up their slots.
+# Counts the slots in use. A run with a `ready_at` takes none: it is held, or waits to be published again.
 SLOTS = f"""
 select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
 where limits is not null and ready_at is distinct from {HELD} and ready_at is null and {state_that(takes_slot)}
@@ -111,8 +111,9 @@ select count(*) from (
   select from rota.run where ready_at = {HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
 """
 
-# Returns the jobs that it could lock, and the jobs that have no row any more. These are jobs whose runs must not
-# overlap. Leaves out a schedule whose next tick is about to be claimed, because that tick goes before backfilled runs.
+# Locks jobs whose runs must not overlap, before one of their held runs starts. Returns the jobs that it could lock, and
+# those that have no row any more. Leaves out a schedule whose next regular run is about to be claimed, because that run
+# goes before backfilled ones.
 LOCK_JOBS = f"""
 with locked as materialized (
   select id from rota.job j where id = any(%(ids)s::uuid[]) and not (held and not paused and {NO_OWN_RUN})
@@ -130,8 +131,9 @@ where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = '
 def _admit(order: str) -> str:
     """SQL that starts the first runs of the given groups, in this `order`.
 
-    It sets `claimed_at` to now, because sweeps do not read runs with old claims (ALIVE). If the limits of a run have
-    changed, the run does not start. It becomes ready, and READY in claim.py computes its gates again.
+    It sets `claimed_at` to now, because the search for stuck runs skips old claims (ALIVE in fragments.py). If the
+    limits of a run have changed, the run does not start. It gets a `ready_at` of now, so that READY in claim.py
+    computes its gates again.
 
     The statement selects the runs without locking them. A lock would leave an `xmax` in the row, which slows down its
     begin and its end (FREE).

@@ -1,4 +1,9 @@
-"""Statements of workers: begin runs, store how attempts ended, and compare the worker's runs with the store."""
+"""Statements of workers: begin runs, store how attempts ended, and compare the worker's runs with the store.
+
+A run begins only with its current *dispatch number*, which its message carries. The attempt then gets a *fence*, a
+number that its later writes have to show. An *end* is a worker's report on an attempt (`End`): its outcome, or a
+checkpoint, step or progress. A *slot* is a limit's room for one run.
+"""
 
 from __future__ import annotations
 
@@ -277,9 +282,11 @@ _ITS_ROW = "h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick a
 
 
 def _append_to(table: str) -> str:
-    """SQL that adds the late ends of handlers to the rows that their transactions have written in a table of history.
+    """SQL that adds *late ends* to their rows in a table of history.
 
-    A repetition adds no second error. The statement returns the positions of the ends that have no row in the table.
+    A handler's `ctx.transaction()` has already written the row. The late end has what the handler returned or raised
+    afterwards. A repetition adds no second error. The statement returns the positions of the ends that have no row in
+    the table.
     """
     return f"""
 with x as (
@@ -511,7 +518,7 @@ def _notify(rows: Iterable[tuple[int, str | None]]) -> Steps[None]:
 
 
 def _append(late: list[End]) -> Steps[None]:
-    """Adds the late ends of handlers to their rows in history.
+    """Adds to history what handlers returned or raised after their `ctx.transaction()` had completed the run.
 
     Nearly all rows are in today's table. Only a handler that continues past midnight costs a search of all days.
     """

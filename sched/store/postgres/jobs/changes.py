@@ -1,4 +1,8 @@
-"""Statements for users' changes to stored jobs and queues (`sched/store/common/changes`). All times come from the store's clock."""
+"""Statements for users' changes to stored jobs and queues (`sched/store/common/changes`).
+
+All times come from the store's clock. A scheduler's *claims* turn due jobs into runs. They read forward in time, so
+they can miss a job or run whose due time is set to the past (lanes.py).
+"""
 
 from __future__ import annotations
 
@@ -90,7 +94,7 @@ STANDING = """
 select clock_timestamp(), count(*)::int from rota.run where job_id = %(id)s
 """
 
-# Claims read a queue forward from its low watermark (lanes.py). So a job that changes its queue is due now at the
+# The claims of the new queue may already be past the job's due time. So a job that changes its queue is due now at the
 # earliest.
 REDEFINE = """
 update rota.job set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
@@ -116,7 +120,7 @@ from rota.job where id = %(id)s
 """
 
 # This waits for a worker that is beginning a run, and then leaves that run out. HASTEN reads the clock after that wait,
-# so claims are not yet past the `ready_at` that it sets.
+# so claims are not yet past `ready_at`, the time at which HASTEN has the run published again.
 LOCK_RETRYING = f"""
 select {tick("scheduled_for")}, {tick("begun_at")} from rota.run
 where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[]) and state = 'retrying' order by scheduled_for for update
@@ -126,8 +130,8 @@ update rota.run set dispatch = 0, retry_at = least(retry_at, clock_timestamp()),
 where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[])
 """
 
-# Like a submit, this wakes only schedulers that would sleep too long. It also reports late jobs, because claims skipped them
-# while their rows were locked.
+# Like a submit, this wakes only schedulers that would sleep too long. If the job is already late, the notification
+# carries its due time, because claims skipped the job while its row was locked.
 _LATE = "j.next_run_at < clock_timestamp() - interval '1 s'"
 WAKE = f"""
 select count(rota.notify_at_commit({late("j.next_run_at", _LATE)})) from rota.job j

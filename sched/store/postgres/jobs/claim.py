@@ -1,19 +1,22 @@
 """A scheduler's claims: one-off jobs that are due, and runs that are ready to be published again.
 
-`claim` runs up to three statements, each its own transaction. POLL finds out what is due now and when something is due next.
-CLAIM turns due jobs into runs. READY gives new dispatch numbers to redriven runs, retries and runs that lost their worker. Both
-*hold* the runs that have limits: these wait until `fire` finds room for them (admission.py). pacing.py decides when to
-poll. Claims read by *lane*, which is one partition of one queue (lanes.py). While an order key is in use, GIVE_TURNS
-comes before these three (order.py).
+`claim` runs up to three statements, each its own transaction. POLL finds out what is due now and when something is due
+next. CLAIM turns due jobs into runs. READY takes the runs whose `ready_at` has come: redriven runs, retries and runs
+that lost their worker. CLAIM and READY give each run a *dispatch number*, which identifies its next message. But they
+*hold* the runs that have limits: these wait until `fire` finds room for them (admission.py).
+
+pacing.py decides when to poll. Claims read by *lane*, which is one partition of one queue. A lane's *low watermark* is
+the due time from which they read it (lanes.py). While an order key is in use, GIVE_TURNS runs first, and makes the next
+job of each key due (order.py).
 
 Holding a run and starting it later doubles its cost. So a busy scheduler first checks whether the limits in its last
-claim have room for a whole claim. It checks under the lock of admission, and CLAIM then starts the runs of these limits
-in the same transaction.
+claim have room for a whole claim. It checks under the lock that guards all starts of held runs (`lock_turns`), and
+CLAIM then starts the runs of these limits in the same transaction.
 
-When a scheduler finds nothing, it stores in `member.wakes_at` when it will claim again. Clients send a NOTIFY only for a job
-that is due earlier, because a NOTIFY locks the whole database at commit. A submit may read `wakes_at` just before the scheduler
-updates it. The next poll, at most a second later, finds such a job. After a notification, the scheduler claims and
-publishes first, and polls afterwards.
+When a scheduler finds nothing, it stores in `member.wakes_at` when it will claim again. Clients send a NOTIFY only for
+a job that is due earlier, because a NOTIFY locks the whole database at commit. A submit may read `wakes_at` just before
+the scheduler updates it. The next poll finds such a job, usually within a second. After a notification, the scheduler
+claims and publishes first, and polls afterwards.
 """
 
 from __future__ import annotations
@@ -162,8 +165,9 @@ live as (
 select now(), due_at, limits, {DISPATCH}, exists (select from due where total >= {HIGHEST_LIMIT}) from me left join live on true
 """
 
-# This moves an old `claimed_at` forward. An update in a caller's transaction can commit a new run so late that sweeps
-# no longer read its `claimed_at` (see ALIVE).
+# This also moves an old `claimed_at` forward, because the search for stuck runs skips old claims (ALIVE in
+# fragments.py). A new run can have an old `claimed_at` if an update created it in a caller's transaction that committed
+# late.
 READY = f"""
 with {LIVE_MEMBER},
 ready as materialized (
@@ -197,7 +201,7 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Tran
 
 
 def _claim_with_room(store: Base, me: SchedulerState, closed: Collection[str], limit: int) -> Steps[Claimed]:
-    """Claims jobs under the lock of admission, and starts at once those whose limits have room.
+    """Claims jobs under `lock_turns`, and starts at once those whose limits have room.
 
     It does not poll. A poll updates the scheduler's member row, which a change of limits locks, too.
     """
@@ -262,7 +266,7 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[t
     me.latest, me.any_held, me.any_free = poll.now, poll.any_held, poll.any_free
     pacing.plan_polls(me, poll, began, ended, deaf=deaf, any_closed=bool(closed))
     me.any_line, me.any_asleep = poll.any_line or poll.any_note, poll.any_asleep
-    if poll.any_note:  # the next claim reads the notes of order keys, and polls for the jobs that became due
+    if poll.any_note:  # the next job of an order key may become due in the next claim, which has to poll for it
         me.poll_at = me.quiet_at = 0.0
     pacing.move_watermarks(me, poll, names.queues)
     me.queues, me.parts = poll.queues or {}, share(me.member, poll.schedulers)

@@ -1,8 +1,10 @@
-"""Due schedules: their ticks become runs or are skipped.
+"""Due schedules: their *ticks*, the times for which they are scheduled, become runs or are skipped.
 
 Under some overlap policies, a schedule has to wait until its previous run has ended. The column `job.held` is then
-true, and no claim reads the row. When a run with limits ends, the schedulers are notified. Polls find anything else
-within a second.
+true, and FIRE skips the row. FREE finds it once the run has ended. A worker that ends such a run notifies the
+schedulers. After any other end, their next poll notices, usually within a second.
+
+A run in the state `held` is something else: it waits for room in its limits, or for another run of its job.
 
 A job's row stays locked while its ticks are planned, so two schedulers never plan the same tick. ALIVE_JOBS is a
 separate statement after the lock, so that its snapshot includes the work of the previous lock holder.
@@ -153,7 +155,7 @@ select {DISPATCH} from fired where state = 'waiting'
 
 
 # For the runs that a user's change has created. Only schedulers publish, so these runs get a `ready_at`. A scheduler
-# gives each its dispatch number at that time, if its limits have room.
+# publishes each at that time, if its limits have room.
 READY = f"""
 update rota.run r set state = 'waiting', ready_at = x.at, scheduler = null, claimed_at = greatest(r.claimed_at, x.at)
 from unnest(%(ticks)s::timestamptz[], %(ats)s::timestamptz[]) x(tick, at)

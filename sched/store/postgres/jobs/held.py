@@ -1,4 +1,8 @@
-"""Statements that pause and update runs which wait for a limit (`sched/store/common/limits/held.py`)."""
+"""Statements that pause and update *held* runs, which wait for a limit (`sched/store/common/limits/held.py`).
+
+A run's *gates* are its queue and its limits, as a JSON list in the column `limits`. In *admission*, a scheduler starts
+the held runs whose gates all have room (admission.py).
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,8 @@ insert into rota.job (id, part, {JOB_TO_RUN}, scheduled_for, next_run_at, create
 select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_at), '[]' from gone
 """
 
-# A run that is no longer held gets `claimed_at` set to now, because sweeps do not read runs with old claims (ALIVE).
+# A run that is no longer held gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE
+# in fragments.py).
 WRITE_HELD = f"""
 update rota.run r set limits = x.limits, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
   state = case when x.again then 'waiting' else 'held' end,
@@ -47,7 +52,7 @@ from rota.job j where j.id = %(id)s and r.job_id = %(id)s and r.scheduled_for = 
 """
 
 _ASKED_AT = "least(r.due_at, coalesce((r.lineage -> -1 ->> 'at')::timestamptz, r.scheduled_for))"
-"""SQL for `Run.asked_at`."""
+"""SQL for the time at which run `r` was scheduled, triggered or last redriven (`Run.asked_at`)."""
 _PAUSES = f"j.paused_by is not null and j.paused and ({_ASKED_AT} < j.paused_at or r.backfill is not null)"
 """Whether the pause of schedule `j` stops its run `r`.
 

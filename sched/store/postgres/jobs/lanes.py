@@ -1,11 +1,13 @@
 """The order in which a scheduler's claims read lanes, and the time from which they read each lane. Pure.
 
-A *lane* is one partition of one queue. A *walk* is one claim's pass over the lanes. Each walk starts after the lane
-that was served last, so no lane starves under overload.
+A job's id assigns it to one of 64 *partitions*, which the schedulers divide among them. A *lane* is one partition of
+one queue. A *claim* takes due jobs, and a *walk* is the order in which one claim reads the lanes. Each walk starts
+after the lane that was served last, so no lane starves under overload.
 
-Every lane has a low watermark. All rows that were due before it are gone, and claims do not read their dead index entries,
-which an old snapshot can keep for hours. The watermark trails the claims by TRAIL, because a submit may commit late. Polls
-start further back. If a poll finds a row below the watermark, the watermark moves back to that row.
+Every lane has a *low watermark*: the due time from which claims read it. All rows that were due earlier are gone, so
+claims skip their dead index entries, which an old snapshot can keep for hours. The watermark trails the claims by
+TRAIL, because a submit may commit late. A *poll* only checks what is due, and some polls start further back. If a poll
+finds a row below the watermark, the watermark moves back to that row.
 """
 
 from __future__ import annotations

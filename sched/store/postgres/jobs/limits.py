@@ -1,6 +1,7 @@
 """Reads and writes limits, and applies their changes to live runs.
 
-A run's *gates* are its queue and its limits, each with the run's key, as JSON text in the column `limits`.
+A run's *gates* are its queue and its limits, each with the run's key (such as a customer's id), as JSON text in the
+column `limits`. A *held* run waits until its limits have room.
 """
 
 from __future__ import annotations
@@ -59,7 +60,8 @@ update rota.run r set ready_at = case when not x.runs then greatest(clock_timest
 from x where {SAME_RUN}
 """
 
-# The progress of the pass over the held runs (sched/store/common/limits/renew_gates.py). REQUEST_RENEWAL needs no lock.
+# After a change of limits, schedulers renew the gates of all held runs, batch by batch. The table `regating` stores
+# their progress (sched/store/common/limits/renew_gates.py). REQUEST_RENEWAL needs no lock.
 RENEWAL = f"select case when after_job is not null then array[after_job::text, {tick('after_tick')}] end, again from rota.regating"
 NOTE_RENEWAL = """
 insert into rota.regating (after_job, after_tick, again) values (%s, %s, %s)
@@ -71,7 +73,7 @@ _RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
 
 # Renews the gates of one batch of held runs. It skips paused runs, which get their gates when they are resumed.
-# A run that is no longer held gets `claimed_at` set to now, because sweeps do not read runs with old claims (ALIVE).
+# A run that is no longer held gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE).
 # With a test of `ready_at` instead of `state`, the planner was seen to read the whole index run_held for each run.
 REGATE = f"""
 with portion as materialized (

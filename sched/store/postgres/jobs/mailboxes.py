@@ -22,7 +22,7 @@ AT_ONCE = 1000
 _NOW = "now()"
 _UNTIL = f"{_NOW} + make_interval(secs => %(seconds)s)"
 _LAZY = "set_config('synchronous_commit', 'off', true)"
-"""The commit does not wait for the disk."""
+"""Lets the commit skip the wait for the disk. Mail is short-lived, so it need not survive a crash."""
 
 KEEP = f"""
 with kept as (

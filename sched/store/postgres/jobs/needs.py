@@ -1,7 +1,7 @@
 """Statements for jobs that wait for other jobs (`sched/store/common/needs`).
 
 A row of `rota.need` is an *edge* from a waiting job (*waiter*) to a job that it needs (*member*). An edge is *open*
-while its `outcome` is null.
+while its `outcome` is null. Its `place` is the member's position in the waiter's `needs`.
 """
 
 from __future__ import annotations
@@ -68,7 +68,8 @@ on conflict do nothing
 """
 TELL = f"select count(rota.notify_at_commit('{NEEDS_NOTE}' || ids)) from unnest(%s::text[]) x(ids)"
 
-# Finds the ids that name no one-off job. Once a schedule has ended, only its number of runs distinguishes it from one.
+# Finds the ids that cannot be members, because they are unknown or name a schedule. An ended schedule has no row in
+# `job`, so only its number of runs distinguishes it from a one-off job.
 UNFIT = f"""
 select id::text, case when runs = 0 then '{UNKNOWN}' else 'schedule' end from (
   select x.id, coalesce((select 1 + (j.schedule is not null)::int from rota.job j where j.id = x.id), (select count(*) from (
@@ -101,8 +102,8 @@ CANCELLED = f"""
 select x.id::text from {_IDS} where (select true from rota.job j where j.id = x.id) is null
   and (select h.outcome from rota.history h where h.job_id = x.id limit 1) = 'cancelled'
 """
-# A handler's old snapshot would miss that a batch was cancelled or paused. This statement then raises a serialization
-# failure.
+# A handler's transaction may have an old snapshot, which would miss that one of these waiters was cancelled or paused.
+# This statement then raises a serialization failure.
 UNCHANGED = """
 select from rota.job where id = any(%(ids)s::uuid[]) and current_setting('transaction_isolation') <> 'read committed' order by id for share
 """
@@ -144,8 +145,8 @@ with x as materialized (
 ),
 {_NOTE_X}"""
 
-# This leaves the rare cases to a poll: deaths, missing members, and ends with a future time, which a wrong clock has
-# written.
+# Records the outcomes of the ended members among a waiter's first open edges. It leaves the rare cases to NOTE: deaths,
+# missing members, and ends with a future time, which a wrong clock has written.
 NOTE_FIRST = f"""
 with x as materialized (
   select e.at, h.outcome, h.reason, h.result from (
@@ -168,7 +169,8 @@ where e.waiter = any(%(ids)s::uuid[]) and e.outcome = 'dead' and (select true fr
 returning e.waiter::text
 """
 
-# Claims may be past the due time by the commit, so the notification carries that time.
+# Ends the wait of these waiters. Schedulers read jobs forward in time, and may be past the new due time by the commit.
+# So the notification carries that time.
 RELEASE = f"""
 with due as (
   update rota.job j set needs = null,

@@ -1,7 +1,7 @@
-"""Receives the notifications of clients and members.
+"""Receives the notifications that clients, schedulers and workers send.
 
-Behind a pooler in transaction mode LISTEN succeeds, but notifications never arrive. Schedulers then ask several times a second
-whether the server has committed anything, which costs a twentieth of a poll.
+Behind a pooler in transaction mode LISTEN succeeds, but notifications never arrive. Schedulers then check several times
+a second whether the server has committed anything. That costs a twentieth of a *poll*, their query for due jobs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Statements for `on_conflict` (`sched/store/common/on_conflict.py`). Replaced jobs and cancelled runs get no further attempt."""
+"""Statements for `on_conflict` (`sched/store/common/on_conflict.py`).
+
+A *key* is an idempotency key. Its row in the table `key` names the job that has it. Replaced jobs and cancelled runs
+get no further attempt.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +64,7 @@ select exists (select from rota.job where id = %(id)s) or exists (select from ro
 """
 
 # In the old snapshot of a caller's transaction, a job that has ended still seems alive. This statement then raises a
-# serialization failure. It needs the grants of a worker.
+# serialization failure. Its locks need the UPDATE privilege, so HAS_FUTURE checks for that first.
 STILL_ALIVE = """
 select (select count(*) from (select from rota.job where id = %(id)s for key share) j),
   (select count(*) from (select from rota.run where job_id = %(id)s for key share) r)
@@ -108,7 +112,7 @@ on conflict (scope, key) do update set job_id = excluded.job_id, request = exclu
 def drop_stopped(jobs: Collection[str]) -> Steps[list[RunKey]]:
     """Cancels the waiting runs of these jobs, if the job was replaced or the run was cancelled during an attempt.
 
-    Returns their keys.
+    Returns the runs that it has cancelled.
     """
     rows = (yield Query(DROP, {"ids": array(sorted({*jobs}))})) if jobs else []
     return [RunKey(job_id, at) for job_id, at, _ in rows]

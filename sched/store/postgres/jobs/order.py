@@ -1,7 +1,8 @@
 """Statements for order keys (`sched/store/common/order.py`).
 
-The jobs of a key form a *line*, in which each job has a *place*. A *note* records for the schedulers that a line has
-changed. The trigger `leave_line` removes the place of a job that ends.
+The jobs of a key run one after the other. They form a *line*, in which each job has a *place*. A job that waits behind
+others has the due time BEHIND, which never comes. A *note* records for the schedulers that a line has changed. The
+trigger `leave_line` removes the place of a job that ends.
 """
 
 from __future__ import annotations
@@ -64,8 +65,8 @@ ADD_REDRIVEN = _add_places(
 )
 
 # Makes the first job of each noted line due. If that is a redriven run, its due time and expiry count from now.
-# It notifies the schedulers if a job is in another scheduler's partition, or if a run became ready, which only a poll
-# finds.
+# The claim that follows takes only jobs of this scheduler's partitions. So the statement notifies the schedulers if a
+# job of another partition, or a redriven run, has become due.
 GIVE_TURNS = f"""
 with noted as (
   delete from rota.order_note where ctid = any(array(
@@ -124,7 +125,7 @@ DEAD_PLACES = f"""
 select {_PLACE}, (select l.last from rota.order_line l where l.order_key = p.order_key) from rota.order_place p where p.died limit %s
 """
 
-# This checks that the job is still dead, because it may have been redriven since the sweep read it.
+# This checks that the job is still dead, because it may have been redriven since the caller read it.
 LEAVE_LINES = """
 select count(rota.leave_line(id, %(dead)s)) from unnest(%(ids)s::uuid[]) x(id)
 where not %(dead)s or exists (select from rota.dead d where d.job_id = x.id for update skip locked)

@@ -1,7 +1,10 @@
 """When a scheduler polls, how far back the poll reads, and how long the scheduler sleeps.
 
-A *poll* finds out what is due, and a *claim* takes it (claim.py). lanes.py explains lanes and watermarks. The functions
-update a `SchedulerState`. `began` and `ended` are times of the monotonic clock, which claim.py reads.
+A *poll* finds out what is due, and a *claim* takes it (claim.py). A *lane* is one partition of one queue, and its
+*watermark* is the due time from which claims read it (lanes.py). A *held* run waits until its limits have room. A
+*ready* run waits to be published again. A queue's *cap* limits its runs that are published but have not begun.
+
+The functions update a `SchedulerState`. `began` and `ended` are the start and end of a poll on the monotonic clock.
 """
 
 from __future__ import annotations
@@ -167,7 +170,7 @@ class SchedulerState:
 
     @property
     def leads(self) -> bool:
-        """Whether this scheduler reacts to free slots at once. The others look at held runs once a second."""
+        """Whether this scheduler starts held runs as soon as a limit gets room. The others check once a second."""
         return 0 in self.parts
 
 
@@ -182,7 +185,7 @@ class Poll(NamedTuple):
     queues: the queues that are not paused, with their caps.
     schedulers: the ids of the live schedulers.
     any_running: whether a worker executes a run.
-    any_line, any_note: whether an order key is in use, and whether the line of one has changed.
+    any_line, any_note: whether an order key is in use, and whether the next job of such a key may have to become due.
     any_asleep: as in `SchedulerState`.
     """
 
@@ -211,7 +214,7 @@ def reads_from(me: SchedulerState, began: float) -> datetime | None:
 
 
 def plan_polls(me: SchedulerState, poll: Poll, began: float, ended: float, *, deaf: bool, any_closed: bool) -> None:  # noqa: PLR0913 - all that a poll knows
-    """Sets the times of the next polls, and of the next look at schedules.
+    """Sets the times of the next polls, and the time at which the next schedule is due.
 
     deaf: notifications do not arrive.
     any_closed: the scheduler skips a queue.

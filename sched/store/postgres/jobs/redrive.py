@@ -73,8 +73,9 @@ _LOCKED = """locked as materialized (
   order by d.job_id, d.scheduled_for for update of d skip locked
 )"""
 
-# Dispatch number 0 matches no message. A scheduler gives the run its new number when its limits have room. All times count from the
-# redrive. Only redriven runs leave `dead`: if the tick is already alive again, its dead row stays.
+# The dispatch number identifies a run's current message, and 0 matches none. A scheduler gives the run a new number
+# when it publishes the run. All times count from the redrive. Only redriven runs leave `dead`: if `run` already has a
+# row for the same job and time, the dead row stays.
 REDRIVE = f"""
 with {_LOCKED},
 start as materialized (select greatest(clock_timestamp(), %(ready_from)s::timestamptz) as at),

@@ -1,4 +1,8 @@
-"""Statements for steps and signals (`sched/store/common/steps.py`). The trigger `wake_for_signal` wakes a run at the commit of a signal."""
+"""Statements for steps and signals (`sched/store/common/steps.py`).
+
+A *wait* is a step that ends at a time or with a signal. Meanwhile its run *sleeps*, without a worker. The trigger
+`wake_for_signal` wakes a run at the commit of a signal.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +28,9 @@ AT_ONCE = 5000
 _OF_RUN = "job_id = %(id)s and scheduled_for = %(tick)s"
 _TIMES = {name: tick(name) for name in ("scheduled_for", "begun_at", "ended_at", "until", "sent_at")}
 
-# Stores finished steps. A step that is already stored returns no row, so a group of writes whose response was lost is
-# not repeated. A step also resets the run's attempts, losses and expiry, but usually these need no update.
+# Stores finished steps. A step that is already stored returns no row. So if the response to a commit was lost, the
+# worker does not repeat the `ctx.write` statements that committed with the step. A step also resets the run's expiry
+# and its counts of attempts and lost workers, but usually these need no update.
 KEEP_STEP = f"""
 with mine as materialized (
   select x.* from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::text[],
@@ -181,7 +186,7 @@ def forget_steps_from(key: RunKey, number: int) -> Steps[None]:
 
 @transaction(pinned=True)
 def forget(keep: float) -> Steps[bool]:
-    """Deletes a portion of the steps and signals whose history is gone. Returns whether more may be left."""
+    """Deletes a batch of the steps and signals whose history is gone. Returns whether more may be left."""
     more = False
     for statement in FORGET:
         more |= (yield Query(statement, {"keep": keep}))[0][0] == AT_ONCE

@@ -64,7 +64,7 @@ _COMMON = attrgetter(*(name for name in SUBMITTED if name != "args"), "when", "k
 _BETWEEN = "\x1e"
 """Separates the arguments of jobs that are alike. JSON text cannot contain this character."""
 
-# If the key is still in use, its job is not stored.
+# Takes the idempotency keys of the new jobs. If a key is still in use, the new job with that key is not stored.
 KEYED = f"""keyed as (
   insert into rota.key as k (scope, key, job_id, request, until)
   select scope, key, id, request, clock_timestamp() + interval '{KEY_SECONDS} s'
@@ -75,7 +75,8 @@ KEYED = f"""keyed as (
   returning scope, key, job_id
 ),
 """
-# A missing key gets a row that has expired. `where false` locks a row without changing it.
+# Locks idempotency keys in a fixed order, so that two submits cannot deadlock. An unused key gets a row that has
+# already expired, so that there is a row to lock. `where false` locks a row without changing it.
 RESERVE_KEYS = """
 insert into rota.key as k (scope, key, job_id, request, until)
 select *, '', 'epoch' from unnest(%s::text[], %s::text[], %s::uuid[]) order by 1, 2
@@ -180,9 +181,12 @@ with input as materialized (
 """
 
 
-# Finds the stored jobs that have the key, name or id of a new one. A name can belong to a job that the sender may not change.
-# A key that has expired, or is only reserved, stands for no job. Its row is still there if an unknown queue has stopped the insert.
-# If a schedule itself was cancelled, and not just one of its runs, its last row in history was never claimed.
+# Finds the stored jobs that have the key, name or id of a new one. The last column says whether the name belongs to a
+# job that the sender may not change.
+# A key that has expired, or is only reserved, stands for no job. Its row is still there if an unknown queue has stopped
+# the insert.
+# The fourth column has the reason if the key's job was cancelled before it began. For a schedule, only a row of history
+# without `claimed_at` counts: the other rows are cancels of single runs.
 KNOWN = f"""
 select i.id::text, coalesce(k.job_id, j.id, (select o.id from rota.job o where o.id = i.id))::text,
   case when i.key is not null and k.job_id is not null then k.request else j.request end,

@@ -1,4 +1,7 @@
-"""The store's checks for `rota doctor`, and the repair of its number sequence."""
+"""The store's checks for `rota doctor`, and the repair of the sequence `rota.number`.
+
+That sequence numbers the messages (`dispatch`) and attempts (`fence`) of runs, so that outdated ones can be rejected.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,8 @@ select max(right(c.relname, 8)), max(right(c.relname, 8)) > to_char(clock_timest
 from pg_inherits i join pg_class c on c.oid = i.inhrelid where i.inhparent = 'rota.history'::regclass
 """
 
-# Numbers in rows and in the members' figures. History is left out: it is slow to read and has no newer numbers.
+# The sequence's last value, and the highest number that a live run has, or that a scheduler or worker has reported.
+# History is left out: it is slow to read and has no newer numbers.
 NUMBERS = """
 select (select last_value from rota.number), greatest(0,
   (select max(greatest(dispatch, fence)) from rota.run), (select max(watermark) from rota.member),

@@ -1,4 +1,8 @@
-"""Lists and the status. None of these statements counts a large table."""
+"""Lists and the status. None of these statements counts a large table.
+
+A *member* is a scheduler or worker process. A *lane* is one partition of one queue. Its *low watermark* is a time
+before which it has no due jobs left, so a scan can start there (jobs/lanes.py).
+"""
 
 from __future__ import annotations
 
@@ -206,7 +210,7 @@ NOW = f"""
 select {tick("clock_timestamp()")}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention'), (select name from rota.broker_in_use)
 """
 DAY_PAGE = 1000
-"""The most rows in a page of a day whose rows can move."""
+"""The most rows in a page of a day's history, while workers may still update its rows (see `_page`)."""
 EXTENT = """
 select to_regclass(%(table)s) is not null, %(day)s::date >= (clock_timestamp() at time zone 'utc')::date or exists (
     select from rota.member where kind = 'worker' and state = 'live' and (started_at at time zone 'utc')::date <= %(day)s::date),

@@ -1,7 +1,9 @@
 """Recomputes stored times after zone rules changed or the store's clock was set back.
 
-Jobs are corrected in batches. Each batch is a transaction that locks its rows, as a claim does. Correct rows stay unchanged, so
-the work can be repeated, and several schedulers can do it at the same time.
+A *tick* is a time for which a job is scheduled (`scheduled_for`). Its due time (`next_run_at`) may add jitter.
+
+Jobs are corrected in batches. Each batch is a transaction that locks its rows, as a claim does. Correct rows stay
+unchanged, so the work can be repeated, and several schedulers can do it at the same time.
 """
 
 from __future__ import annotations
@@ -172,7 +174,7 @@ def _move(row: _Row, ran: dict[str, datetime] | None) -> Steps[list[str]]:
 
 
 def _tick(row: _Row, ran: dict[str, datetime] | None) -> tuple[datetime, datetime, str | None]:
-    """The correct next tick of a job, its due time, and its zone mark."""
+    """The correct next tick of a job, its due time, and its `zone_data`, which names the zone rules that were used."""
     if row.schedule is None:
         return row.tick, row.now, None
     schedule = Schedule.from_json(row.schedule)

@@ -1,4 +1,4 @@
-"""Drops old history, expired idempotency keys and old members.
+"""Drops old history, expired idempotency keys, and the rows of former schedulers and workers (*members*).
 
 A day of history is dropped with its table. DROP TABLE briefly needs an exclusive lock on all of history. While it waits for a
 reader, ending runs wait behind it. So a day stays if a transaction older than a second has history open, and DROP TABLE waits
@@ -44,9 +44,9 @@ select 1 from old
 """
 
 _SAME_TICK = "job_id = k.job_id and scheduled_for = k.scheduled_for"
-# Keeps the checkpoint of a tick that has not succeeded while its schedule exists, because a backfill may run the tick
-# again. Only successes of the last hour are searched. Older ones would take long to find, and a missed one only leaves
-# a row behind.
+# Deletes the checkpoints of ended runs. While its schedule exists, a run that has not succeeded keeps its checkpoint,
+# because a backfill may repeat the run. Only successes of the last hour are searched. Older ones would take long to
+# find, and a missed one only leaves a row behind.
 FORGET_CHECKPOINTS = f"""
 delete from rota.run_checkpoint k
 where not exists (select from rota.run where {_SAME_TICK}) and not exists (select from rota.dead where {_SAME_TICK})

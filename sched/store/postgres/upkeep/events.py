@@ -1,7 +1,8 @@
 """Events: triggers store them in `rota.event`, in the transaction of the change that they report, and a scheduler publishes them.
 
-The trigger of an event is named after its type, and exists only while the event is on. So an event that is off costs nothing, and no
-statement of Rota knows about events. Some events are rare and always on: `run.dead` has its trigger from a migration.
+The trigger of an event is named after its type, and exists only while the event is on. So an event that is off costs
+nothing, and the statements that change jobs and runs need not know about events. Two rare events are always on:
+`run.dead` has its trigger from a migration, and overdue.py inserts `job.overdue` without a trigger.
 """
 
 from __future__ import annotations

@@ -77,7 +77,7 @@ def _forget(names: Sequence[str]) -> Steps[list[str]]:
 RECENT_SECONDS = 30
 """Skip dropping old data if another scheduler did it within this time."""
 
-# An operator or a restored backup may have removed these rows.
+# Schedulers lock these rows to coordinate their work. An operator or a restored backup may have removed them.
 ROWS = "insert into rota.duty (name) values ('recovery'), ('retention'), ('turns') on conflict do nothing"
 ROUND = f"""
 select exists (select from rota.job j where {OLD_RULES}),
@@ -112,9 +112,10 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
 
 @transaction()
 def _last_round() -> Steps[tuple[bool, bool, float]]:
-    """Whether older zone rules computed some ticks, whether any schedule has an `expect`, and the seconds since the last round.
+    """Returns three facts that decide what this round has to do.
 
-    The seconds are below 0 if the clock was set back.
+    They are whether older zone rules computed the next time of any schedule, whether any schedule has an `expect` and
+    so can be overdue, and the seconds since the last round. The seconds are below 0 if the clock was set back.
     """
     yield Query(ROWS)
     yield Query(rates.FORGET)

@@ -1,4 +1,7 @@
-"""Members: how processes join, send heartbeats and leave."""
+"""*Members* are the scheduler and worker processes. They join, send heartbeats and leave.
+
+The live schedulers divide the jobs among them by *partition*. Their *sweeps* recover stuck runs (sweep.py).
+"""
 
 from __future__ import annotations
 
@@ -64,7 +67,7 @@ def join(new: NewMember) -> Steps[int]:
 
 
 def _use_broker(new: NewMember, broker: str) -> Steps[None]:
-    """Changes the store's broker if necessary. Sweeps then publish all runs again that have an earlier dispatch number."""
+    """Changes the store's broker if necessary. Sweeps then publish the waiting runs of the former broker again."""
     ((former,),) = yield Query("select name from rota.broker_in_use for update")
     if broker.startswith(former):  # before the first member, the name has no details
         yield Query("update rota.broker_in_use set name = %s where name <> %s", [broker, broker])

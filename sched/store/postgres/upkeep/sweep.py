@@ -1,13 +1,14 @@
-"""Sweeps: schedulers find dead members, and recover the runs that are stuck.
+"""Sweeps: schedulers find dead *members* (schedulers and workers), and recover the runs that are stuck.
 
 Every scheduler sweeps with each heartbeat. A sweep declares silent members dead, returns the runs of dead workers to the queue,
 publishes runs again if their message is lost, and ends runs that are too late to begin.
 
-The statements of a sweep commit one by one. Each identifies its runs by dispatch number or fence, and skips locked rows. Two
-schedulers can therefore sweep at the same time. If a scheduler dies halfway, the next sweep does the rest.
+The statements of a sweep commit one by one. Each skips locked rows, and changes a run only if it still has the same
+*dispatch number* (its message) or *fence* (its attempt), or is still too late. Two schedulers can therefore sweep at
+the same time. If a scheduler dies halfway, the next sweep does the rest.
 
 The row `recovery` of `rota.duty` stores the time of the last sweep (`ran_at`), the time of the last scan of the runs
-(`looked_at`), and the low watermark where the next scan starts (`low`).
+(`looked_at`), and the `claimed_at` from which the next scan reads runs (`low`).
 """
 
 from __future__ import annotations
@@ -181,7 +182,8 @@ EXPIRE = _end(
 _WORKER_LOST = """jsonb_build_object('attempt', r.attempt, 'type', 'WorkerLost',
   'message', concat('worker ', r.owner, ' was lost'), 'interruption', true)"""
 
-# A run with limits gives up its slot, so its message must not begin it any more.
+# Returns the runs of lost workers to their queues. A run with limits has to wait for room in them again, so its old
+# message must not begin it any more.
 REQUEUE = f"""{_LIVES_ON}
 update rota.run r set state = 'waiting', owner = null, fence = null, losses = losses + 1, attempt = attempt - 1,
   dispatch = case when r.limits is null then r.dispatch else 0 end,
@@ -199,10 +201,10 @@ died as (
 select {DEATH} from died
 """
 
-# Has runs published again. A retry keeps its time. Skips runs with another dispatch number, which have another message,
-# and running runs, which need none.
-# The old message becomes invalid in two cases: if the run has limits, because it gives up its slot, and if the message
-# is in a former broker, because the store may return to that broker.
+# Sets `ready_at`, so that a scheduler publishes these runs again. A retry keeps its time. Skips runs with another
+# dispatch number, which have another message, and running runs, which need none.
+# The old message becomes invalid in two cases: if the run has limits, because it has to wait for room in them again,
+# and if the message is in a former broker, because the store may return to that broker.
 _MESSAGE_LOST = "jsonb_build_object('attempt', r.attempt + 1, 'type', 'MessageLost', 'message', %(lost_message)s::text, 'interruption', true)"
 READY = f"""{_locked(_WAITING)}
 update rota.run r set ready_at = least(r.ready_at, greatest(clock_timestamp(), r.retry_at)),
