@@ -34,9 +34,10 @@ LIMIT = {"limit": count(f"List at most this many entries. Default: {SHOWN}.")}
 def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) -> None:
     """List scheduled jobs.
 
-    The next job to run comes first. Jobs that have started or ended are not listed: see `rota runs`.
+    The next job to run comes first. A job that a scheduler has claimed is not listed, even if it still waits for a
+    worker or a limit: see `rota runs`.
     """
-    _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN, **keywords(which)))
+    _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN + 1, **keywords(which)), limit)
 
 
 @command(
@@ -58,9 +59,9 @@ def runs(client: Client, limit: int | None, *, history: bool, **which: Any) -> N
     if which["state"] == "buffered":
         deprecation.warn("--state buffered", "use --state held")
         which["state"] = "held"
-    found = list(client.runs(history=history, limit=limit or SHOWN, **keywords(which)))
+    found = list(client.runs(history=history, limit=limit or SHOWN + 1, **keywords(which)))
     state = found[0]["state"] if found else None
-    _print("dead" if state == "dead" else "history" if state in OUTCOMES else "run", found)
+    _print("dead" if state == "dead" else "history" if state in OUTCOMES else "run", found, limit)
 
 
 @command(
@@ -74,10 +75,14 @@ def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> No
 
     They stay in this list until you redrive or discard them.
     """
-    found = (client.causes if causes else client.dead)(limit=limit or SHOWN, **keywords(which))
-    _print("cause" if causes else "dead", found)
+    found = (client.causes if causes else client.dead)(limit=limit or SHOWN + 1, **keywords(which))
+    _print("cause" if causes else "dead", found, limit)
 
 
-def _print(kind: RowKind, found: Iterable[Mapping[str, Any]]) -> None:
+def _print(kind: RowKind, found: Iterable[Mapping[str, Any]], limit: int | None) -> None:
+    """Prints the rows. Without a `limit`, `found` has one row more than SHOWN if the list goes on."""
     listed = [{name: value for name, value in row.items() if name != "state" or kind == "run"} for row in found]
-    output.listing(listed, rows.columns(kind, listed), "no jobs" if kind == "job" else "no runs")
+    shown = listed[: limit or SHOWN]
+    output.listing(shown, rows.columns(kind, shown), "no jobs" if kind == "job" else "no runs")
+    if len(shown) < len(listed):
+        output.complain(f"these are only the first {SHOWN}: pass --limit to list more")

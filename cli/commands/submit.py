@@ -230,8 +230,9 @@ def _described(ref: JobRef) -> dict[str, Any]:
 def update(client: Client, job: str | None, name: str | None, queue: str | None, **definition: Any) -> None:
     """Change a stored job.
 
-    Everything that you do not name stays the same. The value `none` restores a default, as in `--jitter none`. No run
-    is lost or duplicated: the new schedule starts with its next tick.
+    Everything that you do not name stays the same. The value `none` restores a default, as in `--jitter none`. The new
+    schedule starts with its next tick, and no tick runs twice. If you change the times of a paused schedule, Rota skips
+    the ticks that it has missed.
     """
     target = job or name
     if target is None or (job and name):

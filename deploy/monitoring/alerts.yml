@@ -11,7 +11,7 @@ groups:
           description: "Either the console is down, or it cannot reach Postgres. `rota status` shows which."
           runbook_url: docs/guides/alerts.md#rotanometrics
       - alert: RotaDegraded
-        expr: rota_degraded == 1
+        expr: rota_degraded{problem!="parked"} == 1  # parked messages have an alert of their own, which pages no one
         for: 2m
         labels: {severity: page}
         annotations:

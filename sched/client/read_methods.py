@@ -54,7 +54,7 @@ class ReadMethods(Base):
         recent: bool = False,
         **which: Unpack[JobKeywords],
     ) -> Listing[JobRow]:
-        """Lists the jobs that have not started, and the schedules that have not ended, as `rota jobs` does.
+        """Lists the jobs that no scheduler has claimed yet, and the schedules that have not ended, as `rota jobs` does.
 
             for job in client.jobs(queue="mail", state="paused"):
                 print(job["id"], job["next_run_at"])

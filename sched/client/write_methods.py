@@ -64,7 +64,7 @@ class WriteMethods(Base):
             key: an idempotency key. For 7 days, the same request with this key returns the same job instead of a new one.
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
                 same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job
-                if it has not started, and stores this one.
+                and stores this one. If that job is running, it gets no further attempt, and this one waits for it.
             meta: JSON values by name, such as a request id, which the run finds in `ctx.meta`. For jobs that run once.
             needs: the job's members, at most 100,000: new jobs as for `submit_many`, and stored jobs by reference, id or key. The job
                 runs once all have succeeded. It waits while one is dead, and is cancelled if one is cancelled, expires or is discarded.

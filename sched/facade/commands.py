@@ -99,7 +99,7 @@ def rota_command(
     text = bytes(kept).decode(errors="replace")[-KEPT:].replace("\0", "\ufffd")
     if status != 0:
         how = f"signal {signal.Signals(-status).name}" if status < 0 else f"exit status {status}"
-        raise RuntimeError(f"{how} of {command!r:.200}: {text[-2_000:]}")
+        raise RuntimeError(f"{how} of {command!r:.200}: {text[-1_700:]}")  # a stored message has at most 2,000
     return {"exit": 0, "output": text}
 
 

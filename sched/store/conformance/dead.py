@@ -54,6 +54,14 @@ def _at(text: str) -> datetime:
     return datetime.fromisoformat(text)
 
 
+def test_a_dead_job_is_found_by_its_key_after_the_key_has_expired(house: House) -> None:
+    house.submit(job := house.job(key="invoice-7"))
+    (dispatch,) = house.claim(house.join())
+    _die(house, house.begin(house.join("worker"), dispatch)[0])
+    house.bed.pass_time(8 * 86_400)
+    assert house.run(house.store.show("invoice-7")).id == job.id
+
+
 def test_a_redriven_run_can_get_new_arguments(house: House) -> None:
     scheduler, worker, dispatch, begun = house.started()
     key = _die(house, begun)

@@ -18,23 +18,14 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_SHARED = {t.number, t.queue, t.store, t.migration}
+"""The tables that a rollback leaves alone, because other requests may already rely on their rows."""
+
 
 @transaction()
 def install() -> Steps[None]:
     yield Query(sa.text("create table rota_undo (statement text)"))
-    for table in (
-        t.job,
-        t.run,
-        t.key,
-        t.replaced_job,
-        t.key_runner,
-        t.former_key,
-        t.former_name,
-        t.applied_schedule,
-        t.need,
-        t.expected,
-        t.event,
-    ):
+    for table in set(t.metadata.sorted_tables) - _SHARED:
         names = [f'"{column.name}"' for column in table.columns]
         row = " || ', ' || ".join(f"quote(old.{name})" for name in names)
         same = " || ' and ' || ".join(

@@ -151,6 +151,15 @@ def test_large_totals_are_marked_as_estimates(house, monkeypatch):
     assert view.jobs["due"] >= 3
 
 
+def test_the_estimate_of_paused_jobs_leaves_out_the_other_jobs(house, monkeypatch):
+    monkeypatch.setattr("rota.sched.store.postgres.reading.lists.COUNTED", 2)
+    house.submit(*(house.job() for _ in range(100)))
+    house.sql("update rota.job set paused = true where id in (select id from rota.job limit 10)")
+    house.sql("analyze rota.job")
+    view = house.run(house.store.status())
+    assert (view.jobs["scheduled"], view.jobs["paused"], "jobs.paused" in view.estimated) == (100, 10, True)
+
+
 def test_only_an_earlier_job_wakes_a_sleeping_scheduler(house, store_url):
     scheduler = house.join()
     house.submit(house.job(when=Once(after=30)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import pwd
 from datetime import UTC, datetime
@@ -10,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 from rota import App, NoRetry
 from rota.commands import KEPT, rota_command
+from rota.workers.attempts.judge_attempt import describe
 
 ME = pwd.getpwuid(os.getuid()).pw_name
 
@@ -47,6 +49,12 @@ def test_only_the_end_of_a_long_output_is_kept():
 def test_a_nonzero_exit_status_is_an_error_with_the_end_of_the_output():
     with pytest.raises(RuntimeError, match=r"exit status 3 of 'echo why; exit 3': why"):
         rota_command(context(), "echo why; exit 3")
+
+
+def test_the_stored_message_of_a_long_output_has_its_last_line():
+    with pytest.raises(RuntimeError) as raised:
+        rota_command(context(), f"seq 5000; echo the cause; exit 1 # {'x' * 300}")
+    assert json.loads(describe(1, raised.value))["message"].rstrip().endswith("the cause")
 
 
 def test_a_command_for_another_user_is_not_run():

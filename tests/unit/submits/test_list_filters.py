@@ -123,6 +123,16 @@ def test_each_command_that_selects_runs_has_each_filter(name):
     assert {each.name for each in typer.main.get_command(commands).commands[name].params} >= RUN_FILTERS.keys()
 
 
+@pytest.mark.parametrize("name", ["jobs", "runs", "dead"])
+def test_a_command_says_when_its_default_limit_has_cut_the_list(box, monkeypatch, name):
+    def listed(shown, *options):
+        monkeypatch.setattr("rota.cli.commands.lists.SHOWN", shown)
+        done = CliRunner().invoke(commands, [name, "--json", *options])
+        return len(done.stdout.splitlines()), "--limit" in done.stderr
+
+    assert [listed(4), listed(5), listed(4, "--limit", "3")] == [(4, True), (5, False), (3, False)]
+
+
 def test_the_state_dead_lists_dead_runs(box):
     assert numbers(rota("runs", "--state", "dead")) == [0, 1, 2, 3, 4]
     assert rota("runs", "--history", "--state", "dead") == rota("dead")

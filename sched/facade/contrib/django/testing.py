@@ -26,6 +26,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.model.edits import Cancel, Update
 from rota.sched.store.sql import undo_log
+from rota.sched.store.transaction import Transaction
 from rota.sched.store.user_writes import WriteFailed
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rota.sched.apps.app import App
-    from rota.sched.store.transaction import Transaction
+    from rota.sched.store.transaction import Steps
     from rota.sched.store.user_writes import Write
     from rota.testing import Ran
 
@@ -78,6 +79,7 @@ class Sandbox(testing.Sandbox):
         for owner, name, wrapper in (
             (self._store, "submit", self._record),
             (self._store, "change", self._change),
+            (self._store, "add_signal", self._signal),
             (self._database, "savepoint", self._save),
             (self._store, "execute_writes", self._write),
             (self._database, "savepoint_rollback", self._roll_back),
@@ -129,6 +131,9 @@ class Sandbox(testing.Sandbox):
         As in production, other changes do not join Django's transaction.
         """
         return self._record(request, target, change) if isinstance(change, Update | Cancel) else request(target, change)
+
+    def _signal(self, add: Callable[..., Steps[str]], *args: Any) -> Steps[str]:
+        return self._record(Transaction, "signal", partial(add, *args), pinned=False).steps()
 
     def _save(self, save: Callable[[], str]) -> str:
         self._savepoints[name := save()] = len(self._uncommitted)

@@ -405,18 +405,21 @@ class _Total(NamedTuple):
 
 def _count(table: str, where: str = "true") -> Steps[_Total]:
     ((n,),) = yield Query(f"select count(*)::int from (select from rota.{table} where {where} limit {COUNTED + 1}) x")
-    return (yield from _total(table, n))
+    return (yield from _total(table, n, where))
 
 
-def _total(table: str, n: int) -> Steps[_Total]:
+def _total(table: str, n: int, where: str = "true") -> Steps[_Total]:
     """The number of rows, or the planner's estimate if there are more than COUNTED."""
     if n <= COUNTED:
         return _Total(n, estimated=False)
-    return _Total(max(n, (yield from _estimate(table))), estimated=True)
+    return _Total(max(n, (yield from _estimate(table, where))), estimated=True)
 
 
-def _estimate(table: str) -> Steps[int]:
+def _estimate(table: str, where: str = "true") -> Steps[int]:
     """The planner's estimate of the number of rows."""
+    if where != "true":
+        ((plan,),) = yield Query(f"explain (format json) select from rota.{table} where {where}")
+        return int(plan[0]["Plan"]["Plan Rows"])
     ((estimate,),) = yield Query("select reltuples::bigint from pg_class where oid = %s::regclass", [f"rota.{table}"])
     return int(estimate)
 

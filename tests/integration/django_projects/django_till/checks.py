@@ -212,6 +212,16 @@ class Handlers(TestCase):
         self.sandbox.run_due()
         assert entries() == ["it's :kept"]
 
+    def test_a_rollback_undoes_a_signal(self):
+        job = jobs.note_signal.call().submit()
+        self.sandbox.run_due()
+        with suppress(ValueError), transaction.atomic():
+            app.client.signal(job, "text", "lost")
+            raise ValueError
+        app.client.signal(job, "text", "kept")
+        self.sandbox.run_due()
+        assert entries() == ["kept"]
+
     def test_a_savepoint_undoes_its_submits_and_no_pause(self):
         with transaction.atomic():
             jobs.note.call("kept").submit()

@@ -138,3 +138,10 @@ def waits(ctx, gate: str) -> None:
         with suppress(FileExistsError), Path(f"{gate}.reached").open("x"):
             while not Path(gate).exists():
                 time.sleep(0.02)
+
+
+@app.handler
+def note_signal(ctx) -> None:
+    text = ctx.wait_for("text")
+    with atomic():
+        write(text)
