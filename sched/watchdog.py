@@ -83,7 +83,7 @@ class Watch:
     cut: closes the connection, and wakes the code that waits. Without `cut`, that code has to poll `silent`, and call
         `give_up`.
     loop: the event loop that reads the connection. An answer may have arrived that the loop has not read yet, so `cut`
-        is called only after the loop has had a turn.
+        is called only after the loop has had time to read it.
     """
 
     def __init__(
@@ -271,7 +271,10 @@ if hasattr(os, "register_at_fork"):
 
 
 def report(code: str, cause: str, took: float = 0.0) -> None:
-    """Records a problem of this process's connections, as `Stalls.failed` does."""
+    """Records a failure of this process's connections, after a try that `took` this many seconds.
+
+    `problems` lists the failure under `code` once such failures have continued for AFTER seconds.
+    """
     _watchdog.problems.failed(code, code, cause, took)
     if _watchdog.on_problem is not None and code in problems():
         _watchdog.on_problem(code, cause)
@@ -283,7 +286,10 @@ def problems() -> dict[str, str]:
 
 
 def forget_problems() -> None:
-    """Clears the current problems and the alert at once. Otherwise they expire by themselves."""
+    """Clears the current problems, and ends the period of faster checks (ALERT_SECONDS).
+
+    Otherwise both expire by themselves.
+    """
     _watchdog.problems, _watchdog.alert_until = Stalls(), 0.0
 
 

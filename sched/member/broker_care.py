@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 SOONEST, LATEST = 5.0, 30.0
-"""The bounds of the time between two declarations, in seconds. Within them, it is a quarter of `reconcile_after`."""
+"""The shortest and the longest time, in seconds, after which a process declares its queues and bindings again.
+
+Within these bounds, the time is a quarter of the setting `reconcile_after`.
+"""
 REST_SECONDS = 2.0
 """The shortest time between two declarations, which applies while publishes keep failing."""
 

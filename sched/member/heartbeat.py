@@ -94,7 +94,10 @@ class Trust:
 
     @property
     def valid(self) -> bool:
-        """Whether the lease is valid. If not, the member must not begin or publish anything until the next heartbeat succeeds."""
+        """Whether the lease is valid.
+
+        If not, the member must not start runs or publish messages until the next heartbeat succeeds.
+        """
         return self.left > 0
 
     @property
@@ -129,9 +132,9 @@ async def join(
 class Heartbeat(threading.Thread):
     """Sends a heartbeat every `beat` seconds, until it is stopped or the store reports that the member is dead.
 
-    In the latter case it sets `lost`, in the event loop that created it. If that loop is blocked, the member reports
-    `stuck_loop`. After STUCK_LEASES the process exits with code 1, because its runs cannot continue and it would not even react
-    to signals.
+    If the member is dead, the thread sets the event `lost`, in the event loop that created the thread. If that loop is
+    blocked, the member reports the problem `stuck_loop`. After STUCK_LEASES lease periods the process exits with code
+    1, because its runs cannot continue and it would not even react to signals.
     """
 
     def __init__(  # noqa: PLR0913 - each argument is a separate collaborator
@@ -146,7 +149,8 @@ class Heartbeat(threading.Thread):
     ) -> None:
         """`figures` returns the member's metrics and its watermark, and is called in the heartbeat thread.
 
-        Only schedulers have a watermark: the dispatch number up to which the broker has confirmed all their messages.
+        Only schedulers have a watermark: the number up to which the broker has confirmed all their messages. If a
+        scheduler dies, the others publish its messages above that number again.
         """
         super().__init__(name=f"heartbeat-{member}", daemon=True)
         self._store = store
@@ -167,7 +171,10 @@ class Heartbeat(threading.Thread):
         The store may be able to write the smaller row even if its disk is full.
         """
         self._in_time = False
-        """Whether a heartbeat was sent while the lease was valid, and no heartbeat has renewed the lease since."""
+        """Whether a heartbeat was sent while the lease was valid, and no heartbeat has renewed the lease since.
+
+        `cut_off` uses this to distinguish an unreachable store from a process that was suspended.
+        """
         self._answered = True
         """Whether the event loop has answered the last ping."""
         self._silent = 0.0
@@ -178,7 +185,7 @@ class Heartbeat(threading.Thread):
         """
 
     def run(self) -> None:
-        pause = self._beat / 10  # send the first heartbeat early: schedulers need its figures, such as weights
+        pause = self._beat / 10  # send the first heartbeat early: it tells schedulers a worker's queue weights
         while not self._ending.wait(pause):
             try:
                 self._ping_loop(pause)

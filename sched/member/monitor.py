@@ -55,7 +55,8 @@ _HELP = {
 class Collector:
     """Converts a member's `Stats` to Prometheus metrics.
 
-    To keep the number of series small, the only labels are the member's kind, outcomes, writes, problems and handlers.
+    To keep the number of series small, there are only five labels: the member's kind (scheduler or worker), an
+    attempt's outcome, the kind of a rejected write, a problem's code, and the handler.
     """
 
     stats: Stats

@@ -1,7 +1,8 @@
 """Checks that all members (schedulers and workers) of a store use the same broker server or cluster.
 
-The broker's name (`name_of`) cannot show this, because it leaves out the host. So each member reads the id of its
-server once per heartbeat, and stores a *report* with that id in its row of the store.
+Members also compare the broker's name (`rota.sched.broker.name_of`). But the name cannot show this, because it leaves
+out the host. So each member reads the id of its server once per heartbeat, and stores a *report* with that id in its
+row of the store.
 
 Different ids in two reports prove nothing yet: after a server was replaced, a member reports the old id until it has
 reconnected. They prove that there are two servers only if both members keep reading their different ids.
@@ -60,7 +61,10 @@ class SameServer:
         self._own: dict[str, Any] = {"name": name, "process": process, "key": secrets.token_hex(8), "id": None}
         self._reads, self._refused = itertools.count(), False
         self._seen: dict[tuple[str, str], set[int]] = {}
-        """The members that seem to use an older server, by their key and that server's id, with the reports seen."""
+        """The serial numbers of the reports seen from each member that seems to use an older server.
+
+        The dictionary's keys are the member's random `key` and the id of that server.
+        """
 
     async def admit(self, beat: float, lease: float) -> None:
         """Before joining, waits until no other member seems to use an older server. Raises OtherBroker if one does.

@@ -54,7 +54,7 @@ class Stats:
         self._minutes: defaultdict[int, list[float]] = defaultdict(lambda: [0, 0, 0.0])
         """For each minute (Unix time / 60): ended runs, dead runs, and the longest delay of a start in seconds."""
         self.run_seconds: dict[str, float] = {}
-        """The mean length of recent runs, by queue. Schedulers choose the size of bundles by it."""
+        """The mean length of recent runs, by queue. Schedulers use it to choose how many runs to put in one message."""
         self.trends = Trends()
         """The metrics of each handler and queue. Only workers record them."""
         self.stalls = Stalls()
@@ -102,9 +102,9 @@ class Stats:
             self._counters[counter][kind] += n
 
     def seen(self, numbers: Iterable[int]) -> bool:
-        """Records dispatch numbers that the store has just issued. Returns False if one is below an earlier number.
+        """Records the numbers that the store has just given to messages. Returns False if one is below an earlier one.
 
-        Dispatch numbers only rise, so False suggests that the store was restored from a backup.
+        These *dispatch numbers* only rise, so False suggests that the store was restored from a backup.
         """
         numbers = list(numbers)
         with self._lock:
@@ -144,7 +144,7 @@ class Stats:
             self._values[name] = value
 
     def report(self, causes: Mapping[str, str], **others: object) -> None:
-        """Sets the member's current problems, and logs new stalls.
+        """Sets the member's current problems, and logs new stalls (operations that keep failing).
 
         causes: problem codes with their causes. The problems of `stalls` and of the watchdog are added.
         others: further problem codes, each with whether the problem is present.

@@ -99,7 +99,10 @@ class Trends:
         self._rested = time.monotonic() + REST * (time.thread_time() - began)
 
     def _age(self, minute: int) -> None:
-        """Merges the slots before the last hour into whole hours, and drops data that is too old to be shown."""
+        """Drops data that is too old to be shown, and merges older counts to save space.
+
+        Attempts are counted in periods of SLOT minutes. The periods before the last hour become whole hours.
+        """
         for slot in list(self._slots):
             if slot < minute - DAY - HOUR:
                 del self._slots[slot]

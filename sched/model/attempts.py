@@ -36,13 +36,15 @@ class Begun(NamedTuple):
     policy: the job's own policy, which overrides the handler's.
     losses: the number of workers that were lost while they executed this run.
     failures: the number of earlier errors of the run. A run keeps at most KEPT errors, so the number stops there.
-    catchup, missed: as in `rota.sched.timing.plan.NewRun`.
+    catchup: the run's scheduled time had long passed when a scheduler claimed it, or a later one was due as well.
+    missed: the number of scheduled times that were skipped since the job's previous run. None if too many to count.
     blocked: an earlier attempt blocked the event loop of its worker (`workers/running/blocked_loop.py`).
-    limited: the run is subject to limits. It waits for a retry in the store, where it uses no slot of a limit.
+    limited: the run is subject to limits. It waits for a retry in the store instead of the broker, and does not count
+        against its limits meanwhile.
     unknown_at: the run's age in seconds, as text, when a worker first deferred it because the handler did not know an
         argument. None if the previous attempt ended in any other way.
-    returned: the run has failed, was snoozed or handed back, or comes from a backfill. Its lags include that wait, so
-        the metrics do not count them as a late start.
+    returned: the run has failed, was snoozed or handed back, or comes from a backfill. `schedule_lag` and `queue_lag`
+        then include that wait, so the metrics do not count them as a late start.
     paced: a rate limit has counted this begin as a start, so the worker has to call the handler at once.
     """
 
@@ -75,9 +77,10 @@ class Standing(NamedTuple):
     seconds: the time until it makes sense to try again: the rest of the retry delay, or of the owner's lease.
     locked: another transaction has locked the run, so the store has skipped the write. The worker tries again later.
     early: a rate limit lets the run begin only after `seconds`.
-    suspect: the run could begin, but it has lost SUSPECT_LOSSES workers and may be crashing them. This worker has not
-        asked for such a run.
-    large: the run has large arguments, so it begins only in a small batch (`rota.sched.base.sizes.FEW`).
+    suspect: the run could begin, but it has lost SUSPECT_LOSSES workers and may be crashing them. A worker runs such a
+        run alone, and so has to allow it explicitly. This call of `begin` did not.
+    large: the run has large arguments, so the worker has to begin it in a batch of only a few runs
+        (`rota.sched.base.sizes.FEW`).
     """
 
     state: State | None
@@ -115,7 +118,10 @@ It cannot be confused with a result of None, which the store keeps as no text at
 """
 
 WORKS_ON = "its handler works on after its timeout or cancel"
-"""The progress note of a failed attempt whose handler is still running. It counts toward `overlap` and limits."""
+"""The progress note of an attempt that has timed out or was cancelled, but whose handler is still running.
+
+Until the handler returns, the run stays `running`, and so counts toward `overlap` and limits.
+"""
 AFTER_COMMIT = SPOILED = "after_commit"
 """The key that marks an error which the handler raised after its transaction had already completed the run."""
 
@@ -153,8 +159,8 @@ class End(NamedTuple):
     pardon: undoes a loss. A scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
         store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
     step: the attempt continues. The step named `reason` has this `result` and `number`, and took `seconds`. The store
-        resets the run's count of attempts, and with `redispatch` also restarts its `retry_for`. It rejects a step that
-        it already has.
+        resets the run's count of attempts. With `redispatch`, it also restarts the run's time limit for retries
+        (`retry_for`). It rejects a step that it already has.
 
     The other fields:
 
@@ -163,11 +169,12 @@ class End(NamedTuple):
         seconds, or with 0 reports the error to the limit's breaker. The store ignores this field.
     waits: the store waits if another transaction has locked the run. Otherwise the store may skip this report, so that
         it does not delay the rest of its batch.
-    hold_key: `hold` applies only to this key of the limit.
+    hold_key: `hold` applies only to the runs with this key in the limit, such as one customer id.
     hold_again: the run has failed several times before, so the run may have caused the error, and not the service.
     failed_after_commit: the handler raised after its transaction had completed the run. The error has the key AFTER_COMMIT, which keeps
         retries and redrives from repeating the committed work.
-    policy: the job's own policy. Such a run moves from history to the dead runs, and history keeps no policy.
+    policy: the job's own policy, for `failed_after_commit`. The store then moves the run from history to the dead runs.
+        A dead run needs its policy, but history keeps none.
     goes_on: the handler's transaction has completed the run, but the handler is still running and can still fail. So
         `wait`, and the jobs that need this one, wait until the handler returns.
     sleeps: for a snooze, the names of steps that wait, as a JSON list. The run sleeps until one of these waits ends.

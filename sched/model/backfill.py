@@ -36,11 +36,11 @@ PORTION = 1000
 MOST_TICKS = 100_000
 """The most ticks in the range of one backfill."""
 GIVE_WAY = 0.001
-"""Backfilled runs are postponed by this many seconds for each of them, so that a regular tick goes first.
+"""To let a regular tick go first, the store postpones a backfill by this many seconds times its number of held runs.
 
 Runs that wait for a limit or for `overlap` (held runs) start in the order of their due times. So when a regular tick is
 held, the store moves the due times of the backfilled runs behind it. A larger backfill moves further, and so has to
-move less often. When a postponed run is admitted early, its due time becomes the present.
+move less often. If a postponed run may start before its new due time, its due time becomes the present.
 """
 UNKNOWN = "unknown"
 _NO_RECORD = "history has no record of it, so it may have run"
@@ -103,7 +103,7 @@ class Backfill(NamedTuple):
     unknown: also run the unknown ticks.
     due_from: the earliest due time of the next run.
     tick_due: the schedule had a due tick during the last batch. The batch locked the schedule, so a scheduler may not
-        have been able to claim that tick.
+        have been able to claim that tick. The client therefore pauses longer before this batch.
     glance: to be faster, a dry run reads only the history since the start of the range. If the clock was changed, it
         can then miss a row, and report the tick as unknown.
     continued: this is not the first batch of the range.
@@ -251,7 +251,7 @@ def _gap(tick: str, row: Recorded, changes: Sequence[Mapping[str, Any]]) -> Gap:
 def fills(gaps: Iterable[Gap], how: Backfill, now: datetime) -> list[Fill]:
     """Returns a new run for each gap.
 
-    Their due times differ even without a rate, because held runs start in that order.
+    Their due times differ even if `how.spacing` is 0, because runs that wait for a limit start in order of due time.
     """
     first, step, found = max(now, how.due_from or now), _step(how), []
     for n, gap in enumerate(gaps):

@@ -136,7 +136,7 @@ class DeadFilter(Selection):
     after: tuple[datetime, RunKey] | None = None
     """The time of death and the key of the last run in the previous batch."""
     ready_from: datetime | None = None
-    """The earliest time at which to dispatch the first run. Only for a redrive with a rate."""
+    """The earliest time at which to publish this batch's first run, so that a redrive keeps its rate across batches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +148,7 @@ class Redrive:
     args: str | None = None
     """New arguments for the runs, as JSON text."""
     per_second: float | None = None
-    """The rate at which the runs are dispatched."""
+    """The rate at which schedulers publish the runs."""
     arg: str | None = None
     """New values for some arguments, as JSON text. Only a store with the flag `redrives_arg` supports this."""
     from_step: str | None = None

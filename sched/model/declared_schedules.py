@@ -46,7 +46,8 @@ class Memory(NamedTuple):
     job: the id of its latest job.
     request: the hash of its definition in the code, at the latest apply. Empty if it is unknown.
     runs: the runs that have counted against `max_runs` so far, in all its jobs.
-    finally_runs: the highest value that `runs` can reach if the job continues until its schedule ends.
+    finally_runs: the highest value that `runs` can reach if the job continues until its schedule ends. Once the job is
+        gone, an apply takes this as `runs`, unless history shows that a cancel ended the job earlier.
     pause: who had paused the job when it was cancelled, and why.
     """
 
@@ -59,7 +60,7 @@ class Memory(NamedTuple):
     def of_job(self, job_id: str, schedule: Schedule | None, cursor: datetime, left: int | None) -> Memory:
         """Returns the record for a job that exists.
 
-        `cursor` is its next tick, and `left` is what remains of its `max_runs`.
+        `cursor` is its next scheduled time, and `left` is what remains of its `max_runs`.
         """
         if schedule is None or schedule.max_runs is None or left is None:
             return Memory(job_id, self.request, self.runs, self.runs)

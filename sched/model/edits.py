@@ -245,7 +245,7 @@ def with_args(old: str, some: Mapping[str, Any]) -> str:
 def dropped_args(stored: Iterable[str], args: Mapping[str, Any] | None) -> tuple[str, ...]:
     """Returns the names of the stored arguments that `args` lacks.
 
-    Raises UsageError if a Celery task would lose its ENVELOPE.
+    Raises UsageError if a Celery task would lose ENVELOPE, the argument that holds its id and its next steps.
     """
     dropped = tuple(name for name in stored if args is not None and name not in args)
     if ENVELOPE in dropped:
@@ -275,7 +275,10 @@ def _check_parts(parts: Mapping[str, Any], when: When | None) -> None:
 
 
 def split_target(target: str, change: Change[Any]) -> tuple[str, str | None]:
-    """Splits a target into its job and, if it is a run, its tick. Raises UsageError for a run unless the change is a cancel."""
+    """Splits a target, `JOB` or the run `JOB@TIME`, into the job and the time.
+
+    Raises UsageError for a run unless the change is a cancel.
+    """
     job, tick = split_run(target)
     if tick is not None and not isinstance(change, Cancel):
         raise UsageError(f"{target!r} is a run, but only its job can be changed: give {job!r}")
@@ -298,7 +301,7 @@ class Definition:
 
     @property
     def request(self) -> str:
-        """The request hash of this definition. A submit with the same hash is a duplicate."""
+        """The hash of this definition. A submit with the job's key or name is a duplicate if it has the same hash."""
         assert self.when is not None
         return requests.request_hash(self.handler, self.args, self.queue, self.tenant, self.when, self.policy)
 

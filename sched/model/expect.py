@@ -37,8 +37,9 @@ def overdue_text(row: Mapping[str, Any]) -> str:
 def expected(known: Expected | None, expect: float, succeeded_at: str | None, next_tick: str, now: str) -> Expected:
     """Decides whether a schedule is overdue.
 
-    A new or changed `expect` counts from now, unless the schedule is overdue already. If the next tick is further away than `expect`, as
-    for a schedule that starts next month, it counts from that tick.
+    A new or changed `expect` counts from now, unless the schedule is overdue already. If the next scheduled time
+    (`next_tick`) is further away than `expect`, as for a schedule that starts next month, `expect` counts from that
+    time.
 
     known: the result of the last check. None for the first one.
     succeeded_at: the end of the latest successful run since the last check, if there was one.

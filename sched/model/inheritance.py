@@ -34,7 +34,9 @@ ENVELOPE = "_celery"
 class Inheritance(NamedTuple):
     """The values that a run passes to the jobs that it submits.
 
-    `Policy` documents `meta`, `dead` and `dead_handler`.
+    meta: context from the submitting code, such as a request id.
+    dead, dead_handler: if the run descends from an `on_dead` job, the run whose death began that chain, and its
+        handler. They keep `on_dead` from being called in an endless loop (see `Policy`).
     """
 
     tenant: str | None

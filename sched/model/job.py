@@ -26,7 +26,10 @@ In that case, housekeeping sets the key's expiry to the present, and so checks i
 expired. Only `on_conflict="keep"` and `"replace"` still use it to find the job.
 """
 REPLACED = "replaced jobs"
-"""The scope of the records of replaced jobs, in a store that keeps them with `mark` (`BaseStore.note_replaced`)."""
+"""The label under which `BaseStore.note_replaced` records that `on_conflict="replace"` has replaced a job.
+
+Only a store that has no table for these records uses it, with its general-purpose method `mark`.
+"""
 FORMER_SECONDS = 14 * 86_400
 """Users can still find a schedule by its name for this many seconds after it has ended."""
 
@@ -171,7 +174,7 @@ SUBMITTED = {
 }
 """The fields of `NewJob` that its runs have, too, with their types in Postgres. docs/contributing/changes.md shows how to add one."""
 INHERITED = {**SUBMITTED, "app": "text", "predecessor": "uuid", "reported_death": "text", "reported_handler": "text"}
-"""The columns that a claim copies from a job to its run. They are fields of `Run`, and dead runs keep them.
+"""The columns that a scheduler copies from a due job to its run. They are fields of `Run`, and dead runs keep them.
 
 Both stores build their SQL statements from this table.
 """
@@ -192,7 +195,8 @@ class NewJob(NamedTuple):
     needs: the jobs that this job waits for, its *members*: new jobs, and texts that name stored jobs. `submit_jobs`
         stores the members, but a store's `submit` does not.
     joins: the id of another job. Each job that waits for that job also waits for this one (`ctx.add_members`).
-    order_key, release_on_dead: as for `Client.submit`. `submit_jobs` puts the job in the line of its order key.
+    order_key, release_on_dead: as for `Client.submit`. Jobs with the same order key form a *line*, and run one at a
+        time. `submit_jobs` puts the job in its line.
     continues: a running job. This job goes right behind it in the line (`rota.sched.model.order.Continuing`).
     """
 

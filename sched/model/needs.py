@@ -42,9 +42,10 @@ class Edge(NamedTuple):
 
     place: the position of the member in `needs`.
     regardless: the waiter runs even if the member does not succeed.
-    own: the member was submitted together with the waiter, and has no idempotency key, so other jobs cannot name it by
-        key.
-    leaf: the member is known to have no members of its own. Only a submit sets this.
+    own: the member was submitted together with the waiter, and has no idempotency key. So it exists only for the
+        waiter's batch, and a cancel of that batch treats it as a part of it.
+    leaf: the member is known to have no members of its own, so a count of nested members need not look for any. Only a
+        submit sets this.
     """
 
     waiter: str
@@ -72,8 +73,8 @@ class OpenEdge(NamedTuple):
     """An open edge, with the current state of its member.
 
     state: one of OPEN, or `dead`. None if the member has ended. A member that is asleep is `retrying` here.
-    seconds: the earliest time, in seconds from now, at which the member can end without a scheduler dispatching it
-        again. None if it needs another dispatch.
+    seconds: the earliest time, in seconds from now, at which the member can end. A scheduler checks the waiter again
+        then. None if the member cannot end until a scheduler has published a message for it.
     """
 
     waiter: str
@@ -149,7 +150,7 @@ class BatchMember:
 def listed(needs: Any) -> list[Any]:
     """Returns the items of `needs`.
 
-    Raises UsageError if it is not a list, or is too long. An endless iterator is safe.
+    Raises UsageError if it is too long, is not iterable, or is a string or mapping. An endless iterator is safe.
     """
     if not isinstance(needs, Iterable) or isinstance(needs, str | bytes | Mapping):
         raise UsageError(f"needs is {quoted(needs)}: give a list of handler.call(...) or of stored jobs")

@@ -25,9 +25,12 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import When
 
 BEHIND = "9999-12-29T00:00:00.000000Z"
-"""The due time of a job that waits for its turn, and the `ready_at` of a redriven run that does."""
+"""The due time of a job that waits behind others in its line.
+
+A redriven run that waits in a line has this as its `ready_at`, the time at which a scheduler publishes it.
+"""
 GAP = 1_000_000
-"""The distance between the positions of two submits. A job that continues another one gets a position in between."""
+"""The distance between the positions of two submits. It leaves room to insert a job (see `Continuing`)."""
 COUNTED = 1000
 """Counts of the jobs in a line, and of blocked lines, are exact up to this number."""
 LISTED = 20
@@ -55,7 +58,8 @@ class First(NamedTuple):
 
     last: the highest position that a job in this line has received.
     job_id: None if the line is empty.
-    state: `behind` until a scheduler has made the job due. It is `busy` from then on, until its handler has ended.
+    state: `behind` while the job still has the due time BEHIND. It is `busy` once a scheduler has made it due, until
+        its handler has ended.
     """
 
     order_key: str

@@ -2,7 +2,8 @@
 
 A store locks the rows of due schedules, adds each to a `TickPlan`, and then applies the plan. A tick is one of the
 times for which a job is scheduled. A *zone mark* records the time zone rules with which a tick was computed, so that a
-scheduler notices when the rules change.
+scheduler notices when the rules change. A *backfilled* run makes up for a missed tick, at a user's request. A *held*
+run waits in the store, for a limit or for earlier runs of its job.
 """
 
 from __future__ import annotations
@@ -102,8 +103,8 @@ class Due(NamedTuple):
 class Beside(NamedTuple):
     """Marks a schedule that has live backfilled runs. Its regular runs wait for them, instead of being skipped.
 
-    since: when the oldest of its regular live runs was claimed or admitted. None if all of them are held, or there are
-        none. For a sleeping run it is the tick, because the run's claim time is set to its wake-up time.
+    since: when the oldest of its regular live runs was claimed, or stopped being held. None if all of them are held, or
+        there are none. For a sleeping run it is the tick, because the run's claim time is set to its wake-up time.
     """
 
     since: datetime | None
@@ -112,8 +113,8 @@ class Beside(NamedTuple):
         """Whether `overlap="skip"` skips a tick during a backfill.
 
         A regular run causes a skip only if it is slow itself, and not if it merely had to wait behind a backfilled run.
-        After such a skip, further ticks are skipped until the waiting ticks have run. Otherwise the backfill would
-        never get a turn.
+        After such a skip, further ticks are skipped until the waiting ticks have run. Otherwise regular ticks, which go
+        first, would keep the backfilled runs from ever starting.
         """
         following = next_tick(schedule, tick, tick)
         slow = self.since and following and now - self.since >= (following - tick) * _MOST_OF
@@ -121,8 +122,10 @@ class Beside(NamedTuple):
 
 
 class Fire(NamedTuple):
-    """A tick that becomes a run. `at`, `catchup` and `missed` are the fields of `rota.sched.timing.plan.NewRun`.
+    """A tick that becomes a run.
 
+    catchup: a later tick is due as well, or the tick is later than the schedule's `grace` allows.
+    missed: the ticks that were skipped since the previous run. None if there were too many to count.
     waits: the run is held until the earlier runs of its job have ended.
     """
 

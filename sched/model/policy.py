@@ -115,8 +115,8 @@ class Policy:
     dead_handler: the handler of the run in `dead`. When a later run of this handler submits jobs, they get that later
         run as `dead`. For example, each `poll` submits the next, and `on_dead` restarts the chain. Once a restarted
         `poll` has succeeded, the next death in the chain calls `on_dead` again.
-    needs: `success` if the job waits for all its members to succeed, or `end` if any outcome will do. Only a job that
-        is still waiting has this (`rota.sched.model.needs`).
+    needs: `success` if the job waits until all the jobs that it needs have succeeded, or `end` if any outcome will do.
+        Only a job that is still waiting has this (`rota.sched.model.needs`).
     """
 
     retry: Mapping[str, Any] | None = None

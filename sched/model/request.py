@@ -126,7 +126,7 @@ def new_job(
 
 
 def request_of(job: NewJob, own: Policy) -> str:
-    """Returns the `request_hash` of a job. `own` is the part of its policy that belongs to the request."""
+    """Returns the `request_hash` of a job. `own` is its policy without context such as the trace and `meta`."""
     order = None if job.order_key is None else (job.order_key, job.release_on_dead)
     return request_hash(job.handler, job.args, job.queue, job.tenant, job.when, own, order)
 
@@ -198,7 +198,8 @@ def graph(known: Known) -> JobGraph:
 def new_jobs(items: Iterable[Submittable], shared: JobGraph | None = None) -> list[NewJob]:
     """Returns the jobs of a `submit_many`, in order. Raises UsageError for the first invalid item, with its position.
 
-    shared: one builder for all items, so that they can share members. Without it, each item is built separately.
+    shared: one builder for all items, so that a job which several of them need is built only once. Without it, each
+        item is built separately.
     """
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
         raise UsageError(f"items is {quoted(items)}: give a list of handler.call(...)")

@@ -5,6 +5,10 @@ UTC, so comparing the texts compares the times. The Postgres store has the same 
 of runs in one statement. The conformance suite and its state machine check that all stores behave alike.
 
 A live run is `waiting` for a scheduler or a worker, `running`, `retrying` later, or `held` until its limits have room.
+
+A scheduler *claims* a due job by making a run for its *tick*, the time for which it was scheduled. The run's message
+carries a *dispatch number*, and only the latest number can start the run. A worker then *begins* an attempt, and gets a
+*fence*: a number that its later writes have to carry. An `End` is a worker's report on an attempt.
 """
 
 from __future__ import annotations
@@ -61,7 +65,7 @@ class Run(NamedTuple):
 
     dispatch: the number in the run's one valid message. 0 if it has none.
     scheduler: the scheduler that assigned the dispatch number.
-    ready_at: a scheduler gives the run a new dispatch number at this time.
+    ready_at: a scheduler publishes the run at this time, with a new dispatch number. None if no publish is planned.
     fence, owner: the number that identifies the current or last attempt, and the worker of that attempt.
     losses: the number of workers that were lost while they executed the run.
     lineage: an entry for each redrive of the run.
@@ -71,8 +75,10 @@ class Run(NamedTuple):
     backfill: who has backfilled the tick, and why it was missed.
     paused_by, paused_reason, paused_at: the pause of a run whose job has no row to record it. A job that runs once
         loses its row when a scheduler claims it.
-    goes_on: as in `End`.
-    app, predecessor, reported_death, reported_handler: see TIES in `rota.sched.model.policy`.
+    goes_on: the handler's transaction has completed the run, but the handler is still running and can still fail.
+    app: the app whose code declares the run's schedule.
+    predecessor: the job that this run's job has replaced, and for whose end the run waits.
+    reported_death, reported_handler: for an `on_dead` job and its descendants, the run that died, and its handler.
     """
 
     job_id: str
@@ -157,7 +163,8 @@ class Run(NamedTuple):
     def sleeping_until(self, at: str) -> Run:
         """Puts a run that has no message to sleep until `at`, and resets its attempts.
 
-        A sleeping run gives up its limits. It keeps `limits` only if they make it wait for other runs of a job (JOB).
+        A sleeping run does not count against its limits, so `limits` is cleared. It stays only if it has an entry with
+        the prefix JOB, which records that the run must not overlap other runs of its job, or of a job that it replaced.
         """
         limits = self.limits if f'["{JOB}' in (self.limits or "") else None
         run = self._replace(retry_at=at, ready_at=at, claimed_at=at, due_at=at, expires_at=None)
@@ -353,7 +360,7 @@ class Run(NamedTuple):
     def _kept_dispatch(self) -> int:
         """The dispatch number to keep when the run returns to the schedulers.
 
-        A run with limits gets 0: it gives up its slot in these limits, so its old message must not begin it any more.
+        A run with limits gets 0: it no longer counts against them, so its old message must not begin it any more.
         """
         return 0 if self.limits else self.dispatch
 
@@ -365,7 +372,11 @@ class Run(NamedTuple):
         newest: Mapping[str, str],
         after: float,
     ) -> tuple[str, Run] | None:
-        """The run after it has lost its worker or its message, and the event. None if it needs no help (see `trouble`)."""
+        """Recovers a run that has lost its worker or its message, or is too late to begin.
+
+        Returns the name of the event and the new run, or None if the run needs no recovery. `members` is like
+        `schedulers` in `trouble`, but includes the workers. `trouble` also describes the other arguments.
+        """
         if self.state == "running":
             return None if members.get(self.owner or 0, (False, 0))[0] else self.lost(now)
         trouble = self.trouble(now, members, empty, newest, after)
@@ -427,8 +438,8 @@ class Run(NamedTuple):
 
         seen: when a worker last announced the handler.
 
-        A run with limits gives up its slot in them and its message, as for a retry. It passes its limits again after
-        `pause_without_handler`.
+        A run with limits stops counting against them, and its message becomes invalid, as for a retry. It passes its
+        limits again after `pause_without_handler`.
         """
         if self.unknown_since is not None and max(self.unknown_since, seen or "") < shifted(now, -after):
             why = f"no worker of queue {self.queue} has had handler {self.handler[:101]} for {after:.15g} s"
@@ -525,6 +536,9 @@ def pause_without_handler(unknown_after: float) -> float:
 
 
 def with_limits(end: End, run: Run | None, limits: Iterable[StoredLimit]) -> End:
-    """Sets `redispatch` if a run with limits will start again, so that it has to pass its limits again."""
+    """Sets `redispatch` in a worker's report if the run has limits and will start again.
+
+    The run then returns to the schedulers instead of waiting in the broker, and so has to pass its limits again.
+    """
     limited = run and any(each.covers(run.queue, run.handler, run.tenant) for each in limits)
     return end._replace(redispatch=True) if limited and end.kind in {"retry", "snooze", "release"} else end

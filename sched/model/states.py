@@ -1,8 +1,8 @@
 """The states of jobs, runs and members, and the transitions between them.
 
-A tick is in exactly one table at a time: in `job` (the future), in `run` (the present, in one of STATES), in `dead`, or in
-`history` (the past, with one of OUTCOMES). Tests compare the store's check constraint with STATES, and the diagram in
-docs/explanation/protocol.md with TRANSITIONS.
+A *tick* is one of the times for which a job is scheduled. It is in exactly one table at a time: in `job` (the future),
+in `run` (the present, in one of STATES), in `dead`, or in `history` (the past, with one of OUTCOMES). Tests compare the
+store's check constraint with STATES, and the diagram in docs/explanation/protocol.md with TRANSITIONS.
 
 Each group of states, such as `is_idle`, is a function that matches on every state. So after you add a state, mypy
 reports each group that does not handle it. SQL takes its lists of states from these functions (`states_that`).
@@ -66,7 +66,7 @@ def of_later_release(_: Never) -> None:
 
 
 def is_idle(state: State | None) -> bool:
-    """Whether a run in this state waits for its message, or for its retry. None stands for a run that has ended."""
+    """Whether a run in this state waits for a worker, or for its retry. None stands for a run that has ended."""
     match state:
         case "waiting" | "retrying":
             return True
@@ -112,7 +112,7 @@ def is_admitted(state: State) -> bool:
 
 
 def takes_slot(state: State) -> bool:
-    """Whether a run in this state uses a slot of its limits. A run that a scheduler has yet to publish does not."""
+    """Whether a run in this state counts against its limits. Callers must also exclude runs that are unpublished."""
     match state:
         case "waiting" | "running":
             return True

@@ -56,7 +56,7 @@ class Wait(NamedTuple):
     """A handler's request to wait.
 
     seconds: the timeout. None if there is none.
-    renews: the end of the wait restarts the run's `retry_for`.
+    renews: the end of the wait restarts the run's time limit for retries (`retry_for`).
     """
 
     name: str

@@ -40,7 +40,7 @@ class Backlog:
         found: list[datetime] = []
         at = self.until + timedelta.resolution
         while len(found) < wanted and at > self.cursor:
-            # The cursor remains a tick even if the zone's rules have changed since.
+            # The stored cursor counts as a tick, even if newer time zone rules would no longer yield it.
             at = previous(lambda after: next_tick(self.schedule, after, self.cursor), at, self.cursor) or self.cursor
             found.append(at)
         return found[::-1]

@@ -1,4 +1,4 @@
-"""Previews what each policy would do to a schedule: its ticks near clock changes, and its runs after an outage.
+"""Previews what each policy would do to a schedule's ticks (scheduled times) near clock changes, and after an outage.
 
 Pure.
 """
@@ -26,7 +26,7 @@ class ClockChange(NamedTuple):
     at: the instant of the change, in UTC.
     moved: how far the clock moves. Negative if it is put back.
     policy: the policy that applies, `dst_gap` or `dst_overlap`.
-    fires: the fires within `moved` before and after the change, for each value of the policy.
+    fires: the times at which the job runs within `moved` before and after the change, for each value of the policy.
     """
 
     at: datetime

@@ -3,10 +3,10 @@
 The plan has the job's new cursor, which is its next tick (scheduled time). It also *settles* the ticks that were due
 before the change: each either becomes a run or is skipped.
 
-The old definition settles these ticks, exactly as a claim just before the change would do, so its misfire policy
-decides which of them run. The first tick of the new definition comes after the change. So a change never catches up
-ticks that the old schedule did not have, and does not itself cause an immediate run. A tick whose time has come, but
-whose jitter has not passed yet, still runs at its original due time.
+The old definition settles these ticks, exactly as a scheduler would if it claimed the job just before the change. So
+the old misfire policy decides which of them run. The first tick of the new definition comes after the change. So a
+change never catches up ticks that the old schedule did not have, and does not itself cause an immediate run. A tick
+whose time has come, but whose jitter has not passed yet, still runs at its original due time.
 """
 
 from __future__ import annotations
@@ -39,7 +39,9 @@ class Place:
     cursor, due: the next tick, and the time when it is due.
     since: when the job was created or last changed. Earlier ticks belong to an older definition.
     paused: whether the job is paused.
-    live, left, missed: as for `advance`.
+    live: the number of its runs that have not ended.
+    left: what remains of its `max_runs`. None if there is no limit.
+    missed: the number of ticks that were skipped since its last run. None if there are too many to count.
     """
 
     cursor: datetime

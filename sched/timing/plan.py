@@ -30,7 +30,10 @@ if TYPE_CHECKING:
 PER_CLAIM = 100
 """The largest number of ticks of one job that a claim turns into runs. The next claim continues with the rest."""
 GRACE = 60.0
-"""The default grace in seconds. It applies if the policy can skip late ticks, and decides whether a run counts as caught up."""
+"""The default of `grace`: the seconds by which a tick may be late before it counts as missed.
+
+Only a policy that can skip late ticks skips them by this default. With any policy, it decides `NewRun.catchup`.
+"""
 SERIES = "from this one to"
 """The words before the last tick in the text for a range of skipped ticks. `series_end` searches for them."""
 
@@ -108,8 +111,8 @@ def advance(  # noqa: PLR0913 - the state of the job
 ) -> Advance:
     """Plans what happens to a job whose tick `cursor` is due at `now`.
 
-    live: the number of the job's runs that have not ended. Only `overlap="skip"` and the BUFFERS depend on it: under `wait` and
-        `cancel_other`, no tick is claimed while a run is alive.
+    live: the number of the job's runs that have not ended. Only `overlap="skip"` and the deprecated `buffer_one` and
+        `buffer_all` depend on it: under `wait` and `cancel_other`, no tick is claimed while a run is alive.
     left: the number of ticks that may still become runs. None if there is no limit.
     missed: the number of ticks that were skipped since the last run. None if there are too many to count.
 
@@ -193,7 +196,10 @@ def sum_missed(one: int | None, other: int | None) -> int | None:
 
 
 def due_time(schedule: Schedule, job_id: str, tick: datetime, anchor: datetime) -> datetime:
-    """Returns when a tick is due: its nominal time plus its jitter. `anchor` is the same as for `next_tick`."""
+    """Returns when a tick is due: its nominal time plus its jitter.
+
+    `anchor` is any tick of the schedule. It fixes the phase of an interval without a start.
+    """
     return tick + jitter_of(schedule, job_id, tick, next_tick(schedule, tick, anchor)) if schedule.jitter else tick
 
 

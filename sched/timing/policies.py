@@ -1,4 +1,7 @@
-"""The policies of a schedule and their values (docs/explanation/time.md, docs/guides/scheduling.md)."""
+"""The policies of a schedule and their values (docs/explanation/time.md, docs/guides/scheduling.md).
+
+A *tick* is one of the times for which a job is scheduled.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ They are not aliases of `wait`. Under `wait`, `misfire` decides which of the wai
 MOST_CATCHUP = 1000
 """The largest `catchup_limit` that takes effect.
 
-The limit exists because a claim computes the missed ticks one by one while it holds the lock on their job.
+The limit exists because a scheduler computes the missed ticks one by one while it holds the lock on their job.
 """
 
 MISFIRE: dict[str, tuple[str, Callable[[Any, int, bool], list[datetime]]]] = {

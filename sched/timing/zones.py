@@ -1,7 +1,8 @@
 """Time zones, taken only from the `tzdata` package.
 
-`zoneinfo` prefers the system's files, which can be years old. An outdated rule shifts every fire of a zone by an hour. With the
-package, all members that have the same version agree. `zone_source` returns that version.
+`zoneinfo` prefers the system's files, which can be years old. An outdated rule shifts every scheduled run in a zone by
+an hour. With the package, all schedulers and workers that have the same version agree. `zone_source` returns that
+version.
 """
 
 from __future__ import annotations

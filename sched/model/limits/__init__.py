@@ -1,7 +1,10 @@
 """Limits: how many runs may be active at once, how many may start per second, and when to pause. Pure.
 
-A limit applies to the handlers that name it (`Limit`), to a queue (`queue:NAME`), or to a tenant (`tenant:NAME`). Users set the
-limits of queues and tenants with `rota limits`, and can override those of handlers. `admission.py` decides which runs may start.
+A limit applies to the handlers that name it (`Limit`), to a queue (`queue:NAME`), or to a tenant (`tenant:NAME`). Users
+set the limits of queues and tenants with `rota limits`, and can override those of handlers. `admission.py` decides
+which runs may start.
+
+A limit can also have rules for each *key*: the tenant of a run, or the value of an argument such as a customer id.
 """
 
 from __future__ import annotations
@@ -154,7 +157,8 @@ def _check_numbers(limit: Limit | Each, what: str) -> None:
 class EnforceLimits:
     """Applies new limits to runs that are already published.
 
-    Use a separate transaction, after the limits are committed, so that it also finds runs that were claimed meanwhile.
+    Apply this change in a separate transaction, after the limits are committed. It then also finds the runs that
+    schedulers have published meanwhile under the old limits.
     """
 
 

@@ -3,7 +3,7 @@
 A run that has limits waits in the state `held` until each of them has room. A limit's used *slots* are counted from the
 rows of the runs that are running or waiting for a worker, so there is no counter that could drift. Held runs with the
 same queue, limits and keys form a *group*. The keys of a limit form a *line* and take turns: the next key in line gets
-the next free slot.
+the next free slot. A key is a value such as a customer id, by which a limit divides its runs.
 
 If a limit has few keys, `plan` receives all its groups. If it has many, `plan` receives only a `Window`: the keys that
 are next in line.
@@ -64,7 +64,8 @@ Lane = HeldGroup
 class Window(NamedTuple):
     """The keys that are next in a line that is too long to read completely. Each of these keys gets one turn.
 
-    name: the first limit of the window's groups. For the limits of tenants or jobs, it is only their prefix.
+    name: the first limit that the window's groups have to pass. If that is the limit of a tenant, or a job's ban on
+        overlapping runs, it is only the prefix `tenant:` or `job:`, because all such limits share one line.
     groups: the groups of these keys, in the order of their turns.
     spare: other groups of the line. They get the remaining room if fewer than `enough` runs of `groups` can start.
     """
@@ -82,11 +83,12 @@ class Turns(NamedTuple):
     states: the new states of limits, if they have changed.
     wait: the time in seconds after which more runs may start.
     soonest: the time in seconds until a run that is still held has room. Infinite if each of them waits for the end of a run.
-    probes: the groups whose runs test whether a service is back, for a half-open breaker. The store starts the runs
-        that were tried least recently.
+    probes: the groups whose runs test whether a service is back, after a circuit breaker has paused their limit. The
+        store starts the runs that were tried least recently.
     stops: the windows whose limits became full, each with the place at which the next window has to begin.
     recount: computes `states` again if the store starts other numbers of runs than `take` says.
-    paced: the `limits` of each group in `take` that is subject to a rate.
+    paced: the `HeldGroup.limits` of each group in `take` that is subject to a rate. The store marks these runs, so that
+        it checks the rate again when a worker starts them.
     """
 
     take: Mapping[HeldGroup, int]
@@ -118,7 +120,8 @@ class _Line:
     weights: Mapping[str, int] = {}
     """The weights of queues.
 
-    If set, a weighted draw picks the queue for each start of a key. Otherwise the oldest run does.
+    A key can have held runs in several queues. With weights, a weighted draw picks the queue for each start. Without
+    them, the key's oldest run goes first.
     """
 
     def __init__(self, turns: Iterable[Sequence[HeldGroup]], left: int = 0, *, once: bool = False) -> None:
@@ -235,7 +238,8 @@ def plan(  # noqa: PLR0913 - all that the store has read
 ) -> Turns:
     """Decides which held runs may start now, at most `most`.
 
-    The caller must leave out each group whose runs would overlap a published run of their job.
+    Some jobs forbid overlapping runs. The caller must leave out the groups of such a job while another of its runs is
+    in the broker, is running, or waits for a retry.
     """
     slots, every = list(slots), [*groups, *(group for each in windows for group in (*each.groups, *each.spare))]
     made = _Plan(measure(limits, slots, every, now), every)

@@ -118,7 +118,11 @@ class ReportOutcomes:
         circuit.report(self.outcomes, self.by, self.error, active=active, again=self.again)
 
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
-        """Applies only the reported outcomes to the breaker, for a store that does not count the active runs."""
+        """Applies only the reported outcomes to the breaker.
+
+        This is for a store that does not count the active runs, and so cannot infer the successes that no worker has
+        reported.
+        """
         return _applied(self, old, now)
 
 

@@ -6,8 +6,9 @@ test the service, and doubles their number with each *level* that succeeds.
 Workers report only faults: errors that the breaker counts. The store knows how many runs have started and how many are
 still active, so it infers that all other runs have ended without a fault. A success therefore costs no report.
 
-A key that has failed or is paused has a row of its own among the limits (`key_row`). A report writes only that row, and
-admission reads only the rows of the keys that it considers, however many keys fail.
+A *key* is a value such as a customer id, by which a limit divides its runs. A key that has failed or is paused has a
+row of its own in the table of limits (`key_row`). A report writes only that row, and a scheduler reads only the rows of
+the keys whose runs it might start, however many keys fail.
 
 The entries of the state:
 
@@ -39,7 +40,7 @@ NEVER = "9999-12-31T00:00:00.000000Z"
 LEVELS = 8
 """After its pause, a breaker lets one run through, then two, four, and this many. Then it is closed."""
 KEY_ROW = "key:"
-"""The prefix of the name of a key's row. The `own` of such a row names the `limit` and the `key`."""
+"""The prefix of the name of a key's row. The rest is a hash, so the row's column `own` names the limit and the key."""
 
 _ENTRIES = ("until", "since", "by", "why", "last", "heard", "out", "opened", "level", "left", "tried", "excused")
 
@@ -91,7 +92,7 @@ class Circuit:
         until = NEVER if seconds is None else rfc3339(self._now + timedelta(seconds=seconds))
         if not (extend and self.state.get("until", "") >= until):
             self.state.update(until=until, by=by, why=why, since=self._time)
-            self.state.pop("out", None)  # the pause takes published runs back, and those are no successes
+            self.state.pop("out", None)  # a pause withdraws published runs, which must not count as successes
 
     def close(self) -> None:
         """Ends the pause, and closes the breaker."""
@@ -106,9 +107,9 @@ class Circuit:
         The next level begins when the probes of this one have ended without an error. The breaker also closes after a quiet time, in
         which no run has waited, started or failed.
 
-        active: the number of runs that have slots in the limit.
+        active: the number of the limit's runs that are running or wait for a worker.
         newest: when the latest of them started.
-        since: when the first held run was due.
+        since: the earliest due time among the runs that still wait for the limit.
         """
         state = self.state
         if self.paused:
@@ -155,8 +156,8 @@ class Circuit:
     def report(self, outcomes: str, by: str, error: str, *, active: int | None, again: bool) -> None:
         """Opens the breaker if enough attempts have failed, or if a probe fails.
 
-        outcomes: the latest outcomes of one worker, with 1 for a fault. Its failed runs still have their slots.
-        active: the number of runs that have slots in the limit, if the store knows it.
+        outcomes: the latest outcomes of one worker, with 1 for a fault. Its failed runs still count in `active`.
+        active: the number of the limit's runs that are running or wait for a worker, if the store knows it.
         again: the failed run has failed several times before.
         """
         state, breaker = self.state, self._breaker

@@ -3,6 +3,9 @@
 During a deploy, workers with different versions of an app can declare different limits for a handler. So the handler's
 row in the store keeps one *declaration* for each version, with the ids of the workers (*members*) that run it. A
 declaration counts while one of its workers is live. If no worker of the handler is live, the last declarations stay.
+
+A worker *announces* its handlers by writing their rows. An announcement names its worker, unless it comes through the
+store's method `announce`, which takes no worker id.
 """
 
 from __future__ import annotations
@@ -125,7 +128,7 @@ def outdated(rows: Sequence[Announced], fleet: Fleet) -> Iterator[Announced]:
     """Yields the corrected form of each row that has declarations which no longer count.
 
     A handler may be missing from all live workers of its app. It then loses the app's `on_dead`. It keeps its own
-    `on_dead` only if the live workers have that handler.
+    `on_dead` only if the live workers have the handler that this `on_dead` calls.
     """
     live: defaultdict[str, set[str]] = defaultdict(set)
     for row in rows:
@@ -172,7 +175,8 @@ def declared_limits(
 def _rules(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> Rules:
     """Merges the declarations of one limit into its rules.
 
-    Each handler may name another argument as the key, with another default. Its newest declaration decides both.
+    A limit can divide its runs by the value of an argument, its *key*. Each handler may name another argument as the
+    key, with another default. The handler's newest declaration decides both.
     """
     keyed = {
         row.name: given({"key": each.limit["key"], "default": each.limit.get("default")})

@@ -30,14 +30,15 @@ GATES_LIMIT = 640
 JOB = "job:"
 """The prefix of a gate that blocks a run while the named job has another run under way.
 
-The gate names the run's own job if that job's runs must not overlap. Otherwise it names the job that the run's job
-replaces (`Policy.after`).
+The gate names the run's own job if that job's runs must not overlap. Otherwise it names the job that the run's job has
+replaced with `on_conflict="replace"` (`Policy.after`).
 """
 SWEPT = "swept"
-"""An entry in the state of a limit: when the outdated rows of its keys were last deleted.
+"""An entry in the state of a limit, which tells schedulers that single keys of the limit may be paused.
 
-A key that has failed or is paused has a row of its own (`circuit.py`). If this entry is missing, schedulers ignore
-those rows.
+A key that has failed or is paused has a row of its own in the table of limits (`circuit.py`). Schedulers read those
+rows only if this entry exists, so removing it resumes all keys. Its value is the time at which the rows that no longer
+matter were last deleted.
 """
 
 ESCAPED = r'[\x00-\x1f"\\]'
@@ -96,7 +97,8 @@ class StoredLimit:
         handler to its `key` argument and that argument's `default`, if it has a default or its argument differs from
         `key`.
     own: the rules that users have set. They override those from the code. `keys` has the rules of single keys.
-    state: its pause, and the bookkeeping of `admission.py`, such as the next turn and the next start under a rate.
+    state: its pause, and the bookkeeping of `admission.py`, such as the key that gets the next start, and the time at
+        which a rate allows that start.
     """
 
     name: str
@@ -107,7 +109,7 @@ class StoredLimit:
 
     @property
     def key(self) -> str | None:
-        """The argument that is the key, or "tenant". Tenants take turns in a limited queue."""
+        """The argument that is the key, or "tenant". A queue's limit uses "tenant", so that tenants share it fairly."""
         return "tenant" if self.name.startswith("queue:") else self.code.get("key")
 
     def rule(self, key: str | None = None) -> Mapping[str, Any]:

@@ -83,10 +83,10 @@ class Gauge:
         return pause or max(self._wait(queue, None), self._wait(queue, key))
 
     def room(self) -> int:
-        """The number of runs, with any keys, that a claim may publish at once, without holding them first.
+        """The number of runs, with any keys, that a scheduler may publish directly, without holding them first.
 
         It is 0 if the limit is paused, or if each start has to check or update its state. That is so with a rate, with
-        a breaker, and while single keys may be paused (SWEPT).
+        a breaker, and while single keys may be paused, which the entry SWEPT in the state indicates.
         """
         if self.circuits[None].wait() or SWEPT in self.state or self._rated or self._rule.get("breaker"):
             return 0
@@ -171,7 +171,7 @@ def with_new_rates(old: StoredLimit | None, new: StoredLimit, now: datetime) -> 
     starts = {}
     for name, at in new.state["next"].items():
         before, rate = (each.rule(name[1:] if name else None).get("rate") for each in (old, new))
-        if before and rate and at <= now.timestamp() + SLACK:  # it may come from `settle`, and not from a start
+        if before and rate and at <= now.timestamp() + SLACK:  # `settle` may have set this time without a start
             starts[name] = at
         elif before and rate:
             starts[name] = round(at - 1 / before + 1 / rate, 6)
@@ -202,7 +202,7 @@ def measure(
             gauge.circuits[key] = circuit_of(gauge.limit, key, dict(row.state), now)
     for group in groups:
         for name, key in gates_in(group.limits):
-            if name not in gauges:  # the limit of a job, or a limit that was removed
+            if name not in gauges:  # a job's ban on overlapping runs, or a limit that was removed
                 gauges[name] = Gauge(StoredLimit(name, code={"running": 1} if name.startswith(JOB) else {}), now)
             gauges[name].holds(key, group.since)
     for slot in slots:

@@ -36,7 +36,10 @@ class HeldGroup(NamedTuple):
 
     @property
     def jobs(self) -> list[str]:
-        """The jobs that these runs must not overlap. A store locks their rows, so that no new tick starts meanwhile."""
+        """The jobs whose other runs these runs must not overlap.
+
+        A store locks their rows while it starts held runs, so that no scheduler starts a new run of them meanwhile.
+        """
         return [name.removeprefix(JOB) for name, _ in gates_in(self.limits) if name.startswith(JOB)]
 
     @property
@@ -70,7 +73,10 @@ def queue_in(limits: str) -> str:
 
 
 def shared_in(limits: str) -> list[str]:
-    """Returns the limits that many groups share: the queue's, and the first unless it is a tenant's or a job's."""
+    """Returns the names of the limits that a group shares with many others: its handler's and its queue's.
+
+    Of a handler's limits, it returns only the first. It leaves out the gates of tenants and jobs.
+    """
     first, *others = (name for name, _ in gates_in(limits))
     return [first] * (not first.startswith((TENANT, JOB))) + [name for name in others if name.startswith("queue:")]
 

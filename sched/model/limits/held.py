@@ -74,9 +74,9 @@ def resumed(run: Mapping[str, Any]) -> HeldRun:
 
 
 def is_untouched(run: Mapping[str, Any]) -> bool:
-    """Whether a run has no message, has never begun, and was never redriven.
+    """Whether a run has no message in the broker, has never started, and was never redriven.
 
-    An update of its job still applies to it.
+    If a user updates the job, such a run gets the new values, too.
     """
     unpublished = run["state"] == "held" or (run["state"] == "waiting" and run["ready_at"] and not run["dispatch"])
     return bool(unpublished and run["begun_at"] is None and not run["lineage"])

@@ -1,11 +1,12 @@
 """Enforces the rates of limits at the moment when runs really start. Pure.
 
 Schedulers already publish runs at the allowed rate. But messages can wait in the broker and then arrive together, so
-the store's `begin` checks the rate again here. A run that is at most MOMENT too early waits in its worker. A run that
-is earlier than that returns to the schedulers. Under a slow rate, they compute its next start from the latest real one.
+the store checks the rate again when a worker asks to start a run. A run that is at most MOMENT too early waits in its
+worker. A run that is earlier than that returns to the schedulers. Under a slow rate, the schedulers compute the next
+allowed start from the time at which a run last really started.
 
 A *scope* identifies one rate: the rate of a whole limit, or of one of its keys. A run's *gates* are its limits, each
-with the run's key.
+with the run's key in that limit, such as a customer id.
 """
 
 from __future__ import annotations
