@@ -1,8 +1,11 @@
 """Reports failures of the services that handlers call to the store, which then pauses the handlers' limits.
 
-A fault is an error that a `Breaker` counts, or a `RetryAfter` with `limit`. `judge` marks a fault in the end of its
-attempt (`End.hold`). A worker without faults reports nothing, because the store itself counts the runs that have ended
-without a report (`rota.sched.model.limits.circuit`).
+A *limit* caps the concurrency or rate of runs, as a whole or for each key, such as a tenant. Its `Breaker` is a circuit
+breaker. A *fault* is an error that the breaker counts, or a `RetryAfter` with `limit`. The outcome of an attempt
+(`End`) marks a fault in `hold`: the seconds to pause the limit, or 0 for an error that the breaker counts.
+
+A worker without faults reports nothing, because the store itself counts the runs that have ended without a report
+(`rota.sched.model.limits.circuit`).
 """
 
 from __future__ import annotations
@@ -58,7 +61,11 @@ class BreakerReports:
             self._outcomes[scope] = outcomes if scope in self._errors else outcomes[-limit.breaker.of :]
 
     def changes(self) -> list[LimitChange]:
-        """Returns the changes for the noted faults, and forgets them. Store them before the ends, which free the slots."""
+        """Returns the changes of limits for the noted faults, and forgets the faults.
+
+        Store the changes before the outcomes of the runs. An outcome frees room under the limit, so another run could
+        start before the pause.
+        """
         changes: list[LimitChange] = [
             ReportOutcomes(name, self._outcomes.pop((name, key)), self._by, _why(end), key, again=end.hold_again)
             for (name, key), end in self._errors.items()

@@ -7,8 +7,12 @@
     store        the store writes a batch of ends, each only if its fence is still valid
     acknowledge  the broker may now delete the messages
 
-`Pipeline.begin_runs` and `Pipeline.end_runs` are the two halves of the pipeline. They run concurrently, and each processes one
-batch after the other. A task or a statement for each single run would cost most of the throughput.
+A *slot* is the capacity for one run at a time. A *fence* is a number that identifies an attempt, and is valid while
+that attempt owns the run. An *end* is the outcome of an attempt. If queues have weights, a queue's *turn* is its right
+to start the next run.
+
+`Pipeline.begin_runs` and `Pipeline.end_runs` are the two halves of the pipeline. They run concurrently, and each
+processes one batch after the other. A task or a statement for each single run would cost most of the throughput.
 
 **A write that finds no row is never a reason to acknowledge a message** (rule 2 of docs/explanation/protocol.md). An earlier try may have
 succeeded although its answer was lost, and this message may be the only one that the run has. So the store returns the current
@@ -76,7 +80,10 @@ log = logging.getLogger(__name__)
 DOUBT_SECONDS = 120.0
 """The time within which a begin without an answer may still take effect. No statement runs that long."""
 LOCKED_SECONDS = 0.2
-"""The pause before the worker sends the end of a locked run again, if no other run ends meanwhile."""
+"""The pause before the worker sends an end again that the store skipped because another transaction had locked the run.
+
+The worker sends it sooner if another run ends meanwhile.
+"""
 _WORKS_ON = json.dumps({"fraction": 1, "note": WORKS_ON})
 
 
@@ -128,16 +135,20 @@ class Pipeline:
         self._beginning = asyncio.Lock()
         """Locked from a begin until its runs are in `running`."""
         self._doubtful: dict[RunKey, float] = {}
-        """Runs that the store may have assigned in a lost answer, each with the time until which that is possible."""
-        self._unknown: dict[str, float] = {}
-        """Handlers that this worker does not have, each with the time until which it is reported.
+        """Runs whose begin got no answer, each with the time until which that begin may still take effect.
 
-        Their messages return every minute.
+        `compare` makes the store release such a run if it was assigned to this worker, which is not executing it.
+        """
+        self._unknown: dict[str, float] = {}
+        """Handlers that runs have named and this worker lacks, each with the time until which the worker reports it.
+
+        The messages of such runs return at least every minute, which renews the entry.
         """
         self._stuck: dict[Attempt, tuple[End, BaseException | None]] = {}
-        """The ends of attempts that were given up, but whose handlers are still running.
+        """The ends of attempts that have timed out or were cancelled, but whose handlers are still running.
 
-        Their runs still count against their limits and block their order keys, but take no slot in this worker.
+        The worker holds these ends back, so that the runs still count against their limits, and later jobs with the
+        same order key still wait. The runs take no slot in this worker.
         """
         self._outbox: list[tuple[Attempt, End]] = []
         self._filled = asyncio.Event()
@@ -191,7 +202,7 @@ class Pipeline:
     # The steps, in order.
 
     def receive(self, delivery: Delivery) -> None:
-        """Receives a message from the broker. Parks an unreadable message with the reason."""
+        """Receives a message from the broker. Moves an unreadable one to a queue for inspection, with the reason."""
         try:
             runs = decode(delivery.body)
         except Exception as error:  # noqa: BLE001 - an unreadable message must not stop the queue
@@ -220,7 +231,7 @@ class Pipeline:
             self._wake.set()
 
     async def _next_batch(self) -> dict[RunKey, DeliveredRun]:
-        """Waits for messages and free slots. A suspect whose turn has come is a batch of its own."""
+        """Waits for messages and free slots. A run that may crash its worker (a suspect) is a batch of its own."""
         while True:
             if (suspect := self._suspects.due()) is not None:
                 return {suspect.key: suspect}
@@ -515,7 +526,10 @@ class Pipeline:
         self._doubtful |= dict.fromkeys(keys, time.monotonic() + DOUBT_SECONDS)
 
     async def compare(self) -> None:
-        """Compares the runs of this worker with the store (rule 3), stores their progress, and carries out requests to cancel."""
+        """Compares the runs of this worker with the store, stores their progress, and carries out requests to cancel.
+
+        The store releases any run that it has assigned to this worker in a lost answer (rule 3 of the protocol).
+        """
         async with self._beginning:
             now = time.monotonic()
             self._doubtful = {key: until for key, until in self._doubtful.items() if until > now}
@@ -534,7 +548,7 @@ class Pipeline:
                 attempt.progress = None
 
     async def end_stuck(self) -> None:
-        """Stores the end of each attempt that was given up, once its handler has ended or its run blocks no other run."""
+        """Stores each end in `_stuck`, once its handler has ended or no other run has to wait for that handler."""
         for attempt in list(self._stuck):
             if attempt in self.executor.stuck and attempt.ownership != "dropped":
                 if attempt.run.order_key:

@@ -1,13 +1,15 @@
 """Adapts the prefetch, which is the number of messages that a worker holds for each queue.
 
-While a worker holds a message, no other worker can run it. So a worker should hold only the messages that it will start soon. But
-for short runs, a small prefetch would limit throughput to the broker's latency. So the prefetch follows the rate at which runs
-begin, and the size of bundles. Bundled runs that still have to wait return to their queue as single messages.
+While a worker holds a message, no other worker can run it. So a worker should hold only the messages that it will start
+soon. But for short runs, a small prefetch would limit throughput to the broker's latency. So the prefetch follows the
+rate at which runs begin, and the size of *bundles*, which are messages with several runs. Bundled runs that still have
+to wait return to their queue as single messages.
 
 A worker is full if all its slots are busy and no run has begun or ended for a while. It then returns its waiting messages. From
 then on it takes one message at a time, and only if no other worker can.
 
-If the queues have weights, the worker also asks the broker which of them have a backlog, because these keep their turns (`weights.py`).
+If the queues have weights, the worker also asks the broker which of them have a backlog. Such a queue keeps its share
+of the starts even while none of its messages is in the worker (`weights.py`).
 """
 
 from __future__ import annotations
@@ -40,9 +42,15 @@ log = logging.getLogger(__name__)
 WIDE = 1000
 """The largest prefetch, in runs. It is enough for two batches of the store."""
 RESERVE = 100
-"""The part of MOST_HELD that a growing prefetch leaves free, for messages that are on their way."""
+"""A growing prefetch stays this far below MOST_HELD, to leave room for messages that are on their way.
+
+MOST_HELD is the number of unacknowledged messages above which some providers close the connection.
+"""
 AHEAD_SECONDS = 0.4
-"""A worker should hold the messages that will begin within this time. It adapts its prefetch if that is off by a factor of 4."""
+"""A worker should hold the messages that will begin within this time.
+
+It changes its prefetch only if that is more than 4 times too large or too small for this aim.
+"""
 UNPACK_SECONDS = 1.0
 """The longest time that a bundled run waits for a slot."""
 
@@ -50,6 +58,7 @@ UNPACK_SECONDS = 1.0
 def wanted(now: int, least: int, rate: float, size: float = 1.0) -> int:
     """Returns the next prefetch of a queue, which is `least` messages or more.
 
+    now: the current prefetch.
     rate: the number of runs that begin per second.
     size: the number of runs in a message.
     """

@@ -1,11 +1,12 @@
 """The worker process.
 
-It joins as a member, runs handlers, drains and leaves. If it is declared dead, it joins again under a new id. If its parent has
-replaced it, it retires: it takes no more runs, and leaves after the last one has ended.
+It joins as a *member*: it registers in the store under an id, with a lease that its heartbeats renew. Then it runs
+handlers, drains and leaves. If it is declared dead, it joins again under a new id, which starts a new *membership*. If
+its parent has replaced it, it retires: it takes no more runs, and leaves after the last one has ended.
 
-It has one asyncio loop, a heartbeat thread, and threads for handlers. Heartbeats have their own connection to the store, begins
-and ends share one unless they are busy (`member_links.py`), and handlers use additional ones.
-`pipeline.py` describes how a run passes through the worker.
+It has one asyncio loop, a heartbeat thread, and threads for handlers. Heartbeats have their own connection to the
+store. The statements that begin runs and those that store outcomes share another, unless they are busy
+(`member_links.py`). Handlers use additional ones. `pipeline.py` describes how a run passes through the worker.
 """
 
 from __future__ import annotations
@@ -83,7 +84,8 @@ def run_worker(
     """Runs a worker until SIGTERM or SIGINT, then drains it. Returns the exit code.
 
     prepare: is called first in each process of an isolated handler. It has to be picklable.
-    parent: the link to the process that serves this worker's metrics, and replaces it at its limits.
+    parent: the link to the parent process, which serves this worker's metrics, and replaces the worker once it has
+        reached `--max-runs` or `--max-memory`.
 
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
     another store. Later, the worker waits until both are usable again. Raises OtherBroker if live members use another broker.
@@ -91,7 +93,7 @@ def run_worker(
     for each in app.apps:
         default.use_store(settings.store, each)
     worker = Worker(settings, app, prepare, parent)
-    gc.freeze()  # or each full collection would examine all imported modules. Objects of runs are collected as usual
+    gc.freeze()  # keeps full collections from examining all imported modules. Objects of runs are collected as usual
     with asyncio.Runner() as runner:
         try:
             code = event_loop.run_in(runner, _until_signal(worker, settings.drain_timeout))
@@ -108,7 +110,8 @@ def run_worker(
 
 
 async def _until_signal(worker: Worker, drain_timeout: float) -> int:
-    # The parent of several workers passes on a SIGTERM that they may have received themselves, and kills them if they are late.
+    # A parent passes on a SIGTERM that its workers may also have received directly. So under a parent, a second SIGTERM
+    # never ends the worker at once. The parent kills a worker that drains for too long.
     stop = stop_on_signals(math.inf if mp.parent_process() else 1.0, drain=drain_timeout, code=lambda: worker.code)
 
     async def limit_own_stop() -> None:
@@ -149,7 +152,9 @@ def served_queues(app: App, chosen: Collection[str]) -> list[str]:
 
 
 def queue_weights(app: App, settings: Settings) -> dict[str, int]:
-    """Returns the weight of each served queue: from the settings, else from the app, else 1. Empty if weights decide nothing.
+    """Returns the weight of each served queue: from the settings, else from the app, else 1.
+
+    The result is empty if the worker serves only one queue, or no queue was given a weight.
 
     Raises UsageError if the app has a weight for a queue that neither its handlers nor the settings name.
     """
@@ -196,7 +201,7 @@ class Worker:
         )
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
-        """For `_undo_losses`: the runs of each earlier member id that expired while the store was unreachable."""
+        """The unfinished runs of each earlier member id whose lease expired while the store was unreachable."""
         self._limited = "limit" in options
         self._clashes: set[str] = set()
         """The clashes of handler names that this worker has logged."""
@@ -278,7 +283,10 @@ class Worker:
                     log.warning("%s", clash)
 
     async def _declare(self, member: int) -> None:
-        """Announces the handlers as this member. Then applies their limits to runs that schedulers have claimed in the meantime."""
+        """Announces the handlers as this member, together with their limits on concurrency and rate.
+
+        Then applies those limits to the runs that schedulers had claimed before the store knew the limits.
+        """
         await self.announce(self._end_link, member)
         if self._limited:
             await self._end_link.run(self._store.limits(EnforceLimits()))
@@ -294,7 +302,8 @@ class Worker:
     async def _declare_queues(self, shared: bool) -> list[str]:  # noqa: FBT001 - as `keep_declared` calls it
         """Declares the queues that this worker serves. Returns how existing queues differ from their declarations.
 
-        shared: also declare what all members share. That is a lot, so otherwise the schedulers maintain it.
+        shared: also declare the exchanges and queues that all members use. They are many, so a worker declares them
+            only when it connects or a publish has failed. Otherwise the schedulers maintain them.
         """
         drifts = await self._consumer.declare() if shared else []
         return drifts + [drift for queue in self._queues if (drift := await self._consumer.declare_work_queue(queue))]
@@ -411,7 +420,10 @@ class Worker:
         stop.set()
 
     async def _undo_losses(self) -> None:
-        """Tells the store which runs were lost only because it was unreachable. If it still is, the next join tries again."""
+        """Tells the store which runs lost their worker only because the store was unreachable, and not through a crash.
+
+        A run dies after three such losses, so these must not count. If the store is still down, the next join retries.
+        """
         for member, runs in list(self._cut_off.items()):
             try:
                 await undo_losses(self._store, self._end_link, member, runs)
@@ -452,7 +464,7 @@ class Worker:
             stop.set()
 
     async def _guard(self, pipeline: Pipeline) -> None:
-        """Settles old messages before the broker takes them back, and checks that the broker still knows this consumer."""
+        """Gives up old messages before their ack timeout, and checks that the broker still knows this consumer."""
         pipeline.messages.replace_old(pipeline.running.values(), self._settings.longest_hold)
         try:
             await self._consumer.check()

@@ -41,7 +41,7 @@ class ByWeights:
         self._waiting: defaultdict[str, deque[Dispatch]] = defaultdict(deque)
 
     def next(self, claim: Callable[[], Sequence[Dispatch]]) -> list[Dispatch]:
-        """Claims all due jobs, and returns a list with the run whose turn it is. The list is empty if no run waits."""
+        """Claims all due jobs, and returns a list with the one run that is next by weight. Empty if none waits."""
         while dispatches := claim():
             for dispatch in dispatches:
                 self._waiting[dispatch.queue].append(dispatch)
@@ -87,7 +87,7 @@ class SimulatedWorker:
         self._run(self._store.beat(self.member, {"serves": self.queues}))
 
     def leave(self) -> None:
-        """Ends the membership. The next sweep recovers the attempts that have not ended."""
+        """Removes this worker from the store. A scheduler later takes back the runs whose attempts have not ended."""
         self._run(self._store.leave(self.member))
 
     def begin(self, message: Dispatch) -> Attempt | Standing:

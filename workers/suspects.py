@@ -1,8 +1,9 @@
 """Keeps a suspect apart from all other runs, so that the next crash can be blamed on the right run.
 
-A suspect is a run that has lost two workers. After a third loss, it is dead as "poison". A separate process is not
-enough, because a memory limit can kill all processes of a container. So the store refuses to begin a suspect until the
-worker asks for it. The processes of a worker give a turn to one suspect at a time, in three phases:
+A suspect is a run during which two workers have died. After a third such loss, it is dead as "poison". A separate
+process is not enough, because a memory limit can kill all processes of a container. So the store refuses to begin a
+suspect until the worker asks for it. The processes of a worker handle one suspect at a time. That is the suspect's
+*turn*, and it has three phases:
 
     wait    no run begins, until the running ones have ended or have lasted for `PROVEN_SECONDS`
     alone   the suspect runs, and no other run begins for `ALONE_SECONDS`
@@ -52,9 +53,15 @@ class Suspects:
         self._pause_ends = -math.inf
         """The time when the current phase of the turn ends at the latest."""
         self._paused = self._rested = -math.inf
-        """When the latest pause began, and when other runs will have run for as long as that pause lasted."""
+        """When the latest pause began, and when other runs will have run for as long as that pause lasted.
+
+        Until then, a busy process gives no suspect a turn, so that suspects cannot starve other runs.
+        """
         self._first_refusal = self._last_refusal = -math.inf
-        """The first and the latest time that a suspect was deferred since the last turn. The longer the span, the longer the delay."""
+        """The first and the latest time since the last turn at which this process had to defer a suspect's message.
+
+        The further apart they are, the longer it defers the next one.
+        """
 
     @property
     def watchful(self) -> bool:

@@ -1,4 +1,9 @@
-"""The state that a worker keeps for each run that it has received, and for each attempt that it executes."""
+"""The state that a worker keeps for each run that it has received, and for each attempt that it executes.
+
+An *end* is the worker's report to the store on an attempt: usually its outcome, sometimes a checkpoint or progress. A
+*step* is a part of a handler whose result is stored, so that a later attempt skips it. A run *resumes* after
+`ctx.sleep` or `ctx.wait_for` by calling its handler from the start.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +42,10 @@ returned, raised: it has ended, so nothing more can become pending.
 given_up: its thread or coroutine did not end in time, and may still be running. The store rejects its later writes.
 """
 Commit = Literal["none", "sent", "confirmed"]
-"""The state of the commit with which the handler's own transaction completes the run. `sent` may have succeeded."""
+"""The state of the commit with which the handler's own transaction completes the run.
+
+`sent` means that the store has not answered, so the commit may or may not have succeeded.
+"""
 Ownership = Literal["owned", "dropped", "released"]
 """Whether the run still belongs to this worker.
 
@@ -68,7 +76,10 @@ class Bundle:
 
 @dataclass(eq=False, slots=True)
 class DeliveredRun:
-    """A run as the broker has delivered it. `delivery` becomes None when the run has ended, or has another message."""
+    """A run as the broker has delivered it.
+
+    `delivery` becomes None when the worker no longer needs the message: the run has ended, or has got a new message.
+    """
 
     delivery: Delivery | None
     work: Work
@@ -90,7 +101,7 @@ class Attempt:
     phase, commit, ownership: the three states of the attempt. Their types say what each value means.
     cancelled: a user has requested a cancel.
     result_stored: the commit of the handler's transaction included a result.
-    superseded: the store has rejected a write of the handler.
+    superseded: the store has rejected a write of the handler, because the run no longer belongs to this attempt.
     end_sent: the worker has tried to store the end before. That try may have succeeded without an answer.
     result: the value that the handler has passed to `ctx.result`, in a tuple because it can be None.
     error: the exception that made the run dead. It is logged once the store has recorded the death.
@@ -100,13 +111,14 @@ class Attempt:
     block: the `ctx.transaction()` that is open.
     warned: the warnings that the attempt has logged.
     in_doubt: the answer to the commit of a checkpoint or step was lost. Only the next attempt can know where to continue.
-    unknown_after: the run is dead if no worker has known its arguments for this many seconds.
+    unknown_after: a worker whose handler does not accept the run's arguments leaves the run to newer workers. After
+        this many seconds of that, the run is dead.
     unreadable: why this worker cannot read the job's policy. The worker then leaves the run to a newer worker.
     to_await: the names and coroutines of the steps and waits that the handler has to await.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     asleep: the waits (`ctx.sleep`, `ctx.wait_for`) for which the handler was suspended.
     log: the lines that the handler has logged. None until there is a line.
-    provisional: set if the handler's host (Celery) has work left after the handler's transaction. The transaction then
+    provisional: set if Celery runs the handler, and has work left after the handler's transaction. The transaction then
         commits the checkpoint that this function returns, and does not complete the run.
     """
 
@@ -185,7 +197,10 @@ class Attempt:
         self.run = self.run._replace(attempt=1, failures=0, schedule_lag=0.0, queue_lag=self.began - at)
 
     renewed = property(fset=_renew)
-    """Set this to the time at which a step was stored. The run's attempts and its `retry_for` count from there."""
+    """Set this to the time at which a step was stored.
+
+    A stored step gives the run fresh retries: its count of attempts and its time for retries (`retry_for`) restart.
+    """
 
     @property
     def in_loop(self) -> bool:

@@ -63,7 +63,7 @@ class Pending:
 
 
 NOTHING = Pending()
-"""All attempts without writes share this."""
+"""The empty `Pending` that all attempts without writes or jobs share. `add` never changes it."""
 
 
 def check_limits(number: int, size: int, args: int = 0) -> None:
@@ -85,10 +85,13 @@ def hand_over(
     execute: Callable[[list[list[Write]]], Any],
     drive: Callable[[Transaction[Any]], Any],
 ) -> Work[dict[RunKey, Standing]]:
-    """Executes the statements that precede a commit. Returns the runs whose fence was outdated, and stores nothing for them.
+    """Stores the outcomes, writes and jobs of runs in the caller's transaction, which the caller then commits.
+
+    Each run comes with an `End`, which reports its completion, a checkpoint or a step. Returns the runs whose end the
+    store has rejected, for example because another worker has the run by now. Stores nothing for those runs.
 
     The order is: the ends of the runs, their writes, their jobs. Jobs are stored only with a completion or a step.
-    Because the end comes first, a job can pass its own key on to its successor.
+    Because the end comes first, a run's own job has released its `key` by then, and a new job can take the same key.
 
     The three functions use the caller's open transaction, and may return awaitables.
 

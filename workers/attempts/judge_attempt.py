@@ -1,4 +1,8 @@
-"""Decides how an attempt ends: from the result or exception of its handler, the run succeeds, is retried or is dead. Pure."""
+"""Decides from the result or exception of a handler whether its run succeeds, is retried or is dead. Pure.
+
+The verdict is an *end* (`End`), which the worker sends to the store. A handler can have a *limit* on its concurrency or
+rate. The limit's circuit *breaker* pauses these runs while a service that the handler calls is down.
+"""
 
 from __future__ import annotations
 
@@ -33,9 +37,15 @@ FOOTNOTE = "_rota_footnote"
 """The attribute of an exception for a last line of its stored traceback. `add_note` does not work on every exception."""
 ONE_BLOCK = "a transaction block completes the run, so put it last, and give each earlier block checkpoint=..."
 _SUSPECT = 2
-"""After this many errors, the run itself may be the cause of its next error, and not the service (`End.hold_again`)."""
+"""After this many errors, the run itself may be the cause of its next error, and not the service that it calls.
+
+The worker passes this doubt on to the breaker (`End.hold_again`).
+"""
 _SHORTEST_PAUSE = 0.001
-"""The lower bound for the pause of a `RetryAfter`. In `End.hold`, a pause of 0 means that the breaker decides."""
+"""The shortest pause of a limit that a `RetryAfter` can ask for.
+
+0 is taken: in `End.hold`, it means that the breaker counts the error, and decides whether to pause.
+"""
 _STILL_OPEN = (
     "the handler has returned while a ctx.transaction() was still open: "
     "leave the block first, also in generators, threads and tasks"
@@ -127,7 +137,9 @@ def _left_to_others(attempt: Attempt, error: UnknownArgument) -> End:
 
 
 def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -> End:
-    """Adjusts the end of a failed attempt if a service is at fault, as a `RetryAfter` with `limit` or a breaker's error says.
+    """Adjusts the end of a failed attempt if a service that the handler calls is at fault, and not the run.
+
+    That is the case for a `RetryAfter` with `limit`, and for an error that the limit's breaker counts.
 
     The end then asks for a pause of the handler's limit (`End.hold`). Up to `FORGIVEN` times, the attempt does not
     count.
@@ -168,7 +180,10 @@ def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> 
 
 
 def after_lost_commit(attempt: Attempt, end: End) -> End:
-    """Returns the end that adds the result to a run which the handler's transaction has completed, though the answer was lost."""
+    """Returns the end that adds the result to a run which the handler's own transaction has completed.
+
+    It is for a commit that got no answer, so that the worker has only now learned of its success.
+    """
     if attempt.result_stored:
         return attempt.end("completed")
     if end.kind == "succeeded":

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
 ROOM = 3
-"""A buffer needs this many times the size of its log."""
+"""A buffer takes up to this many times the `size` of its log. The spare room lets it drop old lines only rarely."""
 END = b"\xfd"
 """The byte that follows the last line. UTF-8 never contains it, nor FE and FF, which end a field and a line."""
 FEW, SHORT = 32, 250

@@ -40,7 +40,11 @@ def check(returns: Returns, value: Any) -> None:
 
 
 def stored(returns: Returns, value: Any) -> tuple[str | None, str | None]:
-    """Returns a result as JSON text, and the reason if the store cannot keep it unchanged. `wait` then raises that reason."""
+    """Returns a result as JSON text, and the reason if the store cannot keep it unchanged.
+
+    A client that waits for the result gets that reason as an error. While the handler is still running, the text can be
+    the placeholder NO_RESULT.
+    """
     if value is None or value is NOT_RETURNED:
         return None if value is None or returns.nothing else NO_RESULT, None
     try:

@@ -1,4 +1,8 @@
-"""Counts the attempts of a worker, and decides how many runs may begin."""
+"""Counts the attempts of a worker, and decides how many runs may begin.
+
+A *slot* is the capacity for one run at a time. A run *begins* when the store assigns it to this worker, and *starts*
+when its handler is called. The worker begins runs in batches, one statement for each batch.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ BATCH = 500
 
 @dataclass(eq=False)
 class Slots:
-    """An attempt takes a slot from its begin until its end is stored.
+    """The slots of a worker. An attempt takes one from its begin until its outcome is stored.
 
     spared: returns the number of attempts that take no slot, for example because they only wait for their commit.
     wake: is set when a slot becomes free.
@@ -48,7 +52,7 @@ class Slots:
         self.locked: set[Attempt] = set()
         """The attempts whose ends cannot be stored yet, because another transaction has locked their runs. They take no slot."""
         self.stirred = asyncio.Event()
-        """Set when a run begins, ends, or has to wait for a slot. `Prefetch` clears it."""
+        """Set when a run begins, ends, or has to wait for a slot. It wakes the loop that adapts the prefetch."""
         self._moved = -math.inf
         """The time when a run last began or ended."""
         self._short: deque[float] = deque()
@@ -60,7 +64,10 @@ class Slots:
         the rate.
         """
         self.small_batches = 0
-        """The number of upcoming batches that are limited to FEW runs. The store begins runs with large arguments only in such a batch."""
+        """The number of upcoming batches that are limited to FEW runs.
+
+        The store begins runs with large arguments only in such a batch, to keep its response small.
+        """
         self._large: list[Attempt] = []
         """Attempts with large arguments. None begins ahead of its slot, so at most `concurrency` of them wait or execute."""
         self._threshold = Threshold()
@@ -86,7 +93,10 @@ class Slots:
         return FEW if self.small_batches else BATCH
 
     def worth_beginning(self) -> int:
-        """Returns `room()`, or 0 if a larger batch is worth waiting for. Waiting is free while begun runs keep all slots busy."""
+        """Returns `room()`, or 0 if the worker should wait until it can begin a larger batch.
+
+        That wait costs no throughput while the runs that have already begun keep all slots busy.
+        """
         room = self.room()
         return room if self._paced or room >= min(len(self._short) // 2, BATCH // 5, self._most()) else 0
 

@@ -5,8 +5,8 @@ briefly for locks. The others handle single runs. If a run's statement fails or 
 alone, and the rest of its group tries again. So the error of one run never fails the attempt of another. Runs without
 writes bypass the committers.
 
-Two groups can deadlock where single runs would not. So for a while after a conflict, the groups of this worker take
-turns with those of other workers.
+Two groups can deadlock where single runs would not. So for a while after a conflict, the groups of this worker *take
+turns* with those of other workers: each first waits for a database lock that only one group can hold.
 """
 
 from __future__ import annotations
@@ -53,7 +53,10 @@ victim.
 SHORTEST_LOCK = 0.01
 """The wait for a lock while many runs are blocked. It is short, because the committer is blocked meanwhile."""
 SPARED, SPARED_BYTES = 2 * LARGEST, 10 * MOST_BYTES
-"""Up to these limits, runs that wait for their commit take no slot. So the next group fills while one commits."""
+"""Up to this many runs and bytes, runs that wait for their commit do not count against the worker's concurrency.
+
+So further handlers can run, and fill the next group, while one group commits.
+"""
 TURN_SECONDS, TURNS_FOR = 1.0, 10.0
 """The longest wait for a group's turn, and how long groups take turns after a conflict."""
 _WAITS = json.dumps({"fraction": 1, "note": "its writes wait for a lock of another transaction"})
@@ -61,7 +64,7 @@ _WAITS = json.dumps({"fraction": 1, "note": "its writes wait for a lock of anoth
 
 @dataclass(eq=False)
 class Committers:
-    """Commits the ends of attempts that have pending writes. Use it only in the event loop.
+    """Commits the ends (outcomes) of attempts together with their `ctx.write` statements. Use it in the event loop.
 
     stored: is called with the ends of a committed transaction, and the state of each run whose end the store rejected.
     failed: is called with an attempt whose writes have not committed, and the error.
@@ -78,7 +81,10 @@ class Committers:
         self._filled = asyncio.Event()
         self._single: asyncio.Queue[Entry] = asyncio.Queue()
         self._size, self._sound = 16, 0
-        """The size of groups, and the number of waiting runs that came before the failed run in the last group."""
+        """The usual size of groups, and a size that overrides it for the next group, or 0.
+
+        After a failure, the next group has just the runs that came before the failed one, whose writes had worked.
+        """
         self._turns_until = 0.0
         self._bytes = 0
 
@@ -200,7 +206,7 @@ class Committers:
     def _wanted(self, attempt: Attempt) -> bool:
         """Returns False, and removes the attempt, if a drain has handed its run back.
 
-        The release races with the commit, and the fence lets only one of them win.
+        Handing the run back races with the commit. The store accepts only the first of the two.
         """
         if attempt.ownership == "released":
             attempt.end_sent = True

@@ -31,7 +31,10 @@ T = TypeVar("T")
 MOST_TRANSACTIONS = 20
 """The most transactions of sync handlers that a process has open, and the most of async ones."""
 WRITE_CONNECTIONS = 4
-"""The most connections for `ctx.write`: one for groups, and the others for single runs that have failed or waited in a group."""
+"""The most connections for `ctx.write`.
+
+One commits the writes of many runs together. The others commit single runs that failed or waited in such a group.
+"""
 IDLE_SECONDS, SHORT_IDLE_SECONDS = 10.0, 0.5
 """A connection closes when it has been idle for IDLE_SECONDS, or SHORT_IDLE_SECONDS while the store refuses connections."""
 _GUARD = "rota.workers.commits.transaction_guard"
@@ -48,12 +51,12 @@ class Pools:
         self._link = SharedLink(store, "handlers")
         self._async_link = SharedAsyncLink(store, "handlers")
         self._links_used = math.inf
-        """The monotonic time at which the last request on a link ended. Infinite while no link needs closing."""
+        """When the last request on `_link` or `_async_link` ended, on the monotonic clock. Infinite if none is open."""
         self._pools: dict[sa.Engine | AsyncEngine, _Pool] = {}
         self.step_commits: Any = None
         """The `StepCommits` of this process, once a handler has steps."""
         self.line = Line()
-        """The runs that wait for a connection for requests of `ctx`, such as `ctx.submit`. Those use no engine."""
+        """The runs that wait for `_link` or `_async_link`, the connections for requests such as `ctx.submit`."""
         self.client_line = Line()
         """The runs that wait for the connection of a `Client`."""
 

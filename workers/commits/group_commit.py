@@ -1,7 +1,10 @@
 """One transaction that completes a group of runs, and executes their writes (rule 12 of docs/explanation/protocol.md).
 
-It completes the runs first, under their fences, and executes only the writes of runs whose fence was valid. So a group can be repeated
-after any error, even if the answer to its commit was lost. The code blocks. `committers.py` forms the groups of a worker.
+It first stores each run's *end*, the outcome of its attempt. The store accepts an end only with a valid *fence*, the
+number that identifies the run's current attempt. Only the writes of accepted runs are executed. So a group can be
+repeated after any error, even if the answer to its commit was lost.
+
+The functions here are synchronous. `committers.py` forms the groups of a worker.
 """
 
 from __future__ import annotations
@@ -36,7 +39,10 @@ if TYPE_CHECKING:
 WAIT_SECONDS = 30.0
 """An attempt fails if its writes have waited this long for a lock or for the store, or if a statement takes this long."""
 LOCK_SECONDS = 0.1, 2.0
-"""The first and the longest wait of a single run for a lock. In between, it lets other runs use its connection."""
+"""The first and the longest wait for a lock, in seconds, for a run that commits alone.
+
+Between two tries, other runs can use its connection.
+"""
 
 
 class Failure(NamedTuple):

@@ -34,7 +34,10 @@ _DECIDE = "call session.commit() to keep them, or session.rollback() to discard 
 _OPEN: dict[object, Sessions] = {}
 """The sessions of each open transaction, by its connection."""
 _AROUND: ContextVar[object] = ContextVar("connection", default=None)
-"""The connection of the current block. It finds the block of a session that binds later, or has its own `get_bind`."""
+"""The connection of the current `ctx.transaction()` block.
+
+Rota uses it to find the block of a session that is not bound to a connection yet, or has its own `get_bind`.
+"""
 
 
 @dataclass(slots=True)

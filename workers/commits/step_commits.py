@@ -1,8 +1,8 @@
 """Commits the steps of a process in groups, each step together with its writes and jobs (`group_commit.py`).
 
-A handler has to wait for its step's commit anyway, so the handlers' own threads do the work. One thread at a time
-commits the steps of all waiting threads. If that group fails, each thread commits its own step, and so gets its own
-error.
+A *step* is a part of a handler whose result is stored, so that a later attempt skips it. A handler has to wait for its
+step's commit anyway, so the handlers' own threads do the work. One thread at a time commits the steps of all waiting
+threads. If that group fails, each thread commits its own step, and so gets its own error.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ if TYPE_CHECKING:
     from rota.workers.commits.connection_pools import Pools
 
 GATHER_SECONDS = 0.002
-"""A group waits for the threads of the previous group, but only while another one arrives within this time."""
+"""Before a commit, the group waits for the threads of the previous group to bring their next steps.
+
+It stops waiting once no step has arrived for this long.
+"""
 
 
 @dataclass(eq=False, slots=True)
@@ -52,7 +55,10 @@ class StepCommits:
         """The number of steps that were waiting or being committed at the end of the last commit."""
 
     def store(self, attempt: Attempt, end: End) -> bool:
-        """Commits a step with `attempt.pending`. Returns False if it was already stored. Raises the error of its writes, or Superseded."""
+        """Commits a step with its writes and jobs (`attempt.pending`). Returns False if the step was already stored.
+
+        Raises the error of its writes, or Superseded if the attempt no longer owns its run.
+        """
         began, outcome = time.monotonic(), self._in_group(_Waiting(attempt, end))
         alone = False
         while isinstance(outcome, Failure):
@@ -90,7 +96,10 @@ class StepCommits:
         return me.outcome
 
     def _gather(self) -> None:
-        """Waits while threads keep arriving. Otherwise they would form two halves that take turns, with twice the commits."""
+        """Waits while further steps keep arriving, so that one commit takes them all.
+
+        Otherwise the threads would split into two groups that commit alternately, which doubles the number of commits.
+        """
         seen = 0
         while seen < (seen := len(self._line)) < self._expected:
             time.sleep(GATHER_SECONDS)

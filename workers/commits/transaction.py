@@ -47,12 +47,13 @@ TURN = free_in_forks()
 
 
 class HandlerTransaction:
-    """A database transaction of a handler. Just before its commit, it completes the run if the attempt's fence is still valid.
+    """A database transaction of a handler. Just before its commit, it completes the run if the attempt still owns it.
 
     With a `checkpoint`, it stores the checkpoint instead, and the run goes on.
 
-    `with` and `async with` both run `_open` and `_close`. In between, this object is the `block` of its attempt. A
-    subclass for the connection of a framework replaces the methods under "The connection".
+    `with` and `async with` both run `_open` and `_close`. In between, `attempt.block` refers to this object, so that
+    calls of `ctx` join the transaction. A subclass for the connection of a framework replaces the methods under "The
+    connection".
     """
 
     def __init__(self, attempt: Attempt, pools: Pools, checkpoint: Any, *, raw: bool = False) -> None:
@@ -97,7 +98,10 @@ class HandlerTransaction:
         """A hook for subclasses. It is called after a `with` block has committed, and the attempt has been updated."""
 
     def _left_to_step(self, error: BaseException | None) -> bool:
-        """Returns whether the step closes the transaction later. A step's transaction commits together with the step's result."""
+        """Inside a `ctx.step`, leaves the transaction open for the step to close. Returns whether it has done so.
+
+        The transaction has to commit together with the step's result, which is known only when the step returns.
+        """
         if error is not None or self._attempt.step is None:
             return False
         close = (lambda error: run_awaited(self._close(error))) if self._async else self._close_now
@@ -135,7 +139,7 @@ class HandlerTransaction:
         return value
 
     def replace_checkpoint(self, text: str) -> None:
-        """Makes a block that has a checkpoint commit this one instead."""
+        """If the block was opened with a checkpoint, makes it commit `text` as its checkpoint instead."""
         if self._checkpoint is not None:
             self._checkpoint = results.committable(text)
 
@@ -176,7 +180,7 @@ class HandlerTransaction:
         return (self._connection.sync_connection if self._async else self._connection).connection.driver_connection
 
     def _write_pending(self) -> Work[None]:
-        """Executes the pending writes, at the start and at the end of the block.
+        """Executes the statements that `ctx.write` has recorded, at the start and at the end of the block.
 
         They may have to wait for a lock, so they come before the statement that locks the run.
         """

@@ -82,7 +82,7 @@ class Guard:
 
 
 def watch(engine: sa.Engine) -> None:
-    """Makes the guards of an engine's connections notice when a handler ends a transaction."""
+    """Makes a `Guard` notice when a handler commits or rolls back on a connection of this engine."""
     sa.event.listen(engine, "commit", _commit)
     sa.event.listen(engine, "rollback", _rollback)
 

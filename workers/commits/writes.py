@@ -53,7 +53,7 @@ def of_text(text: str, parameters: object, dialect: str) -> Pending:
 
 
 def of_statement(statement: Any, parameters: object, dialect: sa.Dialect) -> Pending:
-    """The writes of a statement of SQLAlchemy. Each does what it does in a session."""
+    """The writes of a SQLAlchemy statement, one for each set of parameters. Each acts as in `Session.execute`."""
     found, variables = Pending(), copy_context()
     for row in _each(parameters):
         known = _inspect(statement, tuple(row), dialect)
@@ -78,7 +78,7 @@ class _Inspected(NamedTuple):
     """The facts about a compiled statement that `ctx.write` needs.
 
     values: the values that are bound in the statement itself, by parameter name.
-    repeatable: as in `Write`.
+    repeatable: one `executemany` for several such writes does the same as a call for each.
     attributes: the attribute that each parameter sets, if this is a bulk insert of the ORM.
     by_key: it updates a class of the ORM, and a parameter is a primary key.
     columns: the keys of the columns of its table.
@@ -143,7 +143,10 @@ def _with_copies(statement: Any, copies: Mapping[int, Any]) -> Any:
 
 
 def _attributes(mapper: Any, keys: Iterable[str]) -> dict[str, str]:
-    """Maps each key to the ORM attribute that it names, directly or by its column. A session would ignore a column's name."""
+    """Maps each parameter name to the ORM attribute that has this name, or whose column has it.
+
+    A session accepts only the names of attributes, and would silently ignore that of a column.
+    """
     columns = dict(mapper.columns.items())
     names = {column.key: name for name, column in columns.items()} | {name: name for name in columns}
     return {key: names[key] for key in keys if key in names}

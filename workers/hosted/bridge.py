@@ -3,8 +3,8 @@
 The host decides when the bridge stops, so the bridge ignores signals. If the host dies, the runs that have not started
 return to their queues, and do not count as lost. The others count as lost, like those of any dead worker.
 
-Some handlers must not be repeated. A lost run of such a handler becomes a dead run only if its code had started. So the
-bridge records those starts in the store.
+Some handlers must not be repeated. If the worker of such a run dies, the run fails for good, but only if its code had
+started. So the bridge records (*notes*) those starts in the store.
 """
 
 from __future__ import annotations
@@ -50,9 +50,9 @@ NOTE_SECONDS = 0.05
 """The bridge collects starts for this long before it records them. A run that has ended by then needs no record."""
 LINGER_SECONDS = 0.02
 UNSTARTED_SECONDS = 60.0
-"""A retired bridge waits this long for the host to start the attempts that the host has kept.
+"""A retired bridge takes no more runs, and hands back the unstarted ones that the host does not ask to keep.
 
-Then the bridge takes them back, because the host may have dropped them.
+It waits this long for the host to start the kept ones. Then it takes them back, as the host may have dropped them.
 """
 LOOK_SECONDS = (5.0, 60.0)
 """The time until the first check that a scheduler is running, and the interval of later checks."""

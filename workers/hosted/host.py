@@ -1,4 +1,8 @@
-"""The host's side of `rota.workers.hosted`: its handle on a bridge, and the execution of attempts in its processes."""
+"""The host's side of `rota.workers.hosted`: its handle on a bridge, and the execution of attempts in its processes.
+
+The *host* is another framework's worker, such as Celery's. The *bridge* is a Rota worker in a separate process. It
+passes attempts to the host over a socket, and stores the outcomes (`End`) that the host sends back.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +55,8 @@ class Start(NamedTuple):
 
     apps: all apps that the worker serves.
     chosen: the names of the settings that the user has given.
-    prepare, main: as in `Spec`.
+    prepare: sets up the logging of a process.
+    main: a coroutine function that the bridge runs instead of the worker alone, as `rota dev` needs.
     keeps_logging: the host must not reconfigure logging.
     """
 

@@ -1,4 +1,6 @@
-"""The messages between a host and its bridge. Each is a pickled tuple that begins with its kind. The host first sends a `Spec`.
+"""The messages between a *host*, such as Celery's worker, and its *bridge*, the Rota worker that feeds it runs.
+
+Each message is a pickled tuple that begins with its kind. The host first sends a `Spec`.
 
 From the bridge:
 
@@ -13,7 +15,8 @@ From the bridge:
 From the host:
 
     started, number        the code of the attempt has started
-    ended, number, End, noted   with `noted`, the next attempt has to know that this one has started
+    ended, number, End, noted   the attempt's outcome. With `noted`, the bridge also records in the store that the
+                           attempt's code had started, because the next attempt has to know
     retire, numbers        take no more runs, and hand back those that have not started, except these
     drain                  stop within the drain timeout
 """
@@ -49,7 +52,7 @@ class Spec(NamedTuple):
     """The configuration of a bridge.
 
     app: the name of the host's app.
-    ahead: whether runs may begin before the host has room for them.
+    ahead: whether the bridge may take runs from the store before the host has room for them.
     loads: whether the bridge also loads `settings.app`, to run the handlers and hooks that the host does not.
     prepare: sets up the logging of a process. Without it, the bridge passes its log to the host.
     main: a coroutine function to run instead of the worker alone, as `rota dev` needs. It gets the settings, the app,

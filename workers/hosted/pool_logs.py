@@ -1,6 +1,7 @@
 """Preserves the logs and stacks of attempts that run in a host's forked processes, in case such a process is killed.
 
-Each attempt writes its log to a *slot* in a file that the host shares with its forks (`workers/running/last_words.py`).
+The *host* is another framework's worker, such as Celery's. Each attempt writes its log to a *slot* in a file that the
+host shares with its forks (`workers/running/last_words.py`).
 """
 
 from __future__ import annotations

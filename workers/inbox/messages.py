@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("rota.workers.pipeline")  # users configure this name
 
 AWAIT_SECONDS = 1.0
-"""The longest time that other queues wait for the next message of a queue whose turn has come."""
+"""With weights, the longest time that other queues wait for a queue that is next, but whose message is on its way."""
 
 
 @dataclass(eq=False)
@@ -74,10 +74,13 @@ class Messages:
             delivered.delivery = None
 
     def give_back(self, runs: Sequence[DeliveredRun]) -> None:
-        """Returns runs to their queues, where any worker finds them. A part of a bundle returns as single messages."""
+        """Returns runs to their queues, where any worker finds them.
+
+        If only some runs of a bundle return, each is published as a message of its own.
+        """
         leaving = Counter(delivered.bundle for delivered in runs if delivered.delivery is not None)
         for delivered in runs:
-            if delivered.delivery is None:  # only a copy in the delay ladder is left, which would take minutes
+            if delivered.delivery is None:  # `replace_old` has left only a delayed copy, which may take minutes
                 self.defer(delivered, 1)
             elif delivered.bundle is None or leaving[delivered.bundle] == delivered.bundle.size:
                 self.consumer.nack(delivered.delivery)  # the consumer ignores repetitions
@@ -205,9 +208,9 @@ class WeightedQueue(FairQueue):
         self.backlogs: set[str] = set()
         """The queues that have further messages in the broker. `Prefetch` sets them."""
         self.delivering: set[str] = set()
-        """The queues from which messages have arrived. `Prefetch` clears it."""
+        """The queues that have delivered messages since `Prefetch` last chose the queues to check for a backlog."""
         self._awaited: dict[str, float] = {}
-        """For each queue whose next message is awaited, the time until which the other queues wait. The message removes the entry."""
+        """For each queue that is next but has no message here yet, the time until which the others wait for it."""
 
     def extend(self, queue: str, runs: Iterable[DeliveredRun]) -> None:
         super().extend(queue, runs)
@@ -215,7 +218,10 @@ class WeightedQueue(FairQueue):
         self._awaited.pop(queue, None)
 
     def take(self, most: int) -> list[DeliveredRun]:
-        """Removes and returns up to `most` deliveries. Stops early at the turn of a queue whose next message has not arrived."""
+        """Removes and returns up to `most` deliveries.
+
+        Stops early if the weights give the next start to a queue whose next message is still in the broker.
+        """
         now = time.monotonic()
         expected = {queue for queue in self.backlogs if now < self._awaited.get(queue, math.inf)}
         turns, awaited = self.strides.deal(most, {queue: len(runs) for queue, runs in self._queues.items()}, expected)

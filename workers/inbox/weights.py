@@ -1,15 +1,16 @@
 """The rule by which queues with weights share the starts of a worker. It reads no clock and does no I/O.
 
-This is stride scheduling. Each queue is due at a point of a virtual time, and the queue that is due first gets the next turn. A
-turn moves its queue ahead by a stride, which is inversely proportional to its weight. So the turns of a queue are evenly spread,
-and every queue gets one sooner or later.
+This is stride scheduling. A *turn* is the right to start one run. Each queue is due at a point of a virtual time, and
+the queue that is due first gets the next turn. A turn moves its queue ahead by a stride, which is inversely
+proportional to its weight. So the turns of a queue are evenly spread, and every queue gets one sooner or later.
 
 A queue without a waiting run is in one of two states:
 
     idle      it has no work. The others use its turns, and it saves none for later
     expected  it has a backlog whose next messages have not arrived yet. The others wait when its turn has come
 
-Short runs need the second state. They leave the worker as fast as they arrive, so the broker alone would decide the shares.
+Short runs need the state `expected`. They end as fast as they arrive, so few ever wait in the worker. Without that
+state, the broker's order of delivery would decide the shares, and not the weights.
 """
 
 from __future__ import annotations

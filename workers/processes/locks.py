@@ -14,9 +14,11 @@ from multiprocessing.connection import Connection
 class Lock(IntEnum):
     """Each lock is a byte of a file.
 
-    TURN: taken by the process that has a suspect, which is a run that may crash its worker (`suspects.py`).
+    TURN: taken by the process that runs a *suspect*, or is about to, so that the worker runs only one at a time. A
+        suspect is a run that may crash its worker, and therefore runs alone (`suspects.py`).
     PAUSE: taken by that process while no other run may begin.
-    BUSY: shared by each process that may begin runs, or still has runs for which the suspect waits.
+    BUSY: shared by each process that may begin runs, or still has runs that must end before the suspect starts. The
+        suspect's process waits until it can take this lock for itself.
     """
 
     TURN = 0

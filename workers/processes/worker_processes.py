@@ -1,4 +1,4 @@
-"""Runs worker processes under one parent. Each is a member of its own, and none outlives the parent.
+"""Runs worker processes under one parent. Each has its own id and lease in the store, and none outlives the parent.
 
 The parent serves the metrics and the health of all of them. It restarts a process that has ended, and *recycles* one
 that has reached `--max-runs` or `--max-memory`. The outgoing process keeps working until its successor consumes the
@@ -56,7 +56,7 @@ class State:
     finished: bool = False
     """Whether it has retired, and its last run has ended."""
     health: Mapping[str, str] = field(default_factory=lambda: {"/ready": "not ready: the worker is starting"})
-    """Its problems, by the path that reports them."""
+    """Its problems, by the HTTP path of the health check that reports them: `/live` or `/ready`."""
 
 
 @dataclass(frozen=True)
@@ -111,7 +111,7 @@ class _Process:
         self._deadline = math.inf
 
     def poll(self) -> None:
-        """Updates `exitcode` and `state`. Kills a retired process that has had the drain time to exit after its last run."""
+        """Updates `exitcode` and `state`. Kills a retired process that outlives its last run by the drain timeout."""
         self.exitcode = self._process.exitcode
         with suppress(EOFError, OSError):
             while self._control.poll():
@@ -123,7 +123,7 @@ class _Process:
                 self._process.kill()
 
     def problems(self) -> Mapping[str, str]:
-        """Returns the problems of the process, by the path that reports them."""
+        """Returns the problems of the process, by the HTTP path of the health check that reports them."""
         silent = 0.0 if self._heard is None else time.monotonic() - self._heard
         if silent < monitor.BLOCKED_SECONDS:
             return self.state.health
@@ -257,7 +257,8 @@ def run_children(settings: Settings, child: Callable[[Settings, ParentLink], int
                 place.tend()
     children = [each for place in places for each in place.living()]
     _drain(children, settings.drain_timeout + EXIT_SECONDS + 0.5)  # by then, each process has closed its connections
-    # SIGTERM kills a worker only before it has joined or after it has left. Ctrl-C can end a successor in any way while it starts.
+    # Two kinds of exit are no failure. SIGTERM kills a worker only before it has joined or after it has left, when it
+    # has no runs. And Ctrl-C can end a successor with any exit code while it starts.
     starting = [place.successor for place in places]
     codes = [each.exitcode or 0 for each in children if each not in starting and each.exitcode != -signal.SIGTERM]
     return refused or max(map(abs, codes), default=0)

@@ -26,7 +26,7 @@ class AdaptedRun:
         self.pools: Pools = ctx._pools  # noqa: SLF001
 
     def request(self, txn: Transaction[T]) -> T:
-        """Runs a transaction of the store on a connection of its own."""
+        """Runs a transaction of the store, separately from any transaction that the handler has open."""
         return self.pools.run(txn)
 
     def why_not_storable(self, value: Any) -> str | None:
@@ -38,11 +38,17 @@ class AdaptedRun:
         return judge(self.attempt, None, error, 0.5).kind in {"dead", "cancelled", "completed"}
 
     def defer_completion(self, checkpoint: Callable[[], str]) -> None:
-        """Makes the handler's transaction commit this checkpoint, so that the adapter can finish its own work afterwards."""
+        """Makes the handler's transaction commit this checkpoint instead of completing the run.
+
+        The adapter can then finish its own work before the run counts as succeeded.
+        """
         self.attempt.provisional = checkpoint
 
     def reopen(self) -> None:
-        """Lets the worker store the run's end, although the handler's transaction has committed (see `defer_completion`)."""
+        """Marks the run as not completed, because the handler's transaction has committed only a checkpoint.
+
+        The worker then still stores the run's outcome. Call this after `defer_completion`.
+        """
         if self.attempt.completed:
             self.attempt.commit = "sent"
 

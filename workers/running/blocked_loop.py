@@ -57,9 +57,9 @@ class WorkerHeartbeat(Heartbeat):
     def hand_back(self, seconds: float) -> None:
         """Hands back the runs of this worker. Their attempts do not count.
 
-        Other runs of the same handler would block the next worker as well, so they get the same error entry. If no handler's task
-        blocks the loop, the runs of async handlers are not handed back: one of them may be the cause, and has to count as a lost
-        worker.
+        Other runs of the blocking handler would block the next worker as well, so they get the same error entry. If the
+        blocking code belongs to no known run, the runs of async handlers are not handed back. One of them may be the
+        cause, so they have to count as runs that have lost their worker, as after a crash.
         """
         cause, returns = blocker(), []
         for attempt in list(self._running.values()):

@@ -1,7 +1,8 @@
 """Coordinates the tasks of an async handler, in which steps and waits can run side by side.
 
-A run that sleeps ends its attempt. When it resumes, the handler starts again, and stored steps return their results
-without running. This module keeps that replay correct for a handler with several tasks (its "branches"):
+A *step* is a function whose result is stored. A *wait* is `ctx.asleep` or `ctx.await_for`, and can put the run to
+sleep. A run that sleeps ends its attempt. When it resumes, the handler starts again, and stored steps return their
+results without running. This module keeps that replay correct for a handler with several tasks (its "branches"):
 
 - The run sleeps only when each task is in a wait, or awaits other tasks. Otherwise the sleep would cut off work, or
   hide an error.
@@ -33,7 +34,7 @@ BRANCHES: ContextVar[Branches | None] = ContextVar("branches", default=None)
 """The branches of the handler that is running. None inside a step, so Rota does not track the tasks that a step starts."""
 LOOK_SECONDS = 0.005
 PATIENCE = 30.0
-"""The seconds for which a wait lets another task work outside the steps. After that, the run is dead."""
+"""The longest time for which a task that works outside any step may keep the run from sleeping. The run then dies."""
 HOPS = 6
 """The number of event loop iterations within which the end of a task reaches the tasks that await it."""
 _AWAITING_OTHERS = {"_wait", "_wait_for_one", "wait_for", "__aexit__", "_aexit", "acquire"}
@@ -54,11 +55,14 @@ class _Noting:
 
 
 class Ending:
-    """A step or a wait that is being stored. It returns to the handler in the order in which a resume would return it.
+    """A step or a wait whose end is being stored.
+
+    Several can be stored at once. They return to the handler in the order in which the store has ended them, as they
+    will when the run resumes.
 
     others: the endings of this attempt that have begun and have not returned.
     begun: the request was sent, so the store may have ended the step.
-    place: its sort key at a resume. None if the key has not been read, or the step will not return.
+    place: its position in that order. None if it has not been read from the store, or the step will not return.
     placed: set when it has its `place`, or is `gone`.
     gone: set when it has returned, or will not return.
     """
@@ -203,7 +207,11 @@ def _module(coroutine: Any) -> str:
 
 
 def _awaits_others(task: Any) -> bool:
-    """Whether a task only waits for other tasks. If asyncio renames these functions, the task counts as working, and the run dies."""
+    """Whether a task only waits for other tasks.
+
+    This relies on private names of asyncio (`_AWAITING_OTHERS`). If those change, the task counts as working, and its
+    run dies after PATIENCE seconds instead of sleeping.
+    """
     if (awaited := getattr(task, "_fut_waiter", None)) is None or awaited.done():
         return False
     if isinstance(awaited, asyncio.Task) or type(awaited).__name__ == "_GatheringFuture":

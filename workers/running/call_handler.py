@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 _WAIT: ContextVar[Wait] = ContextVar("wait")
 WAITING: ContextVar[RunThread | None] = ContextVar("waiting", default=None)
-"""The thread that waits for this coroutine, if it serves the run's `sync_to_async`."""
+"""The handler's thread, while it waits for the handler's coroutine and runs its `sync_to_async` calls. Else None."""
 
 
 class StartVariables:
@@ -63,9 +63,9 @@ class StartVariables:
 
 
 def call(ctx: Context, attempt: Attempt) -> Any:
-    """Calls the handler inside the hooks of its app. Returns a coroutine if the attempt is `in_loop`.
+    """Calls the handler inside the hooks of its app. Returns a coroutine for an async handler that needs no thread.
 
-    The call, or else the coroutine, has to run in the variables of a `StartVariables.copy`.
+    The call, or else the coroutine, has to run in context variables that `StartVariables.copy` has returned.
     """
     handler, arguments = attempt.handler, attempt.arguments() if attempt.handler.gets_arguments else {}
     if handler.thread_hook is None:
@@ -175,7 +175,10 @@ def _failed(attempt: Attempt, depth: int, error: BaseException) -> None:
 
 
 def _keep_forks_in(depth: int, error: BaseException | None = None) -> None:
-    """Ends a forked process that returns or raises out of the handler. It would exit the hooks, and end the run a second time."""
+    """Ends a process that the handler has forked, if that process returns or raises out of the handler.
+
+    Otherwise the fork would also exit the hooks, and end the run a second time.
+    """
     if forks.depth != depth:
         forks.end_fork(error)
 

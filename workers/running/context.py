@@ -1,4 +1,8 @@
-"""Implements `ctx`, the context that handlers get. While `ctx.transaction()` is open, the writes of `ctx` are part of it."""
+"""Implements `ctx`, the context that handlers get. While `ctx.transaction()` is open, writes of `ctx` are part of it.
+
+A *step* (`ctx.step`) is a function whose result is stored. When a run *resumes* after a sleep or a wait, its handler is
+called from the start, and skips the stored steps.
+"""
 
 from __future__ import annotations
 
@@ -54,10 +58,10 @@ T = TypeVar("T")
 
 
 async def _in_branch(work: Work[T]) -> T:
-    """Awaits `work` in a coroutine of this module, so that `Branches` tracks a task that runs it.
+    """Awaits `work` in a coroutine of this module, so that a task which runs it counts as one of the handler's tasks.
 
-    `Branches` ignores tasks whose coroutine is from `rota.sched`, such as `run_awaited`, because clients start such
-    tasks.
+    `Branches` tracks those tasks to decide when the run may sleep. It ignores tasks whose coroutine is from
+    `rota.sched`, such as `run_awaited`, because clients start such tasks.
     """
     return await run_awaited(work)
 
@@ -82,7 +86,7 @@ class RunContext:
 
     @property
     def _attempt(self) -> Attempt:
-        """The attempt. Inside the function of a step, this is the step's `StepAttempt`."""
+        """The attempt. Inside a step, a view of it that has the step's own writes and transaction (`StepAttempt`)."""
         own = IN_STEP.get()
         return self._whole if own is None or own.whole is not self._whole else own
 
@@ -121,7 +125,7 @@ class RunContext:
         return self._attempt.handler.app
 
     def call(self) -> Any:
-        """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async."""
+        """Calls the handler inside its app's hooks. Returns a coroutine for an async handler that needs no thread."""
         return call_handler.call(self, self._whole)
 
     @property
@@ -211,7 +215,7 @@ class RunContext:
         return waiters.members(keeping_needs(self._pools.store), self.job_id, after)
 
     def _request(self, txn: Transaction[T], *, awaited: bool) -> Work[T]:
-        """Runs a transaction on a connection of its own."""
+        """Runs a transaction of the store, separately from any `ctx.transaction()` that is open."""
         return self._pools.request(self._attempt, txn, awaited=awaited)
 
     def _with_connection(self, call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
@@ -256,7 +260,10 @@ class RunContext:
         return self._inheriting(new_job, call, Once() if when is None else when, **options)
 
     def _inheriting(self, make: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Makes jobs that inherit from this run, also in a thread that the handler has started."""
+        """Calls `make` so that the jobs which it creates inherit this run's tenant and `meta`.
+
+        This also works in a thread that the handler has started, which lacks the run's context variables.
+        """
         before = INHERITANCE.set(self._attempt.inheritance)
         try:
             return make(*args, **kwargs)
@@ -283,7 +290,10 @@ class RunContext:
         return refs
 
     def _note_submit(self) -> None:
-        """Notes a submit of `ctx` or of any `Client`. Each resume would repeat a submit outside the steps, so no step may follow it."""
+        """Notes that the handler submits a job, through `ctx` or any `Client`.
+
+        Each resume would repeat a submit that is outside the steps. So after such a submit, no step or wait may begin.
+        """
         if self._whole.asleep:
             self._check_in_time()
         self._whole.acted |= self._attempt.step is None

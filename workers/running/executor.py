@@ -1,7 +1,7 @@
 """Runs handlers.
 
-Async handlers run as tasks of the event loop, isolated handlers in processes, and other sync handlers in threads. An async handler with a
-`thread_hook` takes a thread as well.
+Async handlers run as tasks of the event loop, isolated handlers in processes, and other sync handlers in threads. An
+async handler takes a thread as well if its framework keeps state per thread, as Django does (`thread_hook`).
 
 Waking a thread takes longer than a short handler runs. So the executor wakes only one thread, and this thread wakes the next if
 there is more work. Short handlers then need only a few threads, while handlers that block soon occupy all of them. Results return
@@ -72,7 +72,7 @@ class Executor:
         self._delivering = False
         self._tasks: dict[Attempt, asyncio.Task[Any]] = {}
         self.stuck: set[Attempt] = set()
-        """The attempts that were given up, but whose handlers are still running."""
+        """The attempts that `give_up_overdue` has ended, but whose handlers are still running."""
         self.runs = 0
         """The number of attempts that were submitted to run in this process. Isolated attempts do not count."""
         for _ in range(self.size):
@@ -236,7 +236,7 @@ class Executor:
         return value
 
     async def _in_time(self, attempt: Attempt, start: Callable[[Attempt], Awaitable[Any]]) -> Ended:
-        """Awaits the task's part of an attempt, and cancels it at the timeout."""
+        """Awaits the coroutine or the process of an attempt. Cancels a coroutine at the attempt's timeout."""
         limit = None
         try:
             if attempt.timeout is None or attempt.isolated:
@@ -261,7 +261,8 @@ class Executor:
 async def _outlast_threads(attempt: Attempt) -> None:
     """Waits for the threads that a cancelled coroutine has started, if its run has limits or an order key.
 
-    The next run must not start while those threads still work. `give_up_overdue` limits this wait.
+    Other runs may wait for this one: for room under a limit, or because jobs with the same order key run one by one.
+    They must not start while those threads still work. `give_up_overdue` bounds this wait.
     """
     while works_for(attempt) and (attempt.run.limited or attempt.run.order_key) and attempt.ownership == "owned":
         with suppress(asyncio.CancelledError):

@@ -39,7 +39,10 @@ def in_run(attempt: Attempt, write: Callable[..., None], *args: Any) -> None:
 
 
 def log_attempt(attempt: Attempt, end: End) -> None:
-    """Logs why an attempt has ended, unless it simply succeeded. The texts of an end contain no recognizable secrets."""
+    """Logs why an attempt has ended, unless it simply succeeded or its run is dead (see `log_death`).
+
+    Secrets in the error and the reason of `end` are already masked.
+    """
     if (end.error or end.reason) and not end.dies:
         error = json.loads(end.error) if end.error else None
         why = f"{error['type']}: {error['message']}" if error else end.reason

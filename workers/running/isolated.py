@@ -217,7 +217,7 @@ class Isolated:
         self._grow()
 
     def _replace(self, outgoing: _Child, successor: _Child | BaseException) -> None:
-        """Replaces an outgoing process. If its successor failed to start, its next attempt starts another one."""
+        """Replaces an outgoing process. If the successor failed to start, the process's next attempt starts another."""
         if isinstance(successor, BaseException):
             log.warning("%s continues, because its replacement did not start: %s", outgoing, successor)
             return
@@ -346,7 +346,7 @@ class _Child:
         return await self._answer
 
     def release(self, *, failed: bool) -> None:
-        """Detaches the process from its attempt. If the attempt has failed, it gets the log that the process has kept."""
+        """Detaches the process from its attempt. A failed attempt gets the log lines that the process has kept."""
         if failed and self._attempt is not None and self._words.size:
             self._attempt.log = ReadLog(self._words.size, self._words.lines() + self._pipes.lines())
         self._attempt = None
@@ -458,7 +458,10 @@ def _cores() -> int:
 
 
 def _start_shielded(process: BaseProcess) -> None:
-    """Starts a process with SIGTERM and SIGINT blocked. Until it has its own session, it gets the signals for the worker's group."""
+    """Starts a process with SIGTERM and SIGINT blocked.
+
+    Until the process has its own session, signals for the worker's process group reach it too, and would kill it.
+    """
     resource_tracker.ensure_running()  # `start` would do this, and it unblocks both signals
     before = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     try:

@@ -65,7 +65,7 @@ REPORTED = ("commit", "result_stored", "superseded", "progress", "renewed")
 
 
 def order(attempt: Attempt) -> bytes:
-    """Serializes an attempt for the process of its handler. The delivery stays in the worker."""
+    """Serializes an attempt for the process of its handler. The broker's message stays in the worker."""
     values = {
         f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name not in {"handler", "pending", "variables"}
     }
@@ -83,7 +83,8 @@ def live(
     """The main function of the process. It calls `prepare` first, which sets up logging like in the worker.
 
     metrics: the pipe for the app's metrics. None if the worker serves no metrics.
-    output: the file of `LastWords`, and the pipes for stdout and stderr.
+    output: the shared file from which the worker reads this process's log and stack even after a crash (`LastWords`),
+        and the pipes for stdout and stderr.
     """
     os.setsid()
     begin_as_child()
@@ -108,7 +109,10 @@ def _leave_to_worker(*_: object) -> None:
 
 
 def _forked(connection: socket.socket) -> None:
-    """Closes the socket in a process that a handler has forked, so that the worker notices the end of the parent."""
+    """Closes the socket in a process that a handler has forked.
+
+    Otherwise the fork would keep the socket open, and the worker would not notice when the handler's process ends.
+    """
     if connection.fileno() < 0:  # the fork of a fork
         return
     os.close(connection.detach())
@@ -135,7 +139,7 @@ class _Child:
         self._store = open_store(settings.store)
         default.use_store(settings.store)
         self._pools = Pools(self._store, 1)
-        self._trust = Trust(math.inf)  # the worker watches the lease, and kills this process when it expires
+        self._trust = Trust(math.inf)  # never expires: a worker that is declared dead kills this process
         self._trust.renewed(0.0)
         self._metrics = ProcessMetrics(of_app)
         self._loop = asyncio.Runner()
@@ -184,9 +188,10 @@ class _Child:
                 self._send({"failed": f"{self._settings.app} no longer has a handler {name!r}: restart the worker"})
 
     def _execute(self, attempt: _Reporting, start_variables: StartVariables) -> tuple[End, object]:
-        """Runs an attempt. Returns its end, and Sentry's context of the run if the run is dead.
+        """Runs an attempt. Returns its outcome, and Sentry's context of the run if the run is dead.
 
-        The errors are judged in this process, because many exceptions cannot be pickled.
+        This process decides whether an error leads to a retry, because many exceptions cannot be pickled for the
+        worker.
         """
         attempt.report = lambda name, value: self._send({"set": [name, value]})
         attempt.variables, attempt.log, log_capture.only = start_variables.copy(), self._words.buffer(), attempt

@@ -31,7 +31,10 @@ size = 0
 only: Attempt | None = None
 """In the process of an isolated handler: the current attempt. It also gets the lines of threads without a run's context."""
 HANDLING: ContextVar[bool] = ContextVar("handling", default=False)
-"""In the same process: whether log handlers are processing a record. Their output must not be captured a second time."""
+"""In the process of an isolated handler: whether log handlers are processing a record.
+
+That process also captures stdout and stderr. What log handlers print there must not be captured a second time.
+"""
 
 _filtered: WeakKeyDictionary[logging.LogRecord, list[Any]] = WeakKeyDictionary()
 """For each record, the results of the log handlers' filters that have dropped or replaced it."""

@@ -56,8 +56,9 @@ _ACTED = (
 class StepAttempt:
     """An attempt as one step sees it. The attributes in `__slots__` are the step's own, and all others are the attempt's.
 
-    step_end: the end that stores the step, once its function has returned.
-    close_block: commits or rolls back a `ctx.transaction()` whose `with` block the function has left.
+    step_end: the report for the store with the step's result. It is set once the function has returned.
+    close_block: commits or rolls back the step's `ctx.transaction()`. That transaction stays open after the function
+        has exited its `with` block, so that it commits together with the step's result.
     """
 
     __slots__ = ("block", "close_block", "commit", "in_doubt", "pending", "step", "step_end", "whole")
@@ -163,7 +164,7 @@ class Steps:
         return await self._among_branches(name, run)
 
     async def _among_branches(self, name: str, run: Callable[[Ending | None], Awaitable[Any]]) -> Any:
-        """Runs a step or a wait of an async handler when it is its turn."""
+        """Runs a step or a wait of an async handler. Concurrent ones return in the same order at each resume."""
         check_name(name, "the name of a step")
         if (branches := BRANCHES.get()) is None:
             return await run(None)
@@ -214,7 +215,7 @@ class Steps:
 
     @property
     def _renews(self) -> bool:
-        """Whether the run has a `retry_for`, which each step and wait restarts."""
+        """Whether the run's retries have a time limit (`retry_for`). Each step and wait restarts that time."""
         return self._attempt.policy.retrying(self._attempt.handler.retry).retry_for is not None
 
     def _end(self, name: str, number: int, text: str, began: float) -> End:
@@ -224,8 +225,8 @@ class Steps:
     def _commit(self, own: Any, *, awaited: bool) -> Work[bool]:
         """Commits a step. Returns False if the store already had it.
 
-        If the commit gets no answer, the attempt becomes `unsure`: only the next attempt can know whether the step is
-        stored.
+        If the commit gets no answer, the attempt is marked `in_doubt`, and can store nothing more. Only the next
+        attempt can know whether the step is stored.
         """
         if own.block is not None and own.close_block is None:
             raise Refused(f"step {own.step!r} has returned while a ctx.transaction() was still open: leave it first")

@@ -31,7 +31,10 @@ log = logging.getLogger("rota.workers.event_loop")
 T = TypeVar("T")
 
 _OF_WORKER = ContextVar("of_worker", default=False)
-"""True in the main task of the loop and in all that it starts. A callback from a plain thread does not have it."""
+"""True in the main task of the loop and in all that it starts, but not in a callback that a plain thread schedules.
+
+It helps to distinguish an exit that is meant for the worker from one that a handler's thread has caused.
+"""
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:

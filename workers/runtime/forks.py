@@ -18,7 +18,10 @@ from typing import NoReturn
 from rota.sched.member.lifecycle import STOP_SIGNALS
 
 depth = 0
-"""Increases by one in each fork. Comparing it detects a fork. `os.getpid()` would take a twentieth of a short run's time."""
+"""The number of forks between the original process and this one. Code that has saved it can tell that it is in a fork.
+
+Comparing `os.getpid()` instead would take a twentieth of a short run's time.
+"""
 
 
 def _count_fork() -> None:

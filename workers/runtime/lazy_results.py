@@ -17,7 +17,7 @@ from rota.sched.handlers.round_trip import has_fields
 PLAIN = frozenset({type(None), bool, int, float, str})
 """The types of most results. They need no check."""
 _DEPTH = 8
-"""The number of nested lists, dictionaries and objects in which `refuse` looks."""
+"""The depth of nested lists, dictionaries and objects down to which `refuse` searches."""
 _EXECUTORS = ("concurrent.futures._base", "concurrent.futures.process")
 """The modules of the generators that `Executor.map` returns."""
 

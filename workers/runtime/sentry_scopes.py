@@ -56,7 +56,10 @@ def adopt(facts: dict[str, Any] | None) -> None:
 
 
 def log_death(log: Callable[[], None], error: BaseException) -> None:
-    """Logs a dead run, and ensures that Sentry gets one event for it. Since version 3, a log record creates none by default."""
+    """Logs a dead run, and ensures that Sentry gets one event for it.
+
+    Since version 3 of `sentry_sdk`, a log record creates no event by default.
+    """
     if not (sdk := _sdk()) or sdk.VERSION.startswith("2."):
         log()
         return
