@@ -209,7 +209,7 @@ class LocalPublisher(LocalLink, Publisher):
 
 
 class LocalConsumer(LocalLink):
-    """Consumes queues. Closing it starts a new epoch: its unacknowledged deliveries return to their queues."""
+    """Consumes queues. An epoch lasts from `start` to `close`, which requeues the unacknowledged deliveries."""
 
     def __init__(self, place: str, name: str, on_up: OnUp | None) -> None:
         super().__init__(place, name, on_up)

@@ -20,7 +20,7 @@ DIRECT_REPLY = "amq.rabbitmq.reply-to"
 """The prefix of a `reply_to` that needs no queue. RabbitMQ passes the reply to the client, if the client is still connected."""
 
 PROBE = "rota.probe"
-"""The message type of a probe. Consumers acknowledge such messages and ignore them."""
+"""The type of an empty message that tests whether a queue exists or works. Consumers acknowledge and ignore it."""
 
 
 class Publish(enum.Enum):
@@ -38,7 +38,7 @@ class Publish(enum.Enum):
     UNKNOWN = "unknown"
     """The channel closed before the answer, so the message may be in the queue or not.
 
-    Publish it again: duplicates are dropped.
+    Publish it again. A duplicate does no harm, because the receiver recognizes it.
     """
 
 

@@ -121,7 +121,10 @@ def newest_death(headers: Mapping[str, Any] | None) -> Mapping[str, Any]:
 
 
 def _died_in(headers: Mapping[str, Any] | None) -> str:
-    """Returns the queue in which a message was last dead-lettered, without the namespace. Empty if there was none."""
+    """Returns the queue from which a message was last dead-lettered. Empty if there was none.
+
+    The name of a work queue loses its namespace: `rota.shop.q.mail` becomes `rota.q.mail`.
+    """
     queue = str(newest_death(headers).get("queue", ""))
     _, work, name = queue.rpartition(".q.")
     return WORK_PREFIX + name if work else queue

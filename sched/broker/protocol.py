@@ -79,12 +79,15 @@ class Knocking(Protocol):
     """An optional interface of a link, to check for a queue that an earlier version of Rota may have left behind."""
 
     async def knock(self, queue: str) -> bool:
-        """Returns whether a queue exists. May leave a message of the type PROBE in it."""
+        """Returns whether a queue exists. May leave an empty test message in it, of the type `messages.PROBE`."""
 
 
 @runtime_checkable
 class Identifying(Protocol):
-    """An optional interface of a link, to distinguish two servers for which `name_of` returns the same name."""
+    """An optional interface of a link, by which schedulers and workers check that they all use the same server.
+
+    The broker's name is not enough: for RabbitMQ, it has the vhost but not the host.
+    """
 
     async def server_id(self, expected: str | None) -> str | None:
         """Returns an id that all nodes of a cluster share, or None if it cannot be read. Raises Unreachable.
@@ -98,7 +101,7 @@ class Reporting(Protocol):
     """An optional interface of a link, for a broker that can refuse or delay work while the connection is up."""
 
     def problems(self) -> dict[str, str]:
-        """Returns the cause of each current problem, by its code in the status. Any thread may call this."""
+        """Returns the cause of each current problem, by the code that `rota status` shows. Any thread may call this."""
 
 
 @runtime_checkable
@@ -114,7 +117,10 @@ class Browsing(Protocol):
 
 @runtime_checkable
 class Probing(Protocol):
-    """An optional interface of a publisher, for a broker that reports `Depth(0, 0)` for failed queues, too."""
+    """An optional interface of a publisher, to tell an empty queue from a failed one.
+
+    RabbitMQ reports zero messages and zero consumers for both.
+    """
 
     def probe(self, queue: str, done: Callable[[Publish], None]) -> None:
         """Publishes a message of the type PROBE, which expires at once. Only a queue that works confirms it."""
@@ -205,7 +211,8 @@ class Examined(Protocol):
     def rules(self, management: str, ack_timeout: float) -> Iterator[Check]:
         """Yields the checks that need no link.
 
-        The arguments are ROTA_BROKER_MANAGEMENT and the ack timeout in seconds.
+        management: the URL of the broker's management API (ROTA_BROKER_MANAGEMENT), or "".
+        ack_timeout: the seconds for which Rota assumes that a delivery may stay unacknowledged (ROTA_ACK_TIMEOUT).
         """
 
     def remedy(self, error: RotaError) -> str | None:

@@ -10,8 +10,7 @@ name.
 
 - Exchange k evaluates the digits k to 0. It sends the message straight to the rung of the highest set digit.
 - That rung dead-letters the message to exchange k-1, and so on, until no set digit is left.
-- Then `rota.delay.v1.due` routes it by the full name of the queue. The binding has 18 stars and the name. With `#` instead, the
-  queue `mail` would also receive the messages for `x.mail`.
+- Then `rota.delay.v1.due` routes it by the full name of the queue. The binding is a star per digit and that name.
 - If the queue is not bound, the alternate exchange moves the message to `rota.parked`. Otherwise 32 undeliverable messages would
   stop a rung for everyone.
 
@@ -46,7 +45,7 @@ EVENTS = "rota.events"
 CONTROL = "rota.control"
 
 COMMAND_QUEUE = "rota.commands"
-"""The queue in which commands wait for a scheduler."""
+"""The queue in which commands wait for a scheduler. A command is another service's request, such as `job.submit`."""
 OLD_COMMAND_QUEUE = "rota.submit"
 """The queue in which commands waited before version 0.1.0. Schedulers empty and delete it (`sched/gateway/old_queue.py`)."""
 COMMANDS = (
@@ -126,8 +125,8 @@ def queue_of(name: str) -> str | None:
 def delay_seconds(seconds: float) -> int:
     """Returns the actual delay that the ladder provides for `seconds`. It is a whole number, and at least 1.
 
-    The delay is rounded up to its six highest bits. So it is never too short, and at most 1/32 too long. Raises UsageError if
-    `seconds` is not finite or exceeds MAX_DELAY.
+    The delay is rounded up to whole seconds, and then to its six highest bits, which adds at most 1/32. Raises
+    UsageError if `seconds` is not finite or exceeds MAX_DELAY.
     """
     if not math.isfinite(seconds) or seconds > MAX_DELAY:
         raise UsageError(
@@ -142,8 +141,8 @@ def delay_seconds(seconds: float) -> int:
 def delay_route(seconds: float, queue: str) -> tuple[str, str]:
     """Returns the exchange and routing key that deliver a message to a work queue after `delay_seconds(seconds)`.
 
-    Do not copy the headers of a received message. RabbitMQ 3.10 would mistake its `x-death` header for a dead-letter
-    cycle, and keep the message forever.
+    If you send a received message on this route, do not copy its headers. RabbitMQ 3.10 would mistake its `x-death`
+    header for a dead-letter cycle, and keep the message forever.
     """
     digits = format(delay_seconds(seconds), f"0{RUNGS}b")
     return rung(RUNGS - 1), ".".join(digits) + "." + work_queue(queue)

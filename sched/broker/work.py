@@ -5,8 +5,9 @@ The body is UTF-8 JSON. It names one run, or a bundle of runs:
     {"v": 1, "job_id", "scheduled_for", "dispatch", "handler", "args", "tenant"}
     {"v": 2, "runs": [[job_id, scheduled_for, dispatch, handler, tenant], ...]}
 
-A worker uses only a run's key (job id and tick) and its dispatch number, by which the store recognizes an outdated
-message. The store returns the handler and its arguments when the run begins, so a forged message cannot change them.
+A worker uses only `job_id` and `scheduled_for`, which identify the run, and `dispatch`. That number changes whenever a
+scheduler sends the run out again, so the store can recognize an outdated message. The store returns the handler and
+its arguments when the run begins, so a forged message cannot change them.
 `handler` and `tenant` are there for people who inspect a queue. `args` is always null.
 """
 

@@ -1,4 +1,8 @@
-"""Parses the commands that services publish to the exchange `rota.submit`, and builds the answers. It does no I/O."""
+"""Parses the commands that services publish to the exchange `rota.submit`, and builds the answers. It does no I/O.
+
+In a submit, `needs` lists the jobs that the new job waits for, its *members*. `on_conflict` says what happens if the
+idempotency key belongs to another job: `refuse` the submit, `keep` that job, or `replace` it.
+"""
 
 from __future__ import annotations
 
@@ -131,8 +135,8 @@ def read(delivery: Delivery, login: str = "") -> Command:
 def answerable(reply_to: object, user: str) -> bool:
     """Whether Rota may send an answer to this queue.
 
-    The queue has to belong to the sender. Otherwise a sender could write to any queue through the schedulers, which
-    have that permission.
+    The queue has to belong to the sender. The schedulers may write to any queue, and a sender must not be able to
+    borrow that permission.
     """
     if not isinstance(reply_to, str) or reply_to.startswith(OWN):
         return False
@@ -321,7 +325,7 @@ _READERS: dict[str, Callable[[dict[str, Any], Delivery, str], Command]] = {
 def job_of(command: SubmitCommand, known: Mapping[str, HandlerRow]) -> NewJob:
     """Returns the job to store.
 
-    Raises the errors of `unambiguous` for the handler's name, and UsageError for invalid arguments.
+    Raises NotFound for an unknown handler, Refused if several apps have its name, and UsageError for invalid arguments.
     """
     call, options = _resolved(command.submission, known)
     with following(command.trace):

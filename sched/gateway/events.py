@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 async def publish_events(store: Store, link: AsyncLink, publisher: Publisher, member: int) -> None:
     """Publishes the events that wait in the store, in order.
 
-    Does nothing if another scheduler is responsible for them.
+    One scheduler publishes all events. This does nothing unless the store has chosen the one with the id `member`.
     """
     published: list[int] = []
     while publisher.up and (events := await link.run(store.next_events(member, published))):
@@ -52,7 +52,7 @@ def message(event: Event) -> Outgoing:
     subject = event.job_id or event.queue
     if event.type.startswith("run."):
         subject = f"{event.job_id}@{event.scheduled_for}"
-    # A submit that is repeated after a lost answer can store this event twice.
+    # A submit that is repeated after a lost answer can store `job.submitted` twice. So that id leaves out the number.
     id_ = f"{subject}/{event.type}" if event.type == "job.submitted" else f"{subject}/{event.number}/{event.type}"
     fields = event._asdict()
     data = {name: fields[name] for name in event._fields[3:] if fields[name] is not None or name == "tenant"}

@@ -35,7 +35,10 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 BATCH = MOST_HELD // 2
-"""The prefetch, and so the size limit of a batch. Two inboxes share a connection."""
+"""The prefetch, and so the size limit of a batch.
+
+Two inboxes share a connection, so each gets half of the unacknowledged deliveries that some providers allow on it.
+"""
 STOP_SECONDS = 10.0
 """The longest time that `stop` waits for the current batch."""
 
@@ -129,7 +132,7 @@ class Inbox(ABC):
                     log.warning("%s: keeping the batch until the store is back; %s", self.queue, error)
                 repeated = True
             await self._pause(backoff, delivery)
-            # This batch may already have waited just as long for the previous batch. So each gets half of the time.
+            # Half of `longest_hold`, because the deliveries may already have waited as long for the previous batch.
             if time.monotonic() - self._began > self._longest_hold / 2:
                 raise Void("the store has been unreachable for too long")
 

@@ -1,8 +1,11 @@
 """Receives the commands that services publish to `rota.submit`, and carries them out.
 
-All submits of a batch are stored with one statement, except that a job with `needs` has a transaction of its own. A
-message is acknowledged only after the store's commit. If it is delivered again, its idempotency key prevents a second
-effect.
+Successive submits of a batch are stored with one statement. But a job with `needs`, the jobs that it waits for, has a
+transaction of its own. A message is acknowledged only after the store's commit. If it is delivered again, its
+idempotency key prevents a second effect.
+
+Jobs with the same *order key* run in the order of their submits. So a submit locks its order key until it commits, and
+a command may have to wait for a user's open transaction that has submitted a job with that key.
 
 A failed command does not affect the others. Its sender gets the reason as the answer. Without a usable `reply_to`, the
 command is *parked*: it moves to a queue in which an operator can inspect and replay it (`rota parked`).
@@ -45,7 +48,7 @@ class Ingest(Inbox):
 
     queue = COMMAND_QUEUE
     after: asyncio.Event | None = None
-    """If this is given, no batch is processed until the event is set."""
+    """If given, no batch is processed until this event is set. That lets the commands of an older queue go first."""
 
     async def flush(self, batch: list[Delivery]) -> None:
         """Carries out a batch in its order: successive submits in one statement, up to 16 MiB, and the other commands one by one."""
@@ -78,7 +81,7 @@ class Ingest(Inbox):
     def _alone(self, delivery: Delivery) -> Iterator[None]:
         """Rejects the message if the block fails, so that the rest of the batch continues.
 
-        Void and Unreachable pass through.
+        Void and Unreachable pass through, because they concern the whole batch, which returns to the queue.
         """
         try:
             yield
@@ -168,7 +171,8 @@ class Ingest(Inbox):
         if not jobs:
             return
         new, submit = [job for _, job in jobs], partial(submit_jobs, self._store)
-        # With keep and replace, only the job's id reveals that a copy of the message was stored before.
+        # `repeated` makes the store check whether it has the job's id. With on_conflict=keep or replace, only that id
+        # reveals that a copy of the message was stored before.
         first = submit(new, repeated=any(job.on_conflict != "refuse" for job in new))
         again = submit(new, repeated=True)
         ordered = any(each.order_key for job in new for each in job.family)
@@ -182,7 +186,7 @@ class Ingest(Inbox):
     async def _follow(self, plan: Plan[Any], delivery: Delivery) -> Any:
         """Runs a command's plan: a generator that yields transactions and pauses.
 
-        Retries each transaction as for a batch, and skips the pauses, because other commands are waiting.
+        Retries each transaction until the store answers. Skips the pauses, because other commands are waiting.
         """
         order: Any = next(plan)
         try:

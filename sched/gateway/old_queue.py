@@ -6,7 +6,7 @@ after the store's commit.
 
 - The scheduler uses a connection of its own for this. If another scheduler deletes the queue meanwhile, only that connection ends.
 - Quorum queues have no `if-empty`. So the scheduler deletes the queue only after it has seen neither a message nor a consumer.
-- In a vhost without the queue, a scheduler sends one probe for each connection, and nothing else.
+- To find out whether the queue exists, a scheduler publishes one empty test message to it after each connect.
 """
 
 from __future__ import annotations
@@ -39,7 +39,10 @@ RETRY_SECONDS = 60.0
 HEAD_START = 30.0
 """The longest time that new commands wait for the old ones, in seconds."""
 JOINING = timedelta(minutes=1)
-"""A scheduler may store jobs from old commands up to this long before its start is recorded in the store."""
+"""A scheduler may store jobs from old commands up to this long before its start is recorded in the store.
+
+So `_has_copies` ignores the jobs of that time, which may come from this version.
+"""
 MAYBE_DONE = (
     f"it waited in the old queue {OLD_COMMAND_QUEUE}, and may be a copy of a command that was carried out earlier: "
     "replay it only if it has never taken effect"
@@ -64,10 +67,13 @@ class OldIngest(Ingest):
             await super().flush(commands)
 
     async def _has_copies(self, delivery: Delivery) -> bool:
-        """Whether version 0.1.0 or 0.2.0 has served the store. They were the first to record the submitter of a job.
+        """Whether the old queue may have copies of finished commands, because version 0.1.0 or 0.2.0 has run here.
 
-        They left the old queue bound, so it got a copy of each command that they carried out or refused. A copy of a pause would undo
-        a later resume, and a copy of a submit would bring back a cancelled schedule.
+        These versions left the old queue bound, so it got a copy of each command that they carried out or refused. A
+        copy of a pause would undo a later resume, and a copy of a submit would bring back a cancelled schedule.
+
+        They were also the first to record a job's submitter. So the sign is a job that has a submitter, and is older
+        than all current schedulers and workers.
         """
         status = await self.patiently(self._store.status(), delivery)
         starts = [member["started_at"] for member in status.members]

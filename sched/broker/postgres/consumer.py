@@ -1,5 +1,7 @@
 """The consumer of the Postgres broker. It polls the store for messages, and polls at once when it is notified.
 
+A consumer takes a message by writing its own id into the row's column `holder`. It keeps a *reader* for each queue.
+
 A consumer announces in its row of `rota.broker_consumer` for which queues it has *room*. It has room for a queue if its
 last poll (a "look" in the code) did not fill its prefetch. A publish notifies only consumers with room, so a backlog
 causes no notifications. A consumer without room polls again as soon as it acknowledges a message.
@@ -77,7 +79,10 @@ class _Reader:
     full: bool = False
     """Whether the last poll has filled the prefetch, so that more messages are probably waiting."""
     told: float = math.inf
-    """The most messages to take in the next poll, as notifications have assigned them. Infinite means no limit."""
+    """The most messages to take in the next poll. Infinite means no limit.
+
+    If a publish notifies several consumers, it tells each its share of the new messages, so that one does not take all.
+    """
     mark: Mark = field(default_factory=Mark)
 
     @property
@@ -93,8 +98,9 @@ class _Reader:
 class StoreConsumer(StoreLink):
     """Consumes queues in the store.
 
-    Any error of the store ends the current epoch, and invalidates its deliveries. The consumer then joins again with a
-    new id and ends its old lease, which returns the unacknowledged messages to their queues.
+    An *epoch* is the time in which the consumer has one id and lease. Any error of the store ends the epoch, and its
+    deliveries can no longer be acknowledged. The consumer then ends its old lease, which returns the unacknowledged
+    messages to their queues, and joins again with a new id.
     """
 
     def __init__(self, store: PostgresStore, link: AsyncLink, name: str, on_up: OnUp | None, lease: float) -> None:
@@ -329,7 +335,7 @@ class StoreConsumer(StoreLink):
 
     def _deliver(self, queue: str, reader: _Reader | None, message: tuple[int, bytes, str, bool]) -> None:
         id_, body, properties, redelivered = message
-        # A copy has used up the room, or the reader was cancelled.
+        # Requeue the message if copies from notifications have filled the prefetch, or if the reader was cancelled.
         if reader is None or not reader.free or queue not in self._readers:
             self._copies.discard(id_)
             self._returns.append((id_, queue, properties))

@@ -148,7 +148,7 @@ class StoreLink:
     async def declare(self, topology: Topology | None = None) -> list[str]:
         """Declares only queues.
 
-        This broker has no exchanges, and delays a message by its `visible_at`, not by queues.
+        This broker has no exchanges. It needs no delay queues either, because each message's row has its delivery time.
         """
         queues = [thing.name for thing in topology or shared_topology() if isinstance(thing, Queue)]
         if queues := [name for name in queues if not name.startswith(DELAY_PREFIX)]:

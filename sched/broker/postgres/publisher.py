@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 MOST = 2000
 """The most messages in one statement."""
 LONGEST_COPY = 3000
-"""The largest message, in bytes, that is copied into a notification (see `statements.HAND`).
+"""The largest message, in bytes, that is also sent inside a NOTIFY, to save its consumer a poll (`statements.HAND`).
 
 A notification has at most 8,000 bytes, and the hex encoding doubles the size of the body.
 """

@@ -1,9 +1,12 @@
 """The SQL statements of the Postgres broker.
 
-In the index, each queue has two ranges: one for redelivered messages, and one for all others.
-Consumers read the range of redelivered messages first. So a message that returns to its queue goes to the front, although its
-`visible_at` is the current time. An earlier time would not work, because consumers skip the part of the index before
-their mark (`marks.py`).
+A message is a row that can be delivered from the time `visible_at`. Its `holder` is the consumer that has taken it. A
+consumer has *room* for a queue while its prefetch is not full, and *spare* room while several more messages fit.
+
+In the index of messages, each queue has two ranges: one for redelivered messages, and one for all others. Consumers
+read the range of redelivered messages first. So a message that returns to its queue goes to the front, although its
+`visible_at` is the current time. An earlier time would not work, because a consumer usually starts its scan at the
+oldest time at which it still expects a message (`marks.py`).
 """
 
 from __future__ import annotations
@@ -184,7 +187,7 @@ select l.name, l.first, l.next, {_seconds(_NOW)}, t.id, t.body, t.properties::te
 from (select {_LAZY}) lazy left join looked l on true left join taken t on t.queue = l.name and t.id <> all(%(copies)s::bigint[])
 order by l.name, t.redelivered desc, t.visible_at, t.id
 """
-"""Deletes acknowledged messages, makes the consumer the holder of its `copies`, and takes waiting messages.
+"""Deletes acknowledged messages, makes the consumer the holder of its `copies` (see HAND), and takes waiting messages.
 
 Returns a row for each newly taken message, and one row without a message for each queue that yielded none.
 """

@@ -36,8 +36,8 @@ class Calls:
     """A channel with awaitable calls. pika does not report failed calls, so all waiting calls fail when it closes.
 
     The future `lost` completes when the channel has closed. Pass the names of exchanges and queues as keywords to
-    `call` or `cast`, which translate them into the namespace. Direct calls on `raw`, pika's channel, do not translate
-    names.
+    `call` or `cast`. They add the store's namespace, if it has one: `rota.q.mail` becomes `rota.shop.q.mail`. Direct
+    calls on `raw`, pika's channel, do not translate names.
     """
 
     raw: Channel
@@ -94,7 +94,7 @@ class Calls:
         return got
 
     async def probe(self, exchange: str, key: str, *, patient: bool = False, **properties: Any) -> Publish:
-        """Publishes a message of the type PROBE, and waits for the outcome. The channel has to be in confirm mode."""
+        """Publishes an empty test message, and waits for the outcome. The channel has to be in confirm mode."""
         returned: list[object] = []
 
         def start(done: Callable[[Any], None]) -> None:

@@ -85,7 +85,7 @@ async def _broker_checks(publisher: Publisher, common: AsyncIterator[Check]) -> 
         remedy = "doctor has restored the binding, and dead letters arrive within minutes; find out who removed it"
         yield Check("dead letters", "failed", text, remedy)
     drifts = await publisher.declare()
-    # If a limit refused a queue, its bindings are missing too, which needs no separate warning.
+    # If RabbitMQ's queue limit has refused a queue, its bindings are missing too, which needs no separate warning.
     for drift in [] if any(map(reached, drifts)) else drifts:
         remedy = "Rota never changes existing objects: delete this one when it is empty, and a member will recreate it"
         yield Check("topology", "warning", drift, remedy)

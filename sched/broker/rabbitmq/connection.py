@@ -111,7 +111,7 @@ class Wire(AsyncioConnection):
         super().__init__(parameters, custom_ioloop=self._loop, **callbacks)
 
     def expect_heartbeats(self, name: str, seconds: float) -> None:
-        """Lets the watchdog drop the connection if nothing arrives for longer than the time between two heartbeats."""
+        """Makes Rota's watchdog thread drop the connection if it stays silent beyond `seconds`, the heartbeat time."""
         cut = partial(self.abort, "the broker's heartbeats are missing")
         self.watch = watch = Watch(f"connection '{name}' to RabbitMQ", None, cut, self._loop, seconds)
         self.lost.add_done_callback(lambda _: watch.heard())

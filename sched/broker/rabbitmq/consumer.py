@@ -4,7 +4,7 @@ A delivery tag is valid only on its own channel, and RabbitMQ closes a channel t
 of the connection is an **epoch**, and each delivery records its epoch. The consumer ignores deliveries that are settled in a
 later epoch, because the broker has already requeued their messages.
 
-Brokers limit the consumers of a channel, so a connection may have several. If one of them closes, the epoch ends for all.
+Brokers limit the consumers per channel, so a connection may have several channels. If one closes, the epoch ends.
 
 If the server cancels a consumer, the link connects again. That happens after the ack timeout of RabbitMQ 4.3, or if the queue is
 deleted. Without the new connection, a late ack would revive a consumer on 4.3 that pika no longer knows.
@@ -243,7 +243,7 @@ class Consumer(BrokerLink):
         emptiest = min(channels, key=lambda channel: channel.consumers)
         scarce = (
             self._few_channels or len(channels) + 2 >= wire.params.channel_max
-        )  # leaves one channel for the declarer, and one spare
+        )  # leaves one channel for declaring queues, and one spare
         if emptiest.consumers < (self._per_channel or (math.inf if scarce else PER_CHANNEL)):
             return emptiest
         channels.append(await self._new_channel(wire, len(channels)))
@@ -359,7 +359,7 @@ class Consumer(BrokerLink):
                 return ""
 
     async def _renew(self) -> None:
-        """Restores the queues and bindings of subscriptions, and the mark that names the vhost's store (`owner.py`).
+        """Restores the queues and bindings of subscriptions, and the exchange that marks the vhost as this store's.
 
         This runs periodically, because RabbitMQ does not notify clients when these are deleted.
         """

@@ -89,8 +89,8 @@ class Declarer:
     async def remove(self, queue: str) -> bool:
         """Deletes a queue if it is empty and has no consumer. Returns whether the queue is gone. Raises Unreachable.
 
-        Quorum queues do not support `if-empty`. So a message that arrives between the check and the deletion is lost, and the
-        reconciler publishes its run again.
+        Quorum queues do not support `if-empty`. So a message that arrives between the check and the deletion is lost. A
+        scheduler later notices that the message's run has not started, and publishes it again.
         """
         if (depth := await self.patient_depth(queue)) is None:
             return True
@@ -101,7 +101,7 @@ class Declarer:
     async def _declare_one(self, thing: Exchange | Queue | Binding) -> str | None:
         """Declares one object, and stops at the first request that fails.
 
-        So an old binding stays if the new one fails.
+        So if a binding replaces another one, and cannot be declared, the old binding is not removed.
         """
         for request in _requests(thing):
             if difference := await self._declare(*request):

@@ -181,7 +181,10 @@ class BrokerLink:
                 raise
 
     def problems(self) -> dict[str, str]:
-        """Reports a connection that keeps dropping as down, even if it is up at this moment. Also reports limits."""
+        """Reports a connection that keeps dropping as down, even if it is up at this moment.
+
+        Also reports if the broker has refused something because of a limit, such as the most queues or connections.
+        """
         found, error, declarer, brief = {}, self._error, self._declarer, self._brief
         if len(brief) > 1 and time.monotonic() - (self._up_at or 0.0) < STABLE:
             error = brief[-1]
@@ -271,7 +274,7 @@ class BrokerLink:
         """Called periodically to declare this connection's own objects again. If it raises, the link reconnects."""
 
     def _adapt(self, error: LimitReached) -> None:
-        """Called when a limit has ended a connection, so that a subclass can keep the next one within that limit."""
+        """Called when a limit of the broker has ended a connection, so that a subclass keeps the next one within it."""
 
     def _detach(self) -> None:
         """Releases everything that belongs to the connection that has ended.

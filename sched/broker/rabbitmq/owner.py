@@ -35,8 +35,9 @@ SERVER_MARK = "rota.broker"
 _ID = "amq.gen-"
 """The prefix of a server's id in the argument `alternate-exchange`.
 
-Members have permission to write to names with this prefix. Such names also get no namespace, and so stay short. That
-matters because the id is read from an error text, which RabbitMQ cuts at 255 bytes.
+RabbitMQ requires the permission to write to an alternate exchange, and members have it for names with this prefix.
+Rota adds no namespace to such names, so they stay short. That matters because the id is read from an error text, which
+RabbitMQ cuts at 255 bytes.
 """
 
 

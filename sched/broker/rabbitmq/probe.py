@@ -4,8 +4,8 @@ RabbitMQ falls back to at-most-once dead-lettering without a warning. To detect 
 one message and whose dead letters have no target. It publishes messages there and rejects them. With at-least-once
 dead-lettering, the queue keeps the dead letters, so it is soon full and the broker rejects a publish.
 
-A policy can also disable at-least-once dead-lettering for certain names. So the probe queues have the prefixes of work queues and
-of the delay ladder.
+A policy can also disable at-least-once dead-lettering for certain names. So the probe tests two queues: one is named
+like a work queue, and one like the queues in which retries wait.
 """
 
 from __future__ import annotations

@@ -95,8 +95,8 @@ class Publisher(BrokerLink, protocol.Publisher):
     def _refused(self, message: Outgoing, outcome: Publish, took: float = 0.0) -> None:
         """Records a failed publish, so that repeated failures show in the status.
 
-        Ignores answers to commands and events. They go to the queues of other programs, so their failure is not a
-        problem of this process.
+        Ignores events, and the answers to other programs' commands. Both go to the queues of those programs, so their
+        failure is not a problem of this process.
         """
         if message.exchange and message.mandatory and (message.type != PROBE or outcome is Publish.UNKNOWN):
             (code, cause), place = _REFUSALS[outcome], self._place(message)
@@ -154,7 +154,7 @@ class Publisher(BrokerLink, protocol.Publisher):
             return
         limit = self._out.wire.patience(CONFIRM_TIMEOUT)
         if self._confirms.settled_through < expected and not self.blocked:
-            # Keep the stall in the status until the publish on the next connection has been overdue for as long.
+            # Keep the problem in the status until a publish on the next connection can be overdue, too.
             if message := self._confirms.overdue(SILENT_SECONDS):
                 self._refused(message, Publish.UNKNOWN, SILENT_SECONDS)
             self._out.wire.abort(f"a publish was not confirmed within {limit:.0f} s")

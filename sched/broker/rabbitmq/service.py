@@ -82,7 +82,10 @@ class Session:
         self._unconfirmed = 0
         self._has_confirmed = False
         self.doubtful = False
-        """Whether unconfirmed messages may have reached their queue, even if a refusal has closed the channel."""
+        """Whether unconfirmed messages may have reached their queue before RabbitMQ closed the channel over another.
+
+        If so, the client must not tell its caller that a command had no effect.
+        """
 
     @property
     def up(self) -> bool:

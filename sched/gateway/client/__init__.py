@@ -283,7 +283,7 @@ class _Errand:
         try:
             async with asyncio.timeout(self._grace or None):
                 answer = await session.ask(command, self._confirm)
-        except TimeoutError:  # a new exchange parks commands until it is bound, so send one more copy
+        except TimeoutError:  # until a new exchange is bound, commands go to `rota.parked`, so send one more copy
             self._grace = 0.0
             return None
         except (Missing, Denied) as refusal:

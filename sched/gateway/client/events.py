@@ -63,7 +63,7 @@ class EventFilter:
     def has(self, event: Event) -> bool:
         """Whether an event passes the filter.
 
-        The bindings are not enough, because a durable queue can have others, from an operator or from earlier filters.
+        RabbitMQ's routing is not enough: a durable queue can have more bindings, from an operator or earlier filters.
         """
         return (
             (not self.types or event.type in self.types)

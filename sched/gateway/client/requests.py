@@ -1,6 +1,6 @@
 """Encodes the commands of `BrokerClient`, and decodes their answers, without I/O.
 
-`gateway/commands.py` is the server side.
+`gateway/commands.py` is the server side. A job's *members* are the jobs that it waits for, which `needs` lists.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Request(NamedTuple):
 
     effect: the word for the command's effect in error messages, such as "stored" or "cancelled".
     remedy: the advice in the error message if the outcome stays unknown.
-    calls: the parts of the body that name a handler, each with its call.
+    calls: the part of the body for each job, with its `Call`, so that `use_full_names` can change the handler's name.
     """
 
     id: str
@@ -85,7 +85,8 @@ class _Writer:
     def job(self, call: Call, when: When, options: Options, depth: int = 0) -> tuple[NewJob, dict[str, Any]]:
         """Returns the job without its members, and the whole body."""
         local, own = call, options.copy()
-        # Only the scheduler can resolve `app.handler` and the default queue, so validate with stand-ins.
+        # Only the scheduler can resolve a full name, `app.handler`, and knows the handler's default queue. So validate
+        # the job with the short name and a dummy queue.
         if isinstance(call, Call):
             if isinstance(call.handler, str) and "." in call.handler:
                 local = replace(call, handler=split_handler(call.handler)[1])

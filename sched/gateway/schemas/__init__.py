@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
 NAMES = (*COMMANDS, "answer", "work", "bundle", "event")
 BODY_LIMIT = 4 * ARGS_LIMIT
-"""The default of `body_limit`."""
+"""The longest body of a command in bytes, unless ROTA_MAX_ARGS raises it."""
 _FORMS = {
     "text": {"type": "string", "minLength": 1},
     "time": {"$ref": "instant"},
     "flag": {"type": "boolean"},
     "pairs": {"type": "object", "description": "values by name, which are compared as text"},
 }
-"""The schemas of the filters that job.redrive.json does not describe more narrowly."""
+"""A schema for each form of value that a filter of runs can take. Used for the filters that job.redrive.json omits."""
 
 
 @cache
@@ -50,7 +50,11 @@ def check(name: str, value: object) -> None:
 
 
 def _filled(value: Any) -> Any:
-    """Resolves shared parts: replaces `"$ref": NAME` by an entry of parts.json, and a policy's name in `enum` by its values."""
+    """Expands the two shorthands of the schema files.
+
+    `"$ref": NAME` stands for an entry of parts.json. In an `enum`, the name of a type in `timing/policies.py`, such as
+    `Overlap`, stands for the values of that type.
+    """
     if isinstance(value, list):
         return [_filled(each) for each in value]
     if not isinstance(value, dict):

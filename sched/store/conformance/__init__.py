@@ -10,8 +10,9 @@ A store conforms if all tests pass. To run them, write a test module with a fixt
     def house(tmp_path):
         yield House(MyTestbed(tmp_path))
 
-`Testbed` describes two abilities that the tests need beyond the protocols: to let time pass and to silence a member, both
-without waiting. For readable failures, call `pytest.register_assert_rewrite` with this package's name in conftest.py.
+`Testbed` describes three abilities that the tests need beyond the protocols, so that they never wait: to let time pass,
+to wake the schedulers, and to make a process's last heartbeat old. For readable failures, call
+`pytest.register_assert_rewrite` with this package's name in conftest.py.
 
 `rota.sched.store.conformance.machine` is separate, because it needs hypothesis and many empty stores.
 """

@@ -1,4 +1,4 @@
-"""Backfills of missed ticks. These tests skip a store that is not `Backfilling`."""
+"""Backfills, which run the missed ticks (scheduled times) of a schedule. These tests skip a store without backfills."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Workers: begin, finish and return runs."""
+"""Workers: begin, finish and return runs.
+
+A run begins only with the *dispatch number* of its latest message. The attempt then gets a number, its *fence*, and
+the store accepts writes only with the run's current fence. A *sweep* declares workers without heartbeats dead.
+"""
 
 from __future__ import annotations
 
@@ -331,7 +335,7 @@ def test_a_dead_run_keeps_all_its_errors(house: House) -> None:
 
 
 def test_every_interruption_leaves_its_reason(house: House) -> None:
-    """People who ask why a run is late see what happened to it. Interruptions are not failures."""
+    """A lost answer, worker or message is listed among the run's errors, to explain the delay. It is not a failure."""
     scheduler, worker, dispatch, begun = house.started()
     job_id, key = begun.key.job_id, begun.key
 

@@ -1,4 +1,7 @@
-"""Breakers judge the attempts of all workers, and breakers and pauses can stop a single key."""
+"""Circuit breakers, which pause a limit if too many attempts fail, counted over all workers.
+
+A limit can divide its runs by a *key*, here the argument `n`. A breaker or a user can then pause a single key.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def _fail(gate: _Gate, run: Begun, key: str | None = None, *, again: bool = False) -> bool:
-    """Reports a fault like a worker, and ends its attempt. Returns whether the limit is paused."""
+    """Reports a failure to the breaker as a worker does, and ends the attempt. Returns whether the limit is paused."""
     row = gate.change(ReportOutcomes("smtp", "1", "worker 1", "ConnectionError: refused", key, again))["smtp"]
     gate.end(run, kind="snooze", seconds=1, redispatch=True)
     return row["paused_until"] is not None
@@ -77,7 +80,7 @@ def test_a_breaker_closes_after_a_quiet_time(house: House) -> None:
     gate.change(ReportOutcomes("smtp", "1111", "worker 1", "ConnectionError: refused"))
     gate.submit(1)
     assert gate.claim() == []
-    house.bed.pass_time(3600)  # no quiet time, because a run waits
+    house.bed.pass_time(3600)  # this hour does not close the breaker, because a run waits
     (probe,) = gate.begin()
     gate.end(probe)
     assert gate.change()["smtp"]["trying"]

@@ -1,4 +1,7 @@
-"""The deprecated overlap policies `buffer_one` and `buffer_all`, whose ticks wait as held runs."""
+"""The deprecated overlap policies `buffer_one` and `buffer_all`.
+
+If a tick (a scheduled time) comes before the job's previous run has ended, it waits as a run in the state `held`.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ def test_the_earliest_ticks_are_buffered_whatever_the_misfire_policy(
         ticks.append(house.future(job.id)["scheduled_for"])
         dispatches += house.claim(scheduler)
     assert len(house.find("run", state="held")) == waiting
-    house.bed.pass_time(120)  # longer than the grace
+    house.bed.pass_time(120)  # longer than `grace`, after which a late tick counts as missed
     assert _one_by_one(house, scheduler, dispatches) == ticks[: 1 + waiting]
     assert house.outcomes(job.id).count("skipped") == 3 - waiting
 
@@ -69,7 +72,7 @@ def test_buffered_ticks_of_an_ended_schedule_take_turns_under_a_limit(house: Hou
     assert house.find("job") == []
     if lost:
         house.begin(worker := house.join("worker"), *dispatches)
-        house.sweep()  # the first one after a pause declares no member dead
+        house.sweep()  # after a long time without sweeps, the first one declares no worker dead
         house.lose(scheduler, worker)
         dispatches = house.claim(scheduler) + house.claim(scheduler)
     ticks = _one_by_one(house, scheduler, dispatches)

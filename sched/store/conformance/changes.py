@@ -146,7 +146,7 @@ def test_ticks_missed_before_a_change_follow_the_old_misfire_policy(house: House
 
 
 def _with_jitter(now: datetime, every_seconds: float, jitter: float) -> tuple[str, Schedule]:
-    """A job and its schedule. If the job is submitted now, its next tick is due in the middle of its jitter."""
+    """A job id and a schedule. If the job is submitted now, jitter delays its next run by about half of `jitter`."""
     schedule = every(every_seconds, jitter=jitter, start="2020-01-01T00:00:00Z")
     assert schedule.start is not None
     tick = schedule.start + ((now - schedule.start) // timedelta(seconds=every_seconds) + 1) * timedelta(
@@ -238,7 +238,7 @@ def test_a_one_off_job_can_get_a_new_time_and_new_arguments(house: House) -> Non
 
 
 def test_later_ticks_go_to_the_new_queue(house: House) -> None:
-    """Even if they wait for a run in the old queue."""
+    """This includes ticks (scheduled times) that have passed, and wait for the job's run in the old queue to end."""
     scheduler, house.queues = house.join(), ["mail", "slow"]
     job = _stored(house, every(60, overlap="wait"), name="n")
     house.bed.pass_time(60.5)
@@ -265,7 +265,7 @@ def test_a_due_tick_stays_in_the_old_queue(house: House) -> None:
 
 
 def test_a_job_that_leaves_a_paused_queue_is_due_now(house: House) -> None:
-    """Claims have already passed its original due time in the other queue."""
+    """Schedulers scan a queue from where they last stopped. In the new queue, that is after the job's old due time."""
     job = _stored(house, Once(after=60))
     house.change("mail", Pause(ME, queue=True))
     house.bed.pass_time(3600)
@@ -347,7 +347,10 @@ def test_changing_a_paused_schedule_skips_the_ticks_of_the_pause(house: House) -
 
 
 def test_a_resumed_job_is_due_now_at_the_earliest(house: House) -> None:
-    """A due time in the past would be below the watermarks of claims, and only a deeper poll would find the job."""
+    """Schedulers scan for due jobs from the time at which they last stopped.
+
+    If the job kept its due time in the past, only one of their occasional scans from further back would find it.
+    """
     job = _stored(house, Once(after=60))
     house.change(job.id, Pause(ME))
     house.bed.pass_time(3600)

@@ -1,4 +1,7 @@
-"""Claims of schedulers."""
+"""Claims of schedulers, which turn due jobs into runs.
+
+A run gets a new *dispatch number* for each message. `fire` claims the due ticks (scheduled times) of schedules.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +60,7 @@ def test_a_dead_scheduler_cannot_fire_a_schedule_that_it_found_before(house: Hou
     scheduler = house.join()
     house.submit(house.job(when=Schedule(every=3600)))
     house.bed.pass_time(3601)
-    house.recover(scheduler)  # the first sweep after a pause declares no member dead
+    house.recover(scheduler)  # after a long time without sweeps, the first one declares no process dead
     assert house.run(house.store.claim(scheduler, (), 0)).firing
     house.lose(house.join(), scheduler)
     with pytest.raises(Superseded, match=str(scheduler)):
@@ -154,7 +157,7 @@ def test_claim_takes_one_off_jobs_and_fire_takes_schedules(house: House) -> None
 
 @pytest.mark.parametrize("ready", [False, True])
 def test_no_partition_starves_under_overload(house: House, ready: bool) -> None:
-    """More is due than one claim takes. No job may wait for ever because of its id."""
+    """A job's id assigns it to one of 64 partitions. If more is due than one claim takes, each must still be served."""
     old, scheduler = house.join(), house.join()
     house.submit(*[house.job() for _ in range(2000)])
     if ready:  # as after a redrive of all runs

@@ -217,7 +217,7 @@ _ODD_REASONS = {
     "null": "null",
     '{"a": [1, null], "b": {"c": true}}': '{"a": # null], "b": {"c": true}}',
 }
-"""Reasons of deaths, each with its cause."""
+"""Reasons of deaths, each with its cause: the shortened text, with `#` for details, by which dead runs are grouped."""
 
 
 def test_a_cause_with_odd_text_selects_exactly_its_runs(house: House) -> None:

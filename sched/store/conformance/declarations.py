@@ -1,4 +1,8 @@
-"""Declarations: a limit belongs to the workers that declare it, and a change of it reaches the runs that wait."""
+"""Limits that workers declare for their handlers, while a deploy replaces the workers.
+
+A limit applies while a worker declares it. A run that waits for a limit is *held*, and stores its *gates*: its limits,
+each with the run's key in that limit. If a limit changes, the store rewrites the gates, a *portion* of runs at a time.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ class _Deploys:
         self.house, self.store, self.scheduler = house, house.store, house.join()
 
     def start(self, limit: Limit | None, **where: str) -> int:
-        """Starts a worker, which announces before and after it joins."""
+        """Starts a worker. It declares its handler twice: before it has joined and has an id, and afterwards."""
         self.declare(None, limit, **where)
         worker = self.house.join("worker")
         self.declare(worker, limit, **where)

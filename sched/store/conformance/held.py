@@ -1,4 +1,4 @@
-"""Users' changes reach runs that limits hold."""
+"""Users' changes to a job also apply to its *held* runs, which wait until a limit lets them start."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ME = "me@here"
 
 
 def _behind_one(house: House, **fields: Any) -> tuple[_Gate, Begun, str]:
-    """A run that has the only slot, and the id of a job that has waited for this slot for a minute."""
+    """Sets up a limit of one run at a time. Returns its helper, the running run, and the id of a job that waits."""
     gate = _Gate(house, Limit("bank", running=1))
     gate.submit(0)
     (first,) = gate.begin()

@@ -1,4 +1,7 @@
-"""Limits: runs are held until each of their limits has room, and keys take turns."""
+"""Limits on how many runs execute at once, or how often they start. A run is *held* until all its limits allow it.
+
+A limit can divide its runs by a *key*, here the argument `n`. The keys then *take turns*: they start runs round-robin.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +68,7 @@ class _Gate:
         return self.house.claim(self.scheduler)
 
     def begin(self) -> list[Begun]:
-        """Begins all held runs that may start."""
+        """Claims and begins all runs that their limits allow."""
         dispatches = self.claim()
         return self.house.begin(self.worker, *dispatches) if dispatches else []
 
@@ -147,7 +150,7 @@ _ODD_KEYS: list[tuple[Any, str]] = [
     ([1, 'é"', None, 1e-5], '[1, "é\\"", null, 0.00001]'),
     ({"aa": {"é": 1}, "b": False}, '{"b": false, "aa": {"é": 1}}'),
 ]
-"""Values of an argument, each with its key."""
+"""Values of the argument `n`, each with the text that a store must use as its key."""
 
 
 def test_odd_values_have_the_same_keys_in_every_store(house: House) -> None:
@@ -363,7 +366,7 @@ def test_a_breaker_opens_and_lets_more_and_more_runs_through(house: House) -> No
 
 
 def test_a_held_run_is_recovered_after_its_late_start(house: House) -> None:
-    """Sweeps read only the runs since the oldest live one."""
+    """The search for runs of dead workers starts at the oldest live run. It must not move past a run that is held."""
     gate = _Gate(house, Limit("stripe", running=1))
     gate.change(PauseLimit("stripe", None, "me"))
     gate.submit(1)

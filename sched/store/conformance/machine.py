@@ -5,7 +5,12 @@ expired, lose responses and repeat statements. The store is real. This module si
 follow docs/explanation/protocol.md. Time passes only through `Testbed.pass_time` and `silence`, so a failure can be replayed from its
 steps.
 
-A test module needs a fixture `new_house` that returns a house with an empty store on each call:
+A *tick* is one scheduled time of a job. A claim turns it into a run, and gives the run a *dispatch number*, which
+changes when the run needs a new message. Such a run is *ready*. Each attempt gets a number, its *fence*, and the store
+accepts the attempt's outcome, its *end*, only with the current fence. A *sweep* declares processes (*members*) without
+heartbeats dead, and takes their runs back. A *history* is one sequence of steps that hypothesis has chosen.
+
+A test module needs a fixture `new_house` that returns a `House` with an empty store on each call:
 
     from rota.sched.store.conformance.machine import test_every_tick_ends_exactly_once
 
@@ -56,11 +61,11 @@ SETTINGS = settings(
 )
 
 LEASE = 1800.0
-"""Longer than any history takes, and shorter than the silence that `Testbed.silence` makes."""
+"""The lease in seconds. It outlasts any history, so only `Testbed.silence`, which takes an hour, lets it expire."""
 DELAY = 600.0
 """The delay of retries and schedules, long enough that they become due only through `pass_time`."""
 FOREVER = 1e9
-"""A message may take this many seconds, because the simulated broker loses none."""
+"""The seconds after which a sweep takes a message for lost. That is never, as the simulated broker loses none."""
 ROUNDS = 6
 """Everything must have ended after this many rounds of normal work."""
 CHECK_EVERY = 5
@@ -110,7 +115,7 @@ class Scheduler:
 
 @dataclass
 class Worker:
-    """A worker process, with its running attempts, and the runs of begins whose response was lost."""
+    """A worker process. `doubtful` has the runs that it asked the store to begin, but for which it got no response."""
 
     member: int
     running: list[Attempt] = field(default_factory=list)
@@ -162,7 +167,7 @@ class Run:
 
 
 def check_move(event: str, origin: str, destination: str) -> None:
-    """Checks a move of the expected runs. An invariant then compares them with the store's."""
+    """Checks that a change of an expected run's state is legal. An invariant compares these runs with the store's."""
     origins, only = TRANSITIONS[event]
     assert (origin in origins, destination) == (True, only), (
         f"TRANSITIONS has no {event} from {origin} to {destination}"
@@ -437,7 +442,7 @@ class Protocol(RuleBasedStateMachine):
     @rule()
     def sweep(self) -> None:
         for member in self.silent - set(self.gone):
-            self.house.bed.silence(member)  # a sweep after a pause may have renewed its lease
+            self.house.bed.silence(member)  # after a long time without sweeps, the first one renews all leases
         done = self.house.run(self.store.sweep(LEASE, (), FOREVER))
         assert set(done.dead_members) <= self.silent, "only silent members are declared dead"
         self.gone += done.dead_members
@@ -497,7 +502,7 @@ class Protocol(RuleBasedStateMachine):
         self.messages.remove(message)
 
     def _keep(self, message: Dispatch) -> None:
-        """Returns a message to the queue, or sends it again through the delay ladder."""
+        """Keeps a message in the broker, as a worker does by requeuing it or by publishing it again with a delay."""
         if message not in self.messages:
             self.messages.append(message)
 
@@ -614,7 +619,7 @@ class Protocol(RuleBasedStateMachine):
         self._compare(pick(self.workers, n))
 
     def _compare(self, w: Worker) -> None:
-        """Returns runs of begins whose response was lost."""
+        """Lets a worker compare its runs with the store's, which takes back those that began without its knowledge."""
         held = {(a.key, a.fence) for a in w.running}
         mine = {(key, run.fence): run for key, run in self.runs.items() if run.owner == w.member}
         stopping = self.house.run(self.store.compare(w.member, held, w.doubtful))
@@ -640,7 +645,7 @@ class Protocol(RuleBasedStateMachine):
         (self.dead if place == "dead" else self.past).append(key)
 
     def _place(self, key: RunKey) -> str:
-        """Where the store has a run that has ended, in the words of TRANSITIONS."""
+        """Where the store has a run that has ended: `dead`, or its outcome in the form `history:succeeded`."""
         ended = self.house.find("history", job=key.job_id, tick=key.scheduled_for)
         return f"history:{ended[0]['outcome']}" if ended else "dead"  # `all_ticks_are_as_expected` checks the dead ones
 
@@ -705,7 +710,7 @@ def pick(among: Sequence[T], n: int) -> T:
 
 
 def _between(job_id: str, start: datetime, end: datetime) -> list[RunKey]:
-    """The ticks of a schedule from one cursor to the next."""
+    """The ticks of a schedule from `start` up to, but not including, `end`."""
     count = round((end - start).total_seconds() / DELAY)
     return [RunKey(job_id, rfc3339(start + timedelta(seconds=n * DELAY))) for n in range(count)]
 

@@ -1,4 +1,8 @@
-"""Members: heartbeats, and the recovery of runs that dead members left behind."""
+"""Members (schedulers and workers): heartbeats, and the recovery of runs that dead members left behind.
+
+A *sweep* declares members without heartbeats dead, and requeues the runs of dead workers. It also *adopts* the runs of
+a scheduler that is gone, unless the broker has confirmed their messages: another scheduler then publishes them.
+"""
 
 from __future__ import annotations
 

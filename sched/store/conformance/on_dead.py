@@ -1,4 +1,4 @@
-"""The jobs that report deaths."""
+"""`on_dead`: when a run fails for good, the store submits a job that reports this death to a handler."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def test_each_death_stores_one_job_with_the_run_its_arguments_and_its_error(hous
 
 
 def test_three_errors_keep_their_logs_and_the_job_gets_the_last(house: House) -> None:
-    """A filter does not search them."""
+    """Only the first error and the last two keep their logs. The filter `error` does not search logs."""
     scheduler, worker = house.join(), _declare(house, own="alert")
     house.submit(job := house.job())
     for n in range(KEPT + 2):

@@ -1,4 +1,8 @@
-"""Overlap policies, schedules that end after a number of runs, and counts of missed ticks."""
+"""Overlap policies, schedules that end after a number of runs, and counts of missed ticks.
+
+A *tick* is one scheduled time. The overlap policy decides about a tick that comes while a run of its job is *alive*,
+which means not ended. A run that has to wait for another run of its job is *held*.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,7 @@ class _Line:
         return begun
 
     def lose(self) -> Swept:
-        """Loses the worker. The first sweep after a pause declares no member dead, so there are two."""
+        """Lets the store declare the worker dead. After a long gap, its first check of leases only renews them."""
         self.house.recover(self.scheduler)
         return self.house.lose(self.scheduler, self.worker)
 
@@ -76,7 +80,10 @@ class _Line:
         self.house.run(self.house.store.redrive(DeadFilter(keys=[self.key]), Redrive("ann@here")))
 
     def rows(self) -> list[Row]:
-        """The live runs in the order of their claims. Their ticks are in another order, because `pass_time` keeps them."""
+        """The live runs in the order of their claims.
+
+        Their ticks may be in another order, because `pass_time` may move a schedule's times but not its runs' ticks.
+        """
         return sorted(self.house.shown(self.job.id).runs, key=lambda row: (row["claimed_at"], row["scheduled_for"]))
 
     def skipped(self) -> list[str]:
@@ -300,7 +307,7 @@ def test_a_redriven_run_starts_at_once_if_it_can_overlap_nothing(house: House) -
     (second,) = house.begin(line.worker, *line.tick())
     house.cancel(line.job.id)
     line.redrive()
-    published = house.claim(line.scheduler)  # Rota's stores know that it would overlap, although the schedule is gone
+    published = house.claim(line.scheduler)  # the schedule is gone, so a store may publish the run. Rota's hold it
     assert sorted(line.states()) == (["running", "waiting"] if published else ["held", "running"])
     line.end(second)
     assert [_key(each) for each in (*published, *house.claim(line.scheduler))] == [line.key]
@@ -319,7 +326,7 @@ def test_redriven_runs_of_a_job_do_not_overlap(house: House) -> None:
 
 
 def _held(house: House, **more: Any) -> _Line:
-    """A line whose first tick is held, because the second one is running."""
+    """A schedule whose first run has died and was redriven. That run is held, because the second one is running."""
     line = _Line(house, **more)
     line.end(line.begun, "dead")
     (line.begun,) = house.begin(line.worker, *line.tick())

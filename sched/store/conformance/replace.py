@@ -1,4 +1,7 @@
-"""One job for a key: `keep` and `replace` know a job for as long as it lives, and old data never wins."""
+"""Submits with `on_conflict="keep"` or `"replace"`, which leave one job for an idempotency key.
+
+Both find the key's job for as long as it lives, even after the key's seven days. A replaced job never starts again.
+"""
 
 from __future__ import annotations
 
@@ -111,7 +114,7 @@ def test_a_redrive_does_not_bring_a_replaced_job_back(house: House, *, dies_firs
     house.keep_house()
     done = house.run(house.store.redrive(DeadFilter(keys=[key.attempt.key]), Redrive("me@here")))
     assert key.jobs_that_begin() == []
-    if done.runs:  # a store without `replacements` finds out at the start
+    if done.runs:  # a store may accept the redrive, and cancel the run when it would start
         key.assert_replaced_by(new)
     else:
         assert (house.shown(key.old.id).state, new.id in done.left[key.attempt.key]) == ("dead", True)

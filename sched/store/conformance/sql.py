@@ -44,7 +44,7 @@ class SqlTestbed:
         self._move_heartbeats(seconds, t.member.c.state == "live")
 
     def wake(self) -> None:
-        """Schedulers of this store always read everything."""
+        """Nothing to do: in this store, every claim scans all due jobs, however old."""
 
     def silence(self, member: int) -> None:
         self._move_heartbeats(-3600, t.member.c.id == member)
@@ -75,7 +75,7 @@ def house(bed: SqlTestbed) -> Iterator[House]:
 
 @pytest.fixture
 def new_house(bed: SqlTestbed) -> Callable[[], House]:
-    """For the state machine, which needs an empty store for each of its runs."""
+    """For the hypothesis test in `machine.py`, which needs an empty store for each example."""
 
     def empty() -> House:
         bed.empty()

@@ -191,7 +191,7 @@ def test_the_last_job_of_a_batch_replaces_the_others(house: House) -> None:
 
 
 def test_a_repeated_submit_does_not_replace_the_job_that_has_replaced_its_own(house: House) -> None:
-    """Its first try was successful, but the response was lost."""
+    """A client repeats a submit whose response was lost. Meanwhile, a later submit has replaced its job."""
     first, second = (house.job(key="k", request=str(n), on_conflict="replace") for n in range(2))
     house.submit(first)
     house.submit(second)

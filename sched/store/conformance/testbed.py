@@ -1,4 +1,8 @@
-"""The store under test, with shorthands for the requests of clients, schedulers and workers."""
+"""The store under test, with shorthands for the requests of clients, schedulers and workers.
+
+A *member* is a scheduler or worker. A *sweep* declares members without heartbeats dead, and recovers runs that lost
+their worker or message. A *dispatch* is a claimed run that a scheduler has to publish.
+"""
 
 from __future__ import annotations
 
@@ -50,13 +54,13 @@ class Testbed(Protocol):
         """The store under test."""
 
     def pass_time(self, seconds: float) -> None:
-        """Makes everything stored older by `seconds`: jobs, runs, keys and duties. Heartbeats stay recent.
+        """Makes everything stored older by `seconds`: jobs, runs, keys, and the last sweep and maintenance.
 
-        A run keeps its `scheduled_for`, which identifies it.
+        Heartbeats stay recent. A run keeps its `scheduled_for`, which identifies it.
         """
 
     def wake(self) -> None:
-        """Makes schedulers poll again, as after a notification about a job that was due long ago."""
+        """Makes the next claims scan all due jobs, also those older than the time at which earlier claims stopped."""
 
     def silence(self, member: int) -> None:
         """Moves the member's last heartbeat back by an hour."""
@@ -72,7 +76,7 @@ class House:
     def __post_init__(self) -> None:
         self.store = self.bed.store
         self.link: SyncLink = self.store.link("conformance")
-        self.sweep()  # the first sweep after a pause declares no member dead
+        self.sweep()  # the first sweep only renews leases, so get it out of the way
 
     def close(self) -> None:
         self.link.close()
@@ -104,7 +108,7 @@ class House:
         return self.change(f"{job_id}@{tick}" if tick else job_id, Cancel("me@here", "over", running=running))
 
     def claim(self, member: int, limit: int = 500, closed: Collection[str] = ()) -> list[Dispatch]:
-        """Claims everything that is due or ready now, including schedules, like a scheduler that was just notified."""
+        """Claims all due jobs and schedules, and all runs that need a new message, like a scheduler just notified."""
         self.bed.wake()
         found: list[Dispatch] = []
         while len(found) < limit:
@@ -174,7 +178,7 @@ class House:
 
     def lose(self, scheduler: int, *members: int) -> Swept:
         """Silences the members until a sweep declares them dead."""
-        for _ in range(2):  # if the test has taken longer than a lease, the first sweep sees a pause of the store
+        for _ in range(2):  # if no sweep has run for a lease, the first one assumes an outage and renews all leases
             for member in members:
                 self.bed.silence(member)
             swept = self.recover(scheduler)
@@ -183,7 +187,10 @@ class House:
         return swept
 
     def standing(self, key: RunKey) -> Standing:
-        """The current state of a run. No attempt has fence 0, so the store refuses this end and returns the state."""
+        """The current state of a run, which the store returns whenever it refuses an attempt's outcome.
+
+        So this reports an outcome for the fence 0. A fence is the number of an attempt, and no attempt has this one.
+        """
         return self.run(self.store.settle([End(key, 0, "release")]))[key]
 
     def shown(self, job_id: str) -> JobView:
@@ -202,7 +209,7 @@ class House:
         return datetime.fromisoformat(self.run(self.store.status()).now)
 
     def future(self, job_id: str) -> Row:
-        """The row of a job that has not ended."""
+        """The row of a job that still has a time to be claimed. A one-off job loses its row when it is claimed."""
         job = self.shown(job_id).job
         assert job is not None
         return job
@@ -212,5 +219,5 @@ class House:
         return [row["outcome"] for row in self.shown(job_id).history]
 
     def stored(self) -> int:
-        """The number of jobs that have not ended."""
+        """The number of jobs that still have a time to be claimed."""
         return len(self.find("job", limit=1000))

@@ -1,4 +1,8 @@
-"""Turns stay fair if a limit has more keys than one look at held runs reads."""
+"""Fairness among very many keys of a limit. A key is a tenant, or the value of an argument, here `n`.
+
+The keys whose runs wait for the limit *take turns*: they start runs round-robin. A scheduler reads only about WINDOW
+keys at a time, so these tests use more than that.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ def _submit(house: House, keys: Iterable[int], **job: Any) -> None:
 
 
 def _hold_all(gate: _Gate, name: str = "imports") -> int:
-    """Lets all runs reach their limit before the first one starts. Returns their number."""
+    """Pauses the limit until all jobs are claimed and wait for it, and then resumes it. Returns their number."""
     gate.change(PauseLimit(name, None, "me"))
     while gate.house.find("job", limit=1):
         assert gate.claim() == []
@@ -32,7 +36,7 @@ def _hold_all(gate: _Gate, name: str = "imports") -> int:
 
 
 def _starts(gate: _Gate, number: int, *schedulers: int) -> Counter[int]:
-    """The keys of the next runs. Several schedulers take turns, and the runs end at once."""
+    """Starts and ends about `number` runs, and counts them by key. The `schedulers` alternate in claiming."""
     found: Counter[int] = Counter()
     for step in range(number):
         gate.scheduler = schedulers[step % len(schedulers)] if schedulers else gate.scheduler
