@@ -38,7 +38,8 @@ class _Call(Future[Any]):
     def __init__(self, function: Callable[[], Any]) -> None:
         super().__init__()
         self._function = function
-        self.attempt = id(getattr(CURRENT.get(), "_attempt", None))
+        attempt = getattr(CURRENT.get(), "_attempt", None)
+        self.attempt = id(getattr(attempt, "whole", attempt))  # a step's threads work for the whole attempt
 
     def cancel(self) -> bool:
         self.left = min(self.left, time.monotonic())

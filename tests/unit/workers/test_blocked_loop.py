@@ -37,15 +37,18 @@ def a_run(handler):
 async def test_only_coroutines_that_may_have_blocked_the_loop_are_charged(monkeypatch, known):
     """If the cause is known, runs of its handler fail with LoopBlocked. Otherwise, all coroutines count a lost worker."""
     handlers = [
-        SimpleNamespace(name=name, is_async=name != "sync", isolate=None, hosted=False)
-        for name in ("bad", "good", "sync")
+        SimpleNamespace(
+            name=name, is_async=name in {"bad", "good"}, isolate=None, hosted=False, repeatable=name != "once"
+        )
+        for name in ("bad", "good", "sync", "once")
     ]
-    cause, same, other, thread = (a_run(handlers[n]) for n in (0, 0, 1, 2))
+    cause, same, other, thread, once = (a_run(handlers[n]) for n in (0, 0, 1, 2, 3))
+    once.started = 1.0  # a hand-back would start it a second time
     written = []
     link = SimpleNamespace(run=lambda txn: written.extend(txn[1][0]))
     store = AnyStore()
     store.link = lambda _: link
-    running = dict(enumerate([cause, same, other, thread]))
+    running = dict(enumerate([cause, same, other, thread, once]))
     heartbeat = WorkerHeartbeat(store, 1, None, Stats(), beat=1.0, figures=None, running=running)
     monkeypatch.setattr(blocked_loop, "blocker", lambda: cause if known else None)
     heartbeat.hand_back(60.0)

@@ -10,6 +10,7 @@ from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts import attempt as attempts_module
 from rota.workers.running import executor as module
 from rota.workers.running.executor import Executor
+from rota.workers.running.steps import StepAttempt
 from rota.workers.runtime.run_threads import Threads
 from rota.workers.service import Worker
 
@@ -66,14 +67,14 @@ async def test_all_threads_run_handlers_at_the_same_time():
         assert [error for _, _, error in bench.ends] == [None] * THREADS
 
 
-@pytest.mark.parametrize("ordered", [False, True])
+@pytest.mark.parametrize(("ordered", "in_step"), [(False, False), (True, False), (True, True)])
 @pytest.mark.parametrize("end", ["timeout", "cancel"])
-async def test_a_run_that_keeps_others_out_outlasts_the_thread_of_its_cancelled_coroutine(end, ordered):
+async def test_a_run_that_keeps_others_out_outlasts_the_thread_of_its_cancelled_coroutine(end, ordered, in_step):
     asyncio.get_running_loop().set_default_executor(Threads())
     working, gate = threading.Event(), threading.Event()
 
     async def handler():
-        CURRENT.set(SimpleNamespace(_attempt=attempt))
+        CURRENT.set(SimpleNamespace(_attempt=StepAttempt(attempt, "pay") if in_step else attempt))
         await asyncio.to_thread(lambda: (working.set(), gate.wait(BOUND)))
 
     attempt = Attempt(handler, is_async=True, timeout=0.2 if end == "timeout" else None)
