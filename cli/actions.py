@@ -156,7 +156,9 @@ def runs_of(cause: Mapping[str, Any], filters: Mapping[str, str] | None = None) 
 
 
 def command(action: Action, form: Mapping[str, str]) -> list[str]:
-    """Returns the words of the command, without `rota`. Leaves out a field NAME that still equals the field `was:NAME`.
+    """Returns the words of the command for a submitted form, without `rota`.
+
+    The hidden field `was:NAME` has the value that the field NAME had at first. Unchanged fields are left out.
 
     The command applies to the field `targets`, which has the ids of several jobs or runs. Without it, the command
     applies to `id`, or else to what the action's scope selects. Raises UsageError if the user has emptied a field that

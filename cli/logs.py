@@ -62,7 +62,7 @@ class _Stderr(logging.StreamHandler):  # type: ignore[type-arg]
 def configure(level: str, *, as_json: bool = False) -> None:
     """Sets up the root logger, unless the program has done so, as Django does. The app can replace this setup later.
 
-    Libraries log only warnings and errors. The broker link sets the level of pika.
+    Libraries log only warnings and errors. The code that connects to RabbitMQ sets the level of pika itself.
     """
     if _remove_own_handler() or not logging.root.handlers:
         handler = _Stderr(sys.stderr)

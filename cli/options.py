@@ -199,7 +199,10 @@ DEFINITION = {
 
 
 def given(options: dict[str, Any]) -> dict[str, Any]:
-    """Returns the options that the user gave. `none` becomes None, which restores the default. `retry` combines its numbers."""
+    """Returns the options that the user gave.
+
+    `none` becomes None, which restores the default. --attempts and --retry-for become one dict under the key `retry`.
+    """
     values = {name: _value(name, value) for name, value in options.items() if value}
     retry = {name: values.pop(name) for name in ("attempts", "retry_for") if name in values}
     if sum(name in values for name in KINDS) > 1:

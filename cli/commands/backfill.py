@@ -44,7 +44,7 @@ def backfill(
     verb, added, bar = "would be backfilled" if dry_run else "backfilled", 0, output.Progress("ticks")
 
     def show(batch: Backfilled, total: int) -> None:
-        """Prints a line for each gap in a dry run and for scripts. Otherwise it shows the progress."""
+        """Prints a line for each missed run in a dry run or with --json. Otherwise it shows the progress."""
         nonlocal added
         added += len(batch.runs)
         if not (dry_run or output.scripted.get()):

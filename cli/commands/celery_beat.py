@@ -81,7 +81,7 @@ def _import(client: Client | None, found: Any, stored: Mapping[str, Any] | None)
         if client is None:
             new_job(call, when, name=found.name, timeout=timeout)
             return row
-        if "owed" in row:  # first, because the next import would skip it once the schedule exists
+        if "owed" in row:  # submit the overdue run first: an import skips it once the schedule exists
             client.submit(call, key=f"celery-beat:{found.name}:{row['owed']}", timeout=timeout)
         ref = client.submit(call, when, name=found.name, timeout=timeout)
     except Conflict:

@@ -181,7 +181,7 @@ def _pause_or_resume(
 
 
 def _of_members(client: Client, done: PauseResult, verb: str) -> str:
-    """Says what has happened to the members of a job, or that they were left alone."""
+    """Says what has happened to the members of a job (the jobs that it waits for), or that they were left alone."""
     if done.members is not None:
         return f"; {count_text(done.members, 'member')} {verb}d"
     remedy = f"`rota {verb} {short(done.id)} --members` {verb}s them"
@@ -195,7 +195,7 @@ def _of_members(client: Client, done: PauseResult, verb: str) -> str:
 def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
     """Yields the ids of the selected jobs that can be paused or resumed.
 
-    It reads jobs before runs, so it does not miss a job that a scheduler claims in between.
+    It reads jobs before runs, so it does not miss a job that a scheduler turns into a run in between.
     """
     if "handler" in which:
         _check_handler(client, which["handler"])
@@ -217,7 +217,7 @@ def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
 
 
 def _check_handler(client: Client, handler: str) -> None:
-    """Raises Refused if several apps have the handler, and NotFound if it has no jobs and no worker has ever announced it."""
+    """Raises Refused if several apps have the handler, and NotFound if no job, run or worker is known to have it."""
     try:
         find_handler(handler, client.run(client.store.handlers()))
     except NotFound:

@@ -184,7 +184,10 @@ async def _run_here(
 
 
 async def _run_in_bridge(before: Mapping[str, float], scripted: bool, *members: Any) -> str | None:  # noqa: FBT001 - for a partial
-    """Runs the members for a Celery app. Celery's worker takes over this process, so they run in a second one, the bridge."""
+    """Runs the scheduler and Rota's worker for a Celery app.
+
+    Celery's worker takes over the main process, so these two run in a child process, the bridge.
+    """
     output.scripted.set(scripted)
     return await _run(before, *members)
 
@@ -192,7 +195,7 @@ async def _run_in_bridge(before: Mapping[str, float], scripted: bool, *members: 
 async def _run(
     before: Mapping[str, float], settings: Settings, app: App, worker: Worker, stop: asyncio.Event
 ) -> str | None:
-    """Runs the members until `stop` is set, or until the code changes. Returns the changed file."""
+    """Runs the scheduler and the worker until `stop` is set, or until the code changes. Returns the changed file."""
     from rota.sched.scheduler.service import Scheduler  # noqa: PLC0415
 
     default.use_store(settings.store)
@@ -364,7 +367,10 @@ def _blamed(error: BaseException) -> list[str]:
 
 
 async def _changed(before: Mapping[str, float], also: Sequence[str] = ()) -> str:
-    """Waits until a source file of the app changes. Returns its name. `before` is from before the app was loaded."""
+    """Waits until a source file of the app changes, and returns its name.
+
+    before: the modification time of each file, from before the app was loaded.
+    """
     before = {**_sources(also), **before}
     while True:
         await asyncio.sleep(WATCH_SECONDS)

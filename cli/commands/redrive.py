@@ -143,7 +143,7 @@ class _Report:
         output.complain("stopping after the current batch; press Ctrl-C again to stop now")
 
     def portion(self, batch: DeadResult, total: int) -> None:
-        """Prints the runs of a batch, or updates the progress bar. `total` is the number of dead runs to read."""
+        """Prints the runs of a batch, or updates the progress bar. `total` counts the dead runs of all batches."""
         self.taken += len(batch.runs)
         if self.each:
             for key in batch.runs:

@@ -1,4 +1,4 @@
-"""The commands that set up the store and run its members: config, migrate, scheduler, worker."""
+"""The commands config, migrate, scheduler and worker. A *member* is a scheduler or worker process."""
 
 from __future__ import annotations
 
@@ -141,7 +141,10 @@ def worker(app: list[str] | None, queue: list[str] | None, **options: Any) -> No
 
 
 def work(prepare: Callable[[], None], settings: Settings, parent: ParentLink) -> int:
-    """Runs a worker process under a parent. `prepare` is called first, there and in each process of an isolated handler."""
+    """Runs one of the child processes of `rota worker`, as with --processes.
+
+    `prepare` is called first, in this process and in each process that it starts for `isolate="process"`.
+    """
     from rota.workers.service import run_worker  # noqa: PLC0415
 
     prepare()
@@ -160,7 +163,7 @@ def _start(*needed: str, **options: Any) -> Settings:
 
 
 def _prepare(log_level: str, *, as_json: bool) -> None:
-    """Prepares a process of a member: hides its environment and sets up logging."""
+    """Prepares a process of a member: hides its environment from other processes, and sets up logging."""
     hide_environment()
     logs.configure_member(log_level, as_json=as_json)
     deprecation.outlet.set(deprecation.log_once)

@@ -45,8 +45,8 @@ _ONLY_PASSED = {
 class Entry:
     """A line with a schedule: a shell command, its input, the variables that apply, and the user to run it as.
 
-    written: the command and the input that the schedule's name stems from. This form must never change, or importing a file again
-        would give a line a second schedule.
+    written: the command and its input, in the form that `digest` hashes for the schedule's name. This form must never
+        change, or importing a file again would give a line a second schedule.
     """
 
     line: int

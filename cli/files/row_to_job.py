@@ -62,7 +62,7 @@ class RowJobs:
     """Makes the jobs of one file.
 
     Args:
-        known: All announced handlers.
+        known: All handlers that workers have registered in the store.
         shared: The options of the command, which apply to rows that do not have their own.
         cells: The reader of the file's cells.
         how: the advice for naming one handler for all rows, for error messages.
@@ -86,12 +86,15 @@ class RowJobs:
         return [*arguments, *OPTIONS, *(f"args.{name}" for name in arguments), *(f"job.{name}" for name in OPTIONS)]
 
     def job(self, row: Mapping[str, Any]) -> tuple[NewJob, object]:
-        """Returns the job of a row, and the values from which its key is derived. Raises UsageError, NotFound or Refused."""
+        """Returns the job of a row, and its content: the values from which its idempotency key is derived.
+
+        Raises UsageError, NotFound or Refused.
+        """
         call, when, options, content = self._read(row)
         return new_job(call, when, **options), content
 
     def member(self, row: Mapping[str, Any]) -> Submission:
-        """Returns the job of a row as an item of `needs`. Raises as `job`."""
+        """Returns the job of a row for another job's `needs`, the list of jobs to wait for. Raises as `job`."""
         call, when, options, _ = self._read(row)
         check_once(new_job(call, when, **options))
         return Submission(call, when, **options)

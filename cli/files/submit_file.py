@@ -3,8 +3,9 @@
 The checked jobs wait in a temporary database on disk. So memory stays constant, the file can be a pipe, and a change of the
 file between the two steps does no harm.
 
-Each job has a key, so that a second try stores no job twice. A row without a key gets one from its content, and not
-from its position or its file, because people correct, sort, extend and convert a file before they send it again.
+Each job has an idempotency key, so that a second try stores no job twice. A row without a key gets one from its
+content, and not from its position or its file, because people correct, sort, extend and convert a file before they send
+it again.
 """
 
 from __future__ import annotations
@@ -86,7 +87,10 @@ def submit_file(
 
 
 def read_members(client: Client, file: str, handler: str | None, **reading: Any) -> list[Submission]:
-    """Returns the jobs of a file as members. They need no keys, because one transaction stores them with the job that needs them."""
+    """Returns the jobs of `--needs-file`: the members, for which the submitted job waits.
+
+    They need no keys, because one transaction stores them together with that job.
+    """
     source = _Source(client, file, {"handler": handler}, "give --needs-handler", **reading)
     members: list[Submission] = []
 
@@ -191,7 +195,11 @@ class _Spool:
             self._flush()
 
     def _note(self, digest: bytes, number: int, request: str) -> tuple[int, str, int]:
-        """Counts a row. Returns the first row with this digest, its request, and the count."""
+        """Counts a row under its digest.
+
+        Returns the number of the first row with this digest, the `request` (a hash of the job) of that row, and the
+        count.
+        """
         if self._db.execute("insert or ignore into seen values (?, ?, ?, 1)", (digest, number, request)).rowcount:
             return number, request, 1
         self._db.execute("update seen set times = times + 1 where digest = ?", (digest,))

@@ -1,4 +1,4 @@
-"""`rota load` prints the fires of all stored schedules in the next 24 hours, and the spikes."""
+"""`rota load` prints how many runs the stored schedules will start in the next 24 hours, and the busiest minutes."""
 
 from __future__ import annotations
 

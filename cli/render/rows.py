@@ -1,4 +1,8 @@
-"""Formats jobs and runs for people: the columns of each list, and the details of a job."""
+"""Formats jobs and runs for people: the columns of each list, and the details of a job.
+
+A job's *members* are the jobs that it waits for. Jobs with the same *order key* run one at a time, so each waits for
+its *turn*.
+"""
 
 from __future__ import annotations
 
@@ -106,7 +110,7 @@ def redriven(run: Row) -> str:
 
 
 def arguments(row: Row, most: int = 200) -> str:
-    """The beginning of the arguments of a job or run, or of the text that stands for hidden ones."""
+    """The beginning of the arguments of a job or run. For a Celery task that hides them, the text in their place."""
     shown = shown_args(row)
     return output.cut(shown, most) if isinstance(shown, str) else brief(shown, most)
 

@@ -1,4 +1,8 @@
-"""Formats the status for `rota status` and `rota top`. The lines fit into 80 columns, and use up to WIDTH if there is room."""
+"""Formats the status for `rota status` and `rota top`.
+
+The lines fit into 80 columns, and use up to WIDTH if there is room. A *member* is a scheduler or worker process. An
+order key, whose jobs run one at a time, is *blocked* if its later jobs wait behind a dead one.
+"""
 
 from __future__ import annotations
 
@@ -167,7 +171,7 @@ def _queues(view: StatusView, width: int) -> list[Text]:
 
 
 def _limits(view: StatusView, width: int) -> list[Text]:
-    """Lists the limits that hold runs or are paused."""
+    """Lists the limits that keep runs waiting, or are paused."""
     name = width - 40
     form = f"{{:{name}}} {{:>9}} {{:>9}} {{:>19}}"
     lines = [Text(), Text(form.format("LIMIT", "ACTIVE", "HELD", "OLDEST SINCE"), "bold")]

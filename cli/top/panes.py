@@ -192,7 +192,7 @@ class Top:
         if pane is None or not self._filter:
             return self._rows
         word, columns = self._filter.lower(), _with_tasks(pane, self._rows, WIDE).columns
-        dashed = word.replace(".", "-")  # a row that stands for many runs has only the handler of their task
+        dashed = word.replace(".", "-")  # Celery's task `a.b` is the handler `a-b`, and some rows have only that name
         return [
             row
             for row in self._rows
@@ -240,8 +240,8 @@ class Top:
             return
         row = found[min(self._cursor, len(found) - 1)]
         target = pane.target(row)
-        # A row that stands for many runs has counted only those that match the filters, so its command needs the same
-        # filters.
+        # A row that groups runs, such as a cause of death, counts only the runs that match the filters. So its command
+        # needs the same filters.
         narrow = {name: value for name, value in self._filters.items() if name in pane.filters and name not in target}
         more = [] if "id" in target else options_for(narrow)
         if key in {"enter", "right"}:

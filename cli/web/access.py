@@ -70,7 +70,7 @@ class Prefix:
             path, given = own_path(scope), scope.get("root_path", "")
             if not given and path not in self._paths:
                 path = _below(path, prefix)
-            outer = scope.get("app_root_path", given)  # what the server knows of a proxy; the rest is the mount
+            outer = scope.get("app_root_path", given)  # a proxy's prefix; the rest of `given` is the mount path
             whole = f"{prefix or quote(outer)}/{quote(given.removeprefix(outer))}"
             root = "".join(f"/{part}" for part in whole.split("/") if part)
             scope = {**scope, "root_path": root, "path": root + path}

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rota.cli.web.connections import Context, Desk, Query
 
 NAMED = 20
-"""The page names the rows of a selection of up to this size."""
+"""If the user has selected at most this many rows, the confirmation page lists them by name."""
 
 
 def action_of(query: Query) -> Action:

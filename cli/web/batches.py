@@ -98,7 +98,7 @@ def _no_member(after: str) -> UsageError:
 
 
 async def _all(client: Reader, job: str, after: str) -> Page:
-    """The members that follow `after`, which is the place and the id of one."""
+    """Returns the page that follows the member `after`: `PLACE:ID`, its position in the list and its job id."""
     start: waiters.Place = (job, *waiters.START[1:])
     if after:
         place, _, member = after.partition(":")

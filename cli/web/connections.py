@@ -40,7 +40,7 @@ class Reader(AsyncClient):
 
     @request
     def examine(self, target: str, status: StatusView) -> Plan[tuple[JobView, list[Reason]]]:
-        """The results of `get` and `explain`. It counts the members of a batch only once."""
+        """The results of `get` and `explain` in one request, which counts the jobs that a job waits for only once."""
         return (yield from examining(self.store, target, status))
 
     @request
@@ -65,7 +65,7 @@ CONNECTIONS = 3
 FRESH = 1.0
 """Users share a cached status for up to this many seconds."""
 FORECAST = 60.0
-"""Users share a cached forecast for up to this many seconds. The load changes little within this time."""
+"""Users share a cached forecast of the next 24 hours for up to this many seconds. It changes little in that time."""
 PATIENCE = 10.0
 """The longest wait for the store, in seconds."""
 IDLE_SECONDS = 30.0

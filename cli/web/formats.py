@@ -127,12 +127,15 @@ def kind(row: Row) -> str:
 
 
 def label(row: Row) -> str:
-    """The name or key of a job or run, or else its short id. A task of Celery has its own id, which outlasts its key."""
+    """The name or idempotency key of a job or run, or else its short id.
+
+    A Celery task is labelled with its task id, which stays in its arguments after the key has expired.
+    """
     return str(task_of(row).id or row.get("label") or row.get("name") or short(row.get("job_id") or row["id"]))
 
 
 def holder(run: Row) -> str:
-    """The limit or pause that holds a run. Empty for other runs."""
+    """The limit or pause that keeps a run from starting. Empty if there is none."""
     if run.get("state") == "held" and is_paused(run):
         return "its job is paused"
     if not (waits := run.get("waits")):
@@ -158,7 +161,7 @@ def as_json(value: Any) -> str:
 
 
 def arguments(row: Row) -> str:
-    """The arguments of a job or run on several lines, or the text that stands for hidden ones."""
+    """The arguments of a job or run on several lines. For a Celery task that hides them, the text in their place."""
     shown = shown_args(row)
     return output.cut(shown, LARGE) if isinstance(shown, str) else as_json(shown)
 
@@ -227,12 +230,15 @@ _KINDS: dict[str, RowKind] = {**dict.fromkeys(JOB_STATES, "job"), **dict.fromkey
 
 
 async def described(client: AsyncClient, rows: Sequence[Any]) -> list[Row]:
-    """The rows with what `BaseStore.described` adds."""
+    """Adds to each row the name or key of its job, and the limit that it waits for, if any."""
     return await client.run(client.store.described(rows)) if rows else []
 
 
 async def of_members(client: AsyncClient, members: Sequence[BatchMember]) -> dict[str, Row]:
-    """Returns the job or run of each member, by job id. A member is missing if its state has just changed, or its history is gone."""
+    """Returns the job or run of each member (a job that another job waits for), by job id.
+
+    A member is missing if its state has just changed, or its history is gone.
+    """
     ids: defaultdict[RowKind, list[str]] = defaultdict(list)
     for member in members:
         ids[_KINDS.get(member.state, "history")].append(member.job_id)

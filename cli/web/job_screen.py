@@ -26,10 +26,10 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import Schedule
 
 
-# The ticks that a schedule has missed lately (its "gaps"). A dry run of a backfill finds them.
+# A schedule's "gaps" are the ticks (scheduled times) that it has missed lately. A dry run of a backfill finds them.
 
 SHOWN = 10
-"""The most stretches on a page."""
+"""The most stretches of consecutive missed ticks that a page shows."""
 _SPANS = [timedelta(seconds=each) for each in (1, 60, 600, 3600, 6 * 3600, 86_400, 7 * 86_400, 30 * 86_400)]
 
 
@@ -75,7 +75,10 @@ async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | No
 
 
 def _start(schedule: Schedule, cursor: datetime, end: datetime) -> datetime:
-    """Returns how far back to look for gaps: the start of the longest span whose ticks fit into one transaction."""
+    """Returns how far back to look for gaps: the start of the longest span with at most PORTION ticks.
+
+    A backfill checks that many ticks in one transaction. `cursor` is the schedule's next tick.
+    """
     start = end
     for span in _SPANS:
         if next(islice(passed_ticks(schedule, cursor, end - span, end), PORTION, None), None):
@@ -130,7 +133,8 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
     """The events of a run in their order, each with the time since the run was due."""
     attempt, owner = run["attempt"], run["owner"]
     slept = any(map(is_sleep, run["errors"] or []))
-    # A sleep moves the run's due time and claim time to the end of the sleep. A step can move the due time, too.
+    # `ctx.sleep` and `ctx.wait_for` move `due_at` and `claimed_at` to the end of the wait. A step can move `due_at`,
+    # too. The timeline then starts at the scheduled time, which never moves.
     moved = slept or bool(steps and run["begun_at"] and run["due_at"] > run["begun_at"])
     origin = run["scheduled_for"] if moved else run["due_at"]
     found = [Moment(origin, "scheduled" if moved else "due")]
@@ -148,9 +152,8 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
             else f"attempt {attempt}"
         )
         found.append(Moment(run["begun_at"], f"{which} began{where}"))  # a snoozed attempt does not keep its number
-    failed = (
-        ""  # the store reads its clock twice, so an error can have a later time than the end or retry that it causes
-    )
+    # The store reads its clock twice, so an error can have a later time than the end or retry that it causes.
+    failed = ""
     for error in run["errors"] or []:
         if is_sleep(error):
             found.append(Moment(error["at"], f"fell asleep: {error['message']}"))

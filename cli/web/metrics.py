@@ -1,4 +1,7 @@
-"""The metrics of the whole system, which `rota web` serves for Prometheus. Members serve their own (`rota.sched.member.monitor`)."""
+"""The metrics of the whole system, which `rota web` serves for Prometheus.
+
+Schedulers and workers serve their own (`rota.sched.member.monitor`).
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ if TYPE_CHECKING:
     from rota.sched.store.status import StatusView
 
 NAMES = 100
-"""At most this many queues and limits get metrics of their own: those with the most messages or held runs."""
+"""At most this many queues and limits get metrics of their own: those with the most waiting messages or runs."""
 
 
 @dataclass(eq=False)

@@ -90,7 +90,10 @@ async def dead(desk: Desk, query: Query) -> Context:
 
 
 def _refusal(cause: Mapping[str, Any], latest: Sequence[Row]) -> str | None:
-    """Why none of the runs of a cause can be redriven. None if one can, or if some are not among the `latest` deaths."""
+    """Returns why a redrive would refuse all dead runs of a cause.
+
+    None if one of them can be redriven, or if some are not in `latest`, the recent dead runs that were checked.
+    """
     refused = (
         run for run in latest if run["refusal"] and all(run[name] == cause[name] for name in ("queue", "handler"))
     )

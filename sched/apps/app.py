@@ -148,14 +148,15 @@ class App:
         self.queues: set[str] = set()
         """Queues that a worker serves although no handler declares them.
 
-        The adapter for another framework sets them.
+        The adapter for another framework, such as Celery, sets them.
         """
         self.defaults: dict[str, object] = {}
         """Worker settings that apply unless a command-line option or an environment variable overrides them."""
         self.launch: Callable[[Any], tuple[int, Any]] | None = None
         """Set by an adapter to start another framework's worker instead of Rota's.
 
-        It takes a `rota.workers.hosted.host.Start`.
+        It takes the settings and apps of the command (`rota.workers.hosted.host.Start`). It returns the exit code, and
+        the return value of `Start.main`.
         """
 
     def _recipe(self, call: Call) -> tuple[Callable[..., Call], tuple[Any, ...]]:

@@ -49,9 +49,9 @@ def queues_of(app: App) -> set[str]:
 
 
 def rows_of(app: App, *, limits: bool = True) -> list[HandlerRow]:
-    """Returns the rows with which a worker announces an app's handlers to the store.
+    """Returns the rows that a worker writes to the store, so that clients and schedulers know an app's handlers.
 
-    A sandbox can omit their `limits`.
+    limits: False omits the limits of the handlers, as a test's sandbox can request.
     """
     return [
         HandlerRow(h.name, app.name, h.queue, h.schema, {k: v for k, v in h.options.items() if limits or k != "limit"})

@@ -35,7 +35,10 @@ _EXACT = 2**53
 """From this size on, floats can no longer represent every whole number."""
 
 UNSET = "rota:unset"
-"""A reserved key that any object may have. It lists the unset fields of a model (`handlers/conversion.py`)."""
+"""A reserved key that any object may have.
+
+It lists the fields of a pydantic model that the caller has not set (`handlers/conversion.py`).
+"""
 
 
 def is_simple(value: object) -> bool:
@@ -145,7 +148,10 @@ class Format(NamedTuple):
 
 
 _INSTANT = r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:[0-5]\d(\.\d{1,6})?)?([Zz]|[+-]\d\d:?\d\d)"
-"""Accepts fewer forms than `instant`, which would drop extra digits: a handler's argument must arrive unchanged."""
+"""A time with an offset, in a handler's argument.
+
+The parser `instant` alone would drop digits beyond microseconds, but an argument must arrive unchanged.
+"""
 _DAYS = r"([0-2]?\d{1,6}Y)?(\d{1,6}W)?(\d{1,8}D)?"
 _HOURS = r"(\d{1,8}H)?(\d{1,8}M)?(\d{1,8}(\.\d{1,6})?S)?"
 
@@ -207,7 +213,7 @@ def _listed(kinds: str | list[str]) -> list[str]:
 
 
 def _fits(keyword: str, wanted: Any, value: Any) -> bool:
-    """Whether a value satisfies one keyword of its schema. `_parts` handles the keywords about members."""
+    """Whether a value satisfies one keyword of its schema. `_parts` handles the keywords about nested values."""
     if keyword == "type":
         return any(_KINDS[kind][1](value) for kind in _listed(wanted))
     if keyword in _BOUNDS:

@@ -62,7 +62,10 @@ def checked_limit(value: object) -> int:
 
 
 def args_limit() -> int:
-    """Returns this process's size limit for arguments. It is never below ARGS_LIMIT, so smaller values need no call."""
+    """Returns this process's size limit for arguments.
+
+    The limit is never below ARGS_LIMIT, so callers can skip this function for arguments up to that size.
+    """
     return checked_limit(next(filter(None, (source() for source in SOURCES)), ARGS_LIMIT))
 
 
@@ -84,17 +87,23 @@ def too_large(size: int, limit: int, *, exact: bool = True) -> UsageError:
 
 
 def body_limit() -> int:
-    """The longest body of an AMQP command in this process. Arguments of the default size fit even if every character is escaped."""
+    """The longest body of an AMQP command that this process accepts.
+
+    Arguments of the default size fit even if the sender escapes every non-ASCII character.
+    """
     return min(4 * args_limit(), MAX_BODY)
 
 
 def for_record(args: str) -> Any:
-    """Returns arguments as the record of a change or redrive stores them: parsed, or LEFT_OUT if they are large."""
+    """Returns the arguments to store in the log of a job's updates or a run's redrives. LEFT_OUT if they are large."""
     return dict(LEFT_OUT) if len(args) > LARGE else json.loads(args)
 
 
 def up_to_few(rows: Sequence[T], args: Callable[[T], str]) -> Sequence[T]:
-    """Returns the longest prefix of `rows` in which at most FEW rows have the placeholder LEFT_OUT as arguments."""
+    """Cuts a list of rows so that at most FEW of them have large arguments, which limits the memory of a batch.
+
+    The caller's query has returned the placeholder LEFT_OUT for such arguments.
+    """
     large = [n for n, text in enumerate(map(args, rows)) if text == LEFT_OUT_JSON]
     return rows[: large[FEW]] if len(large) > FEW else rows
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 STALLS = ("broker_limit", "broker_blocked", "broker_refuses", "unroutable", "unconfirmed", "unsettled")
-"""The status codes for a scheduler or worker that is connected, but cannot publish or settle messages."""
+"""The codes in `rota status` for a process that is connected, but cannot publish or acknowledge messages."""
 SILENT, CONNECTION_LIMIT = "silent_connection", "connection_limit"
 """The codes for a connection that gets no answer, and for a store that refuses further connections."""
 AFTER = 2.0

@@ -11,4 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 load: Callable[[], Any]
-"""Returns an object with the methods `submit` and `asubmit`. Both take a call, its time, a connection and options."""
+"""Returns an object with the methods `submit` and `asubmit`.
+
+Both take a call, when to run it, the caller's database connection or None, and the options of the submit.
+"""

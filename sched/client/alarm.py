@@ -1,4 +1,7 @@
-"""Lets another thread wake a request that is sleeping between two of its steps (`plans.py`)."""
+"""Lets another thread wake a client's request that is sleeping between two of its steps.
+
+A *plan* is the generator that yields the steps of a request (`plans.py`).
+"""
 
 from __future__ import annotations
 

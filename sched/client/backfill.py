@@ -1,7 +1,8 @@
 """Implements `Client.backfill`, which runs the missed ticks of a schedule, as a plan (`plans.py`).
 
-A first pass reads the whole range, so that a refusal comes before any change. The second pass checks each batch again,
-and adds its runs in the same transaction. If the backfill is interrupted, repeating the request does the rest.
+A *tick* is a time for which the schedule was to run. The backfill first reads the whole range, so that a refusal comes
+before any change. It then checks each batch of ticks again, and adds their runs in the same transaction. If the
+backfill is interrupted, repeating the request does the rest.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ if TYPE_CHECKING:
 _PAUSE, _FOR_A_CLAIM = 0.05, 1.1
 """The seconds between two batches, during which the schedule is not locked.
 
-The longer pause applies if the schedule had a due tick. A scheduler that found it locked tries again after a second.
+The longer pause applies if the schedule's next tick was due. A scheduler that found the schedule locked tries again
+after a second, and the pause lets it claim that tick.
 """
 
 
@@ -69,7 +71,7 @@ def _walk(store: Statements, how: Backfill, progress: Progress | None = None, to
 
 
 def _check_known(found: Backfilled) -> None:
-    """Raises Refused if the range has unknown ticks."""
+    """Raises Refused if the range has ticks of which the store has no record, because they may have run."""
     if unknown := [gap for gap in found.gaps if gap.reason == UNKNOWN]:
         first, last = unknown[0], unknown[-1]
         raise Refused(

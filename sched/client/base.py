@@ -1,4 +1,7 @@
-"""The base of both clients: their settings, and decorators that turn a plan (`plans.py`) into a method."""
+"""The base of `Client` and `AsyncClient`: their settings, and decorators that turn a plan into a method.
+
+A *plan* is a generator that yields the transactions of one request, for either client to run (`plans.py`).
+"""
 
 from __future__ import annotations
 
@@ -111,5 +114,5 @@ class Base:
         return cls(open_store(store_url), name, timeout)
 
     def _by(self, by: str | None) -> str:
-        """The name for the record of a change."""
+        """The name to record as the author of a change: `by`, or else this client's name."""
         return self.name if by is None or by == "" else by

@@ -1,8 +1,8 @@
 """Implements `Client.cancel` for a job, a run, or all that match a filter, as a plan (`plans.py`).
 
-With a filter, the plan reads jobs first and live runs second, in batches. So it also finds a job that a scheduler
-claims meanwhile. Each cancel is a separate transaction, which keeps no other job locked. If the cancel is interrupted,
-repeating the request does the rest.
+With a filter, the plan reads jobs first and live runs second, in batches. So it also finds a job that a scheduler turns
+into a run meanwhile. Each cancel is a separate transaction, which keeps no other job locked. If the cancel is
+interrupted, repeating the request does the rest.
 """
 
 from __future__ import annotations
@@ -170,8 +170,8 @@ def _walk(  # noqa: PLR0913 - the fields of the request
 def _waiters_first(store: Any, rows: Sequence[Row], which: Filter) -> Steps[list[Row]]:
     """Returns `rows`, preceded by the matching jobs that wait for them.
 
-    A job with `regardless` has to be cancelled before the jobs that it waits for. Otherwise their cancel would start
-    it.
+    A job with the option `regardless` starts once the jobs that it waits for have ended, even by a cancel. So it has to
+    be cancelled before them.
     """
     edges = yield from above(store, [row["id"] for row in rows])
     waiters = {edge.waiter for edge in edges}
@@ -189,9 +189,8 @@ def _if_it_matches(
 
     def steps() -> Steps[Cancelled]:
         if kind == "job":
-            with suppress(
-                ValueError, TypeError, RecursionError
-            ):  # a row that someone has damaged can still be cancelled
+            # A row that someone has damaged can still be cancelled.
+            with suppress(ValueError, TypeError, RecursionError):
                 yield from store.lock_job(row["id"], None)
         one = {"job": row["id"]} if kind == "job" else {"job": row["job_id"], "tick": row["scheduled_for"]}
         if not (yield from store.rows(kind, replace(which, **one, page=None, after=None))):

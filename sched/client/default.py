@@ -1,7 +1,8 @@
 """Decides where `call.submit()` sends a job, since it has no client, and keeps the default clients.
 
-The job goes to the first of these that exists: the run that is calling, an open test sandbox, the store that the call's
-app names, a framework such as Django (`use_framework`), and the store of this process.
+The job goes to the first of these that exists: the run whose handler is calling, an open test sandbox, the store that
+the call's app names, a framework such as Django (`use_framework`), and the store of this process. A run submits the job
+through its `ctx`, so that the job joins the handler's transaction.
 """
 
 from __future__ import annotations
@@ -144,7 +145,10 @@ async def asubmit(call: Call, when: When, connection: object | None, options: An
 
 
 def run_or_client(call: Call) -> Context | Client:
-    """Returns the run or the client that takes a call. The client uses the framework's connection only within a transaction."""
+    """Returns the object whose `submit` has to store a call: the calling handler's `ctx`, or else a default client.
+
+    A framework's default client uses the framework's connection only while a transaction is open there.
+    """
     way = _way(call, None)
     return clients_of(call.app).blocking if way is None or isinstance(way, _Framework) else way
 

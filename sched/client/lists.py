@@ -65,7 +65,7 @@ class Listing(Generic[T_co]):
         return rows
 
     def whole(self, store: Store, row: Any) -> Plan[Any]:
-        """Reads the large arguments of a row. Returns None if the row has left the list."""
+        """Returns a row with the large arguments that its page has omitted. None if the row has left the list."""
         return (yield transaction(reads=True)(whole)(store, self._kind, row))
 
 
@@ -74,8 +74,8 @@ def by_task_name(store: Store, which: S, *, unannounced: bool = False) -> Plan[S
 
     A dotted name that matches a handler's full name, APP.HANDLER, stays as it is.
 
-    unannounced: replace the name even if no worker has announced that handler. Lists set this. Requests that change
-        jobs do not, so that their error shows the name as the user gave it.
+    unannounced: replace the name even if no worker has registered that handler in the store. Lists set this. Requests
+        that change jobs do not, so that their error shows the name as the user gave it.
     """
     if which.handler is None or (handler := name_of(which.handler)) == which.handler:
         return which

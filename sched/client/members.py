@@ -59,8 +59,8 @@ class Members(Listing[BatchMember]):
             job = yield _find(able, self._todo[0], None)
             branches = yield transaction(reads=True)(able.branches)(job)
             self._todo, self._seen = waiters.Tally(able, job, branches).waiters()[::-1], set()
-        # Pass a position, so that the store does not look the waiter up: a nested waiter's history may be deleted while
-        # its list of members still exists.
+        # Start at an explicit position in the waiter's list of members, so that the store does not look up the waiter
+        # itself. A nested waiter's history may already be deleted while that list still exists.
         after = self._after or ((self._todo[-1], *waiters.START[1:]) if self._deep else None)
         page, self._after = yield waiters.members(able, self._todo[-1], after, results=results)
         if self._after is None:
@@ -119,8 +119,8 @@ def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResu
 def _pause_member(store: Any, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
     """Pauses or resumes one member.
 
-    An AMQP user may always undo its own pause, even without rights on the member. That is necessary, because its pause
-    also applies to members that are added later, on which it may have no rights.
+    An AMQP user may always undo its own pause, even without rights on the member. Pausing a waiter also pauses the
+    members that are added later, and the user may have no rights on those.
     """
     if change.sender and isinstance(change, Resume):
         found = yield from store.lock_pause(job_id, queue=False)
@@ -141,9 +141,9 @@ def _changing_below(  # noqa: PLR0913 - keywords
 ) -> Plan[dict[str, T]]:
     """Changes the members in these states at all depths, after the job itself has changed. Returns the results by id.
 
-    Each waiter is changed before its members, because their end would start a waiter that has `regardless`. A member
-    that is added after its waiter was changed is stored as cancelled or paused. A second round finds the members that
-    were added just before.
+    Each waiter is changed before its members: a waiter with the option `regardless` would start once they are
+    cancelled. A member that is added after its waiter was changed is stored as cancelled or paused. A second round
+    finds the members that were added just before.
 
     waits: before the second round, wait for open transactions that are completing a running member, because they may
         add members. Do not set it in a caller's transaction, whose locks would then block later completions.

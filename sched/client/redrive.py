@@ -79,9 +79,10 @@ def selecting(
     everything: bool,
     members_of: str | JobRef | None = None,
 ) -> Plan[DeadFilter | None]:
-    """Returns the filter for a client's request. None if `members_of` has no dead members.
+    """Returns the filter for a client's request.
 
-    Raises the same errors as `dead_filter`, except that `until` may be combined with the names of jobs.
+    `members_of` selects the dead jobs that this job waits for, and the result is None if there are none. Raises the
+    same errors as `dead_filter`, except that `until` may be combined with the names of jobs.
     """
     if members_of is not None:
         if given or everything or any(value is not None for value in which.values()):

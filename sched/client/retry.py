@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
     """Carries out `Client.retry`.
 
-    The request includes the time at which each run last began. So if it is sent again after a lost response, it does
-    not end the retry delay of a later attempt.
+    The transaction names the time at which each run's last attempt began. So if the client repeats it after a lost
+    response, it does not also end the retry delay of a later attempt.
     """
     job, tick = yield from naming(store, str(target) if isinstance(target, RunKey) else target)
     view: JobView = yield store.show(job, tick, 1)

@@ -33,7 +33,8 @@ if TYPE_CHECKING:
 class _Sender:
     """One call of `submit`.
 
-    The leader sets `served` and `answer`. If `answer` stays None, the sender stores its job alone.
+    served: the leader has tried to store this sender's job.
+    answer: the result of that try. If it stays None, the sender stores its job in a transaction of its own.
     """
 
     job: NewJob
@@ -55,8 +56,8 @@ class SharedCommits:
     def accepts(self, job: NewJob) -> bool:
         """Whether a job may share a commit, which it may only if it cannot block the other jobs.
 
-        For example, a user's open transaction may have locked the job's key, and a handler may have to wait for a
-        connection.
+        For example, a user's open transaction may have locked the job's idempotency key. And a submit from a handler
+        may have to wait for a free connection of its worker.
         """
         simple = isinstance(job.when, Once) and job.on_conflict == "refuse" and not job.needs and len(job.args) <= LARGE
         return simple and (job.plain or self._shares_keys) and not job.order_key and CURRENT.get() is None
@@ -83,9 +84,9 @@ class SharedCommits:
         return refs
 
     def _turn(self, me: _Sender) -> Plan[list[_Sender]]:
-        """Waits for this sender's turn, and returns the batch that it has to store.
+        """Waits until this sender becomes the leader, and returns the senders whose jobs it has to store.
 
-        Empty if another leader took its job.
+        The list is empty if another leader has taken this sender's job.
         """
         try:
             with self._lock:

@@ -1,7 +1,7 @@
 """Reads a job, or one of its ticks.
 
-History has one row for a series of consecutive skipped ticks, stored under the first tick. This module also finds that
-row for the other ticks of the series.
+A *tick* is a time for which a job is scheduled. History has one row for a series of consecutive skipped ticks, stored
+under the first tick. This module also finds that row for the other ticks of the series.
 """
 
 from __future__ import annotations
@@ -39,7 +39,11 @@ This avoids reading a long history.
 
 
 def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: bool = True) -> Plan[JobView]:
-    """Like `Store.show`, but also finds ticks without a row: skipped ones, and due ones after the next tick."""
+    """Returns a job, or one of its ticks, with up to `past` ended runs.
+
+    Unlike `Store.show`, it also finds ticks that have no row: those within a skipped series, and those that are due but
+    lie after the first tick that no scheduler has claimed yet.
+    """
     try:
         view: JobView = yield store.show(job, tick, past)
     except NotFound:

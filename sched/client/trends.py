@@ -24,7 +24,7 @@ def minute_of(now: str) -> float:
 def counted(store: Store) -> Plan[Callable[[], list[HandlerFigures]]]:
     """Reads the workers' handler statistics.
 
-    Returns a function that sums them, so the caller decides where that runs.
+    Returns a function that sums them. Summing can be slow, so the console calls that function in a thread.
     """
     reports: list[Mapping[str, Any]]
     now, reports = yield store.trends("handlers", 86_400)

@@ -1,7 +1,7 @@
 """Waits until a run has ended, and returns its result. This is a plan (`sched/client/plans.py`).
 
-The plan polls the store with growing pauses. So it works with every store, and continues after an outage. A store with
-an `end_watcher` cuts the pause short when the run ends.
+The plan polls the store with growing pauses. So it works with every store, and continues after an outage. A store that
+can send notifications (its `end_watcher`) cuts the pause short when the run ends.
 """
 
 from __future__ import annotations
@@ -88,8 +88,8 @@ class _Looks:
             job, self._tick = yield from naming(self._store, self._name)
             self.view = JobView(job, None)
         tick = self._tick
-        # A tick that is not yet a run may get skipped within a series, and then has no row of its own. `showing` finds
-        # it.
+        # The schedule may still skip this run. History has only one row for consecutive skipped runs, so this one may
+        # get no row of its own. `showing` finds the shared row.
         if self.which is None or (tick and self.view.job):
             self.view = yield from showing(self._store, self.view.id, tick, past=2, steps=False)
             self.which = _run_of(self.view, tick)

@@ -75,8 +75,8 @@ def rota_command(
     }
     variables |= {"ROTA_JOB_ID": ctx.job_id, "ROTA_SCHEDULED_FOR": ctx.scheduled_for.isoformat()}
     variables |= {"ROTA_ATTEMPT": str(ctx.attempt), "ROTA_IDEMPOTENCY_KEY": ctx.idempotency_key, **(env or {})}
-    # The process of an isolated handler leads a process group, in which the command can stay. The worker kills that
-    # group, and the kernel does so if the worker dies.
+    # With `isolate="process"`, this process leads a process group, so the command needs no group of its own. The worker
+    # kills the whole group, and the kernel does so if the worker dies.
     isolated = mp.parent_process() is not None and os.getpgrp() == os.getpid()
     with tempfile.TemporaryFile() as source:
         source.write(stdin.encode())

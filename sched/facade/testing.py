@@ -135,7 +135,7 @@ def _in_thread(call: Callable[[], Any]) -> Any:
 
 
 class _Reporting(SharedLink):
-    """A link that calls `committed` after each transaction that writes."""
+    """A client's connection to the store that calls `committed` after each transaction that writes."""
 
     def __init__(self, store: SandboxStore, committed: Callable[[], None]) -> None:
         super().__init__(store, "client")
@@ -191,7 +191,7 @@ class Sandbox:
         self.url = f"sqlite:///{file}"
         """The URL of the sandbox's database. If your app uses it in the test, handlers and endpoints see the same tables."""
         self._store.adjust = self._tick
-        self._store.bookmarks.window = 10**9  # each scan covers all keys of a limit, and so finds the next free one
+        self._store.bookmarks.window = 10**9  # each scan reads all keys of a limit, to find the next that has room
         self._store.migrate()
         self.client = Client(self._store, "test")
         """A client for the sandbox's store, to submit, change, cancel and inspect jobs."""
@@ -280,7 +280,7 @@ class Sandbox:
         """Moves the clock, and runs each job when it is due and its limits have room. Returns the attempts."""
         before, end = len(self.runs), self.now + timedelta(seconds=seconds(duration, "duration"))
         self.run_due()
-        self._keep_up()  # the `expect` of a new schedule counts from its first check
+        self._keep_up()  # a new schedule's time until it is overdue (`expect`) starts with this first check
         while (due := self._next_due()) is not None and due <= end:
             self._move(due)
         self._move(end)

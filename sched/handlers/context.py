@@ -293,7 +293,10 @@ class Context(Protocol):
 CURRENT: ContextVar[Context | None] = ContextVar("run", default=None)
 """The context of the handler that is running in this thread or task. Tasks that a handler starts inherit it."""
 REPORTING = ContextVar("reporting", default=False)
-"""True while Rota logs the end of the current run. A job that a log handler submits then bypasses the run's context."""
+"""True while Rota logs the outcome of the current run.
+
+If a `logging.Handler` submits a job at that time, the job goes to the default client, and not through the run's `ctx`.
+"""
 
 
 def current_run() -> Context | None:

@@ -131,7 +131,7 @@ class Converter:
         return whole[0]
 
     def dump_argument(self, value: Any, path: str) -> Any:
-        """Like `dump`, but the JSON also says which fields of models are set. A result has no such mark."""
+        """Like `dump`, but the JSON also lists the unset fields of models. Results use `dump`, and lack that list."""
         mark(value, dumped := self.dump(value, path))
         return dumped
 

@@ -87,7 +87,7 @@ class Handler(Generic[P, R]):
         self.hosted = False
         """An adapter sets this if the worker of its framework runs the handler (`rota.workers.hosted`)."""
         self.gets_arguments = True
-        """An adapter sets this to False if the function has its arguments from elsewhere."""
+        """An adapter sets this to False if the function reads the job's arguments itself, and is passed none."""
         self.hooks: list[Hook] = []
         """The app's hooks that wrap each run of this handler."""
         self.is_async = inspect.iscoroutinefunction(called(function))
@@ -101,7 +101,7 @@ class Handler(Generic[P, R]):
 
     @property
     def options(self) -> dict[str, Any]:
-        """The handler's retry policy, timeout, limit and `on_dead`, as workers announce them to the store."""
+        """The handler's retry policy, timeout, limit and `on_dead`, as the JSON that a worker writes to the store."""
         limit = self.limit and given({"name": self.limit.name, **self.limit.rules(), "default": self.default_key})
         reacting = given({"own": self.on_dead, "app": self.app and self.app.dead_handler})
         on_dead = {whose: handler._as_on_dead() for whose, handler in reacting.items()} or None  # noqa: SLF001 - no part of the public interface
@@ -126,9 +126,9 @@ class Handler(Generic[P, R]):
 
     @property
     def default_key(self) -> str | None:
-        """The limit key for a run that omits the key argument: that argument's default.
+        """The value by which the handler's limit counts a run that omits the argument named in `Limit.key`.
 
-        None if it has no JSON default.
+        This is the default of that argument. None if it has no JSON default.
         """
         parameter = self._arguments.signature.parameters.get((self.limit and self.limit.key) or "")
         if (

@@ -58,7 +58,7 @@ def dump(schema: Mapping[str, Any], value: Any, path: str) -> Any:
         raise UsageError(
             f"{path} is {quoted(value)}, but would reach the handler as {quoted(loaded)}: annotate it as int, or pass a float"
         )
-    return loaded if rounded(schema, copy) else copy  # a large float for an int travels as that int
+    return loaded if rounded(schema, copy) else copy  # a large float for an int parameter is stored as an int
 
 
 def _fitted(schema: Mapping[str, Any], value: Any, *, exact: bool) -> Any:

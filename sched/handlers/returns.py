@@ -76,9 +76,8 @@ class Returns:
         with suppress(TypeError):
             return _dumps_json(value)
         text = _dumps(value)
-        if self._schema != {"type": "null"} and not _allows(
-            self._schema or {}, value
-        ):  # a `-> None` handler may call ctx.result
+        # A `-> None` handler may still set a result with `ctx.result`.
+        if self._schema != {"type": "null"} and not _allows(self._schema or {}, value):
             raise MisfitError(f"the result is {quoted(value)}: annotate its type, or convert it")
         return text
 
@@ -101,8 +100,8 @@ class Returns:
     def _comes_back_as_json(self, value: Any) -> bool:
         """Whether a value is plain JSON, and `load` would return it as plain JSON, too.
 
-        Such a result is stored even if it contradicts the annotation, which can be wrong, and does not apply to
-        `ctx.result`.
+        Such a result is stored even if it contradicts the annotation. The annotation may be wrong, and it does not
+        describe a value that the handler passes to `ctx.result`.
         """
         try:
             return _is_builtin(self.load(loads(_dumps_json(value))))

@@ -108,7 +108,7 @@ def return_hint(function: Callable[..., Any]) -> Any:
 class Arguments:
     """Converts the arguments of one handler: from a call to JSON, and from JSON back to the annotated types.
 
-    Raises UsageError for an annotation that JSON cannot express, unless a call can leave the parameter out.
+    Raises UsageError for an annotation that JSON cannot express, unless the parameter is optional.
 
     signature: the parameters that a job can pass.
     schema: their JSON Schema. An argument without an annotation accepts any value.
@@ -261,8 +261,8 @@ def plain_schema(hint: Any) -> dict[str, Any] | None:
 def check_args(schema: Mapping[str, Any], args: Mapping[str, Any], handler_name: str, *, exact: bool = True) -> None:
     """Raises UsageError if `args` do not match a handler's schema (`Arguments.schema`).
 
-    The store keeps the schema of each handler that a worker has announced. With `exact`, a number that would be rounded
-    does not match either.
+    Workers write the schemas of their handlers to the store, so a client can check arguments without the handler's
+    code. With `exact`, a number that would be rounded does not match either.
     """
     schema = linked(schema)
     found = fault(schema, args) or (rounded(schema, args) if exact else None)

@@ -1,4 +1,7 @@
-"""`rota doctor` checks the store, the members, and the clocks and time zone rules of their hosts. `broker.py` checks the broker."""
+"""`rota doctor` checks the store, the members, and the clocks and time zone rules of their hosts.
+
+A *member* is a scheduler or worker process. `broker.py` checks the broker.
+"""
 
 from __future__ import annotations
 
@@ -94,7 +97,8 @@ def doctor(
 def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = False) -> list[Check]:
     """Runs all checks for which the servers can be reached.
 
-    fix_fence: raise the store's sequence above all known dispatch numbers and fences.
+    fix_fence: after a restore from a backup, make the store's numbers for messages (dispatch numbers) and for attempts
+        (fences) continue above all known ones. Otherwise an old message or attempt could pass for a current one.
     take_broker: transfer the broker's vhost to this store.
     """
     store = open_store(settings.store)
@@ -142,7 +146,7 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
 
 
 def _members(status: StatusView) -> Iterator[Check]:
-    """Checks versions, silent members, paused queues and jobs, overdue schedules, and the problems that members report."""
+    """Checks versions, missing heartbeats, paused queues and jobs, overdue schedules, and reported problems."""
     versions = {m["version"] for m in status.members}
     kinds = [m["kind"] for m in status.members if m["state"] == "live"]
     running = ", ".join(count_text(kinds.count(kind), kind) for kind in ("scheduler", "worker"))

@@ -1,4 +1,9 @@
-"""The checks of `rota doctor` for the broker. It reads a few messages, which keep their places in the queues."""
+"""The checks of `rota doctor` for the broker. It reads a few messages, which keep their places in the queues.
+
+A *dispatch number* is the number that the store gives to each message of a run. If a message has a higher one than the
+store has reached, the store was restored from a backup. A *parked* message is one that Rota could not use, and has
+moved to a separate queue.
+"""
 
 from __future__ import annotations
 
@@ -38,9 +43,9 @@ async def check_broker(
 ) -> tuple[list[Check], int]:
     """Checks the broker. Also returns the highest dispatch number among the first messages of the work queues.
 
-    in_use: the name of the broker that live members use.
-    figures: the figures of the live members, which identify the broker's server that each uses.
-    unneeded: the queues for which the status counts no ready message. Messages that are left there belong to ended
+    in_use: the name of the broker that the live schedulers and workers use.
+    figures: the metrics from their heartbeats, which identify the broker's server that each uses.
+    unneeded: the queues in which no run waits, according to `rota status`. Messages that are left there belong to ended
         runs.
     """
     if not settings.broker:

@@ -44,12 +44,12 @@ MOST = 5
 FOLLOWED = 20
 """An explanation follows a chain of jobs that wait for each other for at most this many jobs."""
 SEARCHED = 1000
-"""The most running runs to search for failed runs that still use a slot of a limit."""
+"""The most running runs to search for timed-out or cancelled handlers that still run, and so count toward a limit."""
 _SHARED = ("paused", "no_scheduler", "no_worker", "queue_full")
 """The causes that several runs of a job can share, so that each is named once."""
 
 _FIRST = ("too_late", "paused", "worker_gone", "no_scheduler", "no_worker", "no_handler", "unknown_argument")
-"""The causes that do not pass by themselves, in the order in which to fix them."""
+"""The codes of the reasons that do not go away by themselves, in the order in which to fix them."""
 
 
 def explain(view: JobView, status: StatusView, target: str, schedule: Row | None = None) -> list[Reason]:
@@ -92,7 +92,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
 def _needs_others(run: Row, status: StatusView) -> bool:
     """Whether a problem of the schedulers or workers can delay a run.
 
-    A running run waits only if its end cannot be stored.
+    A run that has already started is delayed only if its worker cannot store outcomes (the problem `unsettled`).
     """
     return run["state"] != "running" or "unsettled" in status.degraded
 

@@ -1,4 +1,7 @@
-"""Explains the runs of a job that have ended. Pure."""
+"""Explains the runs of a job that have ended. Pure.
+
+A *tick* is a time for which a job is scheduled. History has one row for a *series* of consecutive skipped ticks.
+"""
 
 from __future__ import annotations
 
@@ -29,9 +32,9 @@ _CATCHING_UP = 60.0
 
 
 def timed_out_wait(run: Row) -> str | None:
-    """Returns the name of the wait whose timeout killed a run.
+    """Returns the name of the `ctx.wait_for` step whose timeout killed a run.
 
-    A plain redrive would replay that timeout, and die again.
+    The store keeps that timeout as the step's result, so a redrive without `--from-step` would die again.
     """
     last = (run.get("errors") or [None])[-1]
     step = last.get("step") if isinstance(last, dict) and last.get("type") == "NoSignal" else None

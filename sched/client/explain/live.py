@@ -1,4 +1,8 @@
-"""Explains what a live run waits for. Pure."""
+"""Explains what a live run waits for. Pure.
+
+A run is *held* while it waits in the store for a limit, for an earlier run, or for its job to be resumed. A row has
+`ready_at` while the run has no message in the broker: from that time on, a scheduler may publish one.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 LATE_SECONDS = 30.0
-"""A retry that is later than this gets an explanation."""
+"""If a retry has not started this many seconds after its time, the explanation says that it is late."""
 _STILL_RUNNING = "its handler is still running after a timeout or cancel"
 
 
@@ -108,7 +112,7 @@ def _paused(run: Row, job: Row | None) -> Iterator[Reason]:
 
 
 def _held(run: Row) -> Iterator[Reason]:
-    """A reason for each limit that has no room. If all have room, the run's turn comes next."""
+    """A reason for each limit that holds a run back. If none does, the reason says that the run is about to start."""
     waits = run["waits"]
     ahead = f" {count_text(waits['ahead'], 'run is', 'runs are')} ahead of it." if waits["ahead"] else ""
     if "all" in waits and not waits["all"] and is_paused(run):
@@ -213,7 +217,10 @@ def _works_on(run: Row) -> bool:
 
 
 def full_gates(run: Row) -> list[list[str]]:
-    """Returns the full limits that block a held run, each as `[limit, key]` (a gate)."""
+    """Returns the concurrency limits that block a held run, because they have no free slot.
+
+    Each is a *gate*: `[limit, key]`, the limit's name and the run's key under that limit, such as its tenant.
+    """
     causes = (run["waits"].get("all") or [run["waits"]]) if run["state"] == "held" else []
     full = {cause["limit"] for cause in causes if (cause["why"] or "").endswith("are active")}
     return [gate for gate in (run["limits"] or [])[1:] if gate[0] in full]
@@ -234,7 +241,7 @@ def _last_error(run: Row) -> Row:
 
 
 def _interrupted(run: Row) -> str:
-    """Says what interrupted the run, if its latest entry is an interruption and not an error."""
+    """Says why a run starts again, if the last entry in its `errors` is not a failure, but a lost worker or similar."""
     last = _last_error(run)
     if run.get("backfill") and not last:
         return f" It was {run['backfill']}."

@@ -1,4 +1,7 @@
-"""Explains a job that waits for its turn, and a dead job that blocks its order key. Pure."""
+"""Explains a job that waits for its turn, and a dead job that blocks its order key. Pure.
+
+Jobs with the same *order key* run one at a time. A job's *turn* comes when the earlier jobs of its key have ended.
+"""
 
 from __future__ import annotations
 

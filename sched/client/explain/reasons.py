@@ -74,7 +74,7 @@ def trouble(status: StatusView) -> Iterator[Reason]:
 
 
 def is_sleep(entry: object) -> bool:
-    """Whether an entry among the errors of a run only records that the run fell asleep."""
+    """Whether an entry in a run's `errors` only records that `ctx.sleep` or `ctx.wait_for` has suspended the run."""
     return isinstance(entry, dict) and entry.get("type") == "Sleep" and bool(entry.get("interruption"))
 
 

@@ -52,7 +52,8 @@ def blocked(job: Row, status: StatusView) -> list[Reason]:
 def not_due(job: Row, now: str, *, live: bool) -> Reason:
     """Says when the next run is due.
 
-    If the job has a `live` run, `overlap` may forbid a trigger, so none is suggested.
+    live: the job has a run that has not ended. Unless the schedule allows overlapping runs, `rota trigger` would then
+        be refused, so the reason does not suggest it.
     """
     at, name = f"{time_text(job['next_run_at'])}, in {span_text(now, job['next_run_at'])}", job_name(job)
     if job["schedule"] is None:

@@ -2,8 +2,8 @@
 
     app.conf.broker_transport = "rota.contrib.celery:Transport"
 
-Celery's own worker runs the tasks (docs/guides/celery.md). The modules fall into three groups. A process that only
-sends tasks imports only the first group.
+Celery's own worker runs the tasks (docs/guides/celery.md). Except for `checkup`, which serves `rota doctor`, the
+modules fall into three groups. A process that only sends tasks imports only the first group.
 
     send      transport, mailboxes, groups, sending, messages
     run       intake, pooled and delivery (the worker's main process), running and commits (its pool), ends,

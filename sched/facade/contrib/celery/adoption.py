@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("rota.celery")
 
 CANCEL_SECONDS = 30
-"""The interval at which a schedule searches for tasks that were cancelled through Rota, to report them to Celery."""
+"""The interval of a built-in schedule that finds tasks that were cancelled through Rota, and reports them to Celery."""
 _OTHER_CODE = (
     "If this worker has outdated code, or another project has this app name, run `rota apply` with the right code"
 )
@@ -179,7 +179,7 @@ def _with_key(signature: inspect.Signature, task: Any, key: str) -> inspect.Sign
 
 
 def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
-    """Adds the handlers that report outcomes to Celery which its worker has not seen, such as a dead run or a cancel.
+    """Adds the handlers that report to Celery the outcomes that only Rota knows, such as a lost worker or a cancel.
 
     They run in Celery's pool, because they call the project's hooks.
     """

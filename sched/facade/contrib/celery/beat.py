@@ -173,8 +173,9 @@ def _field(values: set[int], low: int, high: int, *, stars: bool = True) -> str:
 def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
     """Builds the call for a beat entry.
 
-    The call is identical at each worker start, so the stored schedule does not change. Its envelope (see messages.py)
-    has only fields that are accepted without a checksum.
+    The call is identical at each worker start, so the stored schedule does not change. Its argument `_celery`, the
+    envelope, has Celery's headers and properties. A schedule cannot carry the checksum that marks an envelope as
+    trusted, so it has only the fields that workers accept from anyone (see messages.py).
     """
     name, args, kwargs = entry["task"], list(entry.get("args") or ()), dict(entry.get("kwargs") or {})
     task = celery.tasks.get(name)

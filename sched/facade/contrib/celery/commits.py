@@ -39,7 +39,8 @@ SUCCEEDED = "celery-succeeded"
 def commit(ctx: Any, batch: Sequence[sending.Sent]) -> None:
     """Commits a run's pending writes and the jobs for `batch` in one transaction.
 
-    Unlike `ctx.follow`, this does not limit the number of jobs.
+    Pending writes are those that the task has recorded with `ctx.write` or `ctx.follow`. Unlike `ctx.follow`, this
+    function does not limit the number of jobs.
     """
     with ctx.transaction():
         sending.submit(batch)
@@ -110,8 +111,9 @@ def resume(task: Any, request: dict[str, Any], message: messages.Message, done: 
 def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
     """Wraps the methods with which a result backend stores a task's outcome. Each thread has its own backend.
 
-    The wrapped backend commits the run's pending writes before it stores a success. It stores nothing if this attempt
-    has lost the run, and no failure if another attempt will finish the run.
+    The wrapped backend commits the run's pending writes before it stores a success. It stores nothing if the run was
+    taken from this attempt, as after its worker was declared dead. It stores no failure if another attempt will finish
+    the run.
     """
     if "mark_as_done" in vars(backend):
         return
@@ -125,10 +127,11 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
             sender.result = (result,)
             sender.kept = (result if store_result or getattr(request, "chord", None) else None,)
             if sender.pending:
+                # The deferred messages include a chain's next steps, which a failed commit must not start.
                 later, sender.later = (
                     sender.later,
                     [],
-                )  # the deferred messages include a chain's next steps, which a failed commit must not start
+                )
                 commit(sender.ctx, later)
                 sender.resumes = True
         mark_as_done(task_id, result, request, store_result, **more)

@@ -44,7 +44,8 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
         headers["timelimit"] = [attempt.policy.timeout, (headers["timelimit"] or [None, None])[1]]
     _adjust_times(headers, message, attempt)
     if "id" not in message.headers and run.attempt > 1 and sending.is_revoked(headers["id"]):
-        # A schedule's run has no task id as its key, so the revoke could not cancel it.
+        # A revoke finds jobs by their idempotency key, which is the task id. A schedule's run has no such key, so the
+        # revoke could not cancel it.
         state.revoked.add(headers["id"])
     accepted = serialization.prepare_accept_content(conf.accept_content)
     if (whole := arguments.get(ENVELOPE, {}).get("body")) and whole["type"] in accepted:
@@ -78,7 +79,7 @@ def request_of(celery: Any, task: Any, message: Message, run: str = "", queue: s
 def fields_of(celery: Any, message: Message, run: str, queue: str) -> tuple[dict[str, Any], ...]:
     """Returns the headers, the properties and the route of a message.
 
-    A job that Celery did not send, such as the run of a schedule, gets a task id that is derived from the run's key.
+    A job that Celery did not send, such as the run of a schedule, gets a task id that is derived from `run` (JOB@TIME).
     """
     headers, properties = {**dict.fromkeys(messages.OPTIONAL), **message.headers}, dict(message.properties)
     if "id" not in headers:
@@ -111,7 +112,11 @@ def _adjust_times(headers: dict[str, Any], message: Message, attempt: Attempt) -
 
 
 def _check_key(task: Any, attempt: Attempt, arguments: Mapping[str, Any], message: Message) -> None:
-    """Raises NoRetry if the task's limit is keyed by an argument that the job has, but does not store by name."""
+    """Raises NoRetry if the task's limit counts by an argument that the job does not store under its name.
+
+    That happens with a pickled or compressed body. The store cannot read the argument there, and so cannot apply the
+    limit for its value.
+    """
     key = getattr(attempt.handler.limit, "key", None)
     given = (*sending.parameters(task)[: len(message.args)], *message.kwargs) if key not in {None, "tenant"} else ()
     if key in given and key not in arguments:

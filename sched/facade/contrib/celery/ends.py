@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
 
 REPORTED = "Celery has reported this failure."
-"""Ends the stored traceback of a failure that Celery has already reported, so that Rota does not report it again."""
+"""The last line of the stored traceback if Celery has reported the failure, so that Rota does not report it again."""
 DISCARDED = "Celery has discarded the task, because it was revoked or has expired"
 EXPECTED = "the task has raised the expected error"
 _KNOWN = (DISCARDED, EXPECTED, "the task has expired")
@@ -50,7 +50,8 @@ def reported(error: BaseException) -> BaseException:
 def discarded(attempt: Attempt) -> End:
     """Returns the outcome of a task that Celery has reported as revoked or expired.
 
-    DISCARDED is also stored as an error, because the reason of a user's cancel would replace the outcome's reason.
+    `find_cancels` recognizes such a run by the text DISCARDED. The text is also stored as an error, because a user's
+    cancel would overwrite the run's reason.
     """
     return attempt.end("cancelled", DISCARDED, error=entry(attempt.run.attempt, "Revoked", DISCARDED))
 

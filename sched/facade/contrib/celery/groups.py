@@ -48,7 +48,7 @@ class _Batch:
 
     def store(self, *more: sending.Sent) -> None:
         messages, self.messages = self.messages, []
-        token = _BATCH.set(None)  # an eager sandbox runs the tasks now, and their messages must not join this batch
+        token = _BATCH.set(None)  # a test sandbox may run the tasks now. Their messages must not join this batch
         try:
             sending.send(*messages, *more)
         except Unreachable:  # kombu may repeat the publish of `more`

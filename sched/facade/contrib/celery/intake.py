@@ -53,8 +53,10 @@ _numbers = itertools.count()
 class Launch:
     """The options that `rota worker` and `rota dev` pass to Celery's worker, and the outcome that they read afterwards.
 
-    queues: the queues of the native Rota handlers that the worker also serves.
-    loads, prepare, main: as in the bridge's `Spec`.
+    queues: the queues of native Rota handlers, which are not Celery tasks, but which the worker also serves.
+    loads: whether the bridge has to import the app, to run such handlers and the app's hooks.
+    prepare: sets up the logging of the bridge's process.
+    main: a coroutine function that the bridge runs instead of only its worker. `rota dev` adds a scheduler this way.
     error: the error with which a bridge has stopped the worker.
     value: the return value of `main`, if that has stopped the worker.
     """
@@ -103,7 +105,7 @@ class Intake:
         else:
             self._settings, self._launch.intake = self._launch.settings, self
         pool_logs.prepare(self._settings.attempt_log)
-        consumer.disable_rate_limits = True  # they are limits of Rota
+        consumer.disable_rate_limits = True  # Rota enforces each `rate_limit` itself, across all workers
         self._apply, self._pool.apply_async = self._pool.apply_async, self._apply_async
         self.consumers: dict[str, tuple[Any, Callable[[Any], None]]] = {}
         """The channel and the callback of each queue."""
@@ -146,7 +148,7 @@ class Intake:
         self._transport, self._check_at = None, 0.0
 
     def drain(self) -> None:
-        """Makes the bridges stop within the drain timeout, which limits the time left for native Rota handlers."""
+        """Makes the bridges stop within ROTA_DRAIN_TIMEOUT, the time that their own handlers get to finish."""
         for bridge in list(self._bridges.values()):
             bridge.send("drain")
 
@@ -311,7 +313,7 @@ class Intake:
                     self._pool.grow()
                 taken.enter(self._pool, self._apply)
                 continue
-            if taken.message.headers["stamped_headers"]:  # a revoke by stamped headers may be waiting in the mailbox
+            if taken.message.headers["stamped_headers"]:  # a command to revoke by these headers may be unread
                 self._transport.look(after=taken.since)
             taken.receive(taken.message)
 

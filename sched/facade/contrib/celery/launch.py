@@ -51,9 +51,9 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
     stopping = threading.Event()
 
     def drain() -> None:
-        """Kills the remaining tasks just before the bridge's drain ends and it hands their runs back.
+        """Kills the tasks that still run shortly before the drain timeout. Celery itself would wait for them for ever.
 
-        Celery itself would wait for them for ever.
+        They have to end before the bridge, the child process that stores outcomes, hands their runs to other workers.
         """
         for each in forks:
             each.terminate()

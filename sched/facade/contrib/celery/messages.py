@@ -10,8 +10,8 @@ else is in the argument `_celery`, the *envelope*:
     lifetime    for a schedule: the seconds after which one of its runs expires
 
 An envelope can name other tasks and contain a pickle. So a worker trusts an envelope only if its checksum is in the
-job's `meta`, where jobs submitted through AMQP or SQL cannot put it. Without the checksum, an envelope may only
-describe a plain call of the job's own task.
+job's metadata (`meta`), where jobs submitted through AMQP or SQL cannot put it. Without the checksum, an envelope may
+only describe a plain call of the job's own task.
 """
 
 from __future__ import annotations

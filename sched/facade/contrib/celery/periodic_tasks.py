@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 class Found(NamedTuple):
     """The result of converting one periodic task. It has either `tick` and `when`, or a `note`, or an `error`.
 
+    tick: the call that the schedule makes each time, with its time limit.
     note: why the task needs no imported schedule.
     declared: the task comes from the app's `beat_schedule`.
     owed: the time of an overdue run, which beat would send at once.
@@ -130,7 +131,8 @@ def _times(celery: Any, row: Any, now: datetime) -> tuple[Schedule, datetime | N
             return when, first
     if first is None or first <= now:  # an earlier import may have run it, which the table would not show
         raise UsageError(f"it was to run once, at {first}: send the task yourself if it has not run, and disable it")
-    # Use a schedule for the single run, because its name lasts until then, while a key would expire.
+    # Use a schedule for the single run. Its name keeps a second import from storing it again, however far off the run
+    # is. The idempotency key of a one-off job would expire after 7 days.
     return every("1d", start=first, max_runs=1), first
 
 

@@ -40,9 +40,8 @@ class Ticket:
 
     @cached_property
     def attempt(self) -> Attempt:
-        celery = (
-            self.celery or import_module("celery._state").default_app
-        )  # not the current app, which a task may change
+        # Do not use Celery's current app, which a task may change.
+        celery = self.celery or import_module("celery._state").default_app
         return host.attempt_of(self.order, adoption.handler_of(celery, self.order.run.handler))
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -74,7 +73,9 @@ def _in_pool(ticket: Ticket, function: Callable[..., Any] | None = None, *args: 
 
 @dataclass(eq=False)
 class Taken:
-    """An attempt that Celery's worker has received from a bridge (see `rota.workers.hosted`).
+    """An attempt that Celery's worker has received from a bridge.
+
+    A bridge is the child process that begins runs and stores their outcomes (`rota.workers.hosted`).
 
     tag: the delivery tag of the task's message.
     ended: a callback, which is called once, in any thread, when the attempt no longer needs a place in the pool.
@@ -105,7 +106,7 @@ class Taken:
         `words` are Celery's function and its arguments.
         """
         self.pool, self._callbacks, self.ticket.slot = pool, options, pool_logs.take_slot()
-        if self.request is not None:  # intercept a reject, which Celery's loop would pass on too late
+        if self.request is not None:  # note a reject now: Celery's loop would report it after the attempt has ended
             self.request.on_reject = partial(self._rejected, self.request.on_reject)
         own = {"accept_callback": self._accepted, "callback": self._returned, "error_callback": self._failed}
         return apply(_in_pool, (self.ticket, *words), **options | own | {"timeout_callback": self._timed_out})

@@ -122,7 +122,8 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
     try:
         return _end(task, sender, adapted, traced.outcome)
     except BaseException:
-        # The writes have committed: store the success, to which the error is then added, as for any handler.
+        # If the task's writes have committed, the run must not be repeated. So store it as succeeded. The worker then
+        # adds this error to it, as for any handler that fails after its commit.
         if attempt.completed:
             adapted.complete()
         raise
@@ -147,7 +148,7 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
             NoRetry(f"the task failed with {type(error).__name__}: {error}") if isinstance(error, _SIGNALS) else error
         )
         raise ends.reported(final) if sender.heard or isinstance(error, Reject) else final
-    adapted.reopen()  # a task's commit has stored only a checkpoint, so the run is not complete yet
+    adapted.reopen()  # a task's commit does not complete the run, so the worker has to store the outcome
     if isinstance(error, Retry):
         return f"retried as another job, with the key {sending.key_of(sender.task_id)} or that key and #2"
     if error is not None:

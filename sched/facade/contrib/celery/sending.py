@@ -111,7 +111,7 @@ class Sender:
 
     @property
     def pending(self) -> bool:
-        """Whether the run has recorded writes that will commit only when it completes."""
+        """Whether the task has called `ctx.write` or `ctx.follow`, and those writes wait for the task to end."""
         return bool(self.attempt.pending) and self.attempt.block is None and not self.attempt.completed
 
     @property
@@ -122,7 +122,8 @@ class Sender:
     def in_its_place(self, sent: Sent) -> Sent:
         """Lets the job that continues this task keep the task's position among the jobs of its order key.
 
-        Such a job is a retry with other arguments, or a replacement.
+        Jobs with the same order key run one at a time, in order. The continuing job is a retry with other arguments, or
+        a replacement (`Task.replace`).
         """
         run = self.attempt.run
         if run.order_key is None or sent.order_key not in (None, run.order_key):
@@ -188,7 +189,7 @@ def quickly(request: Callable[[Store], Transaction[Any]]) -> Any:
 
 
 def origin(task_id: str) -> dict[str, str]:
-    """Returns the property `by`, which lets Rota recognize a message that a task sends again after a redelivery.
+    """Returns the message property `by`, which identifies a message that a task sends again after a redelivery.
 
     The value identifies the attempt, and the message's position in it. For the body of a chord it identifies the group
     instead, because any task of the group may send the body.
@@ -279,7 +280,10 @@ def _rows(task_id: str) -> Iterator[Mapping[str, Any]]:
 
 
 def is_revoked(task_id: str) -> bool:
-    """Whether the task was revoked while it had no job. Such a revoke stores a job of its own under the task's key."""
+    """Whether the task was revoked while it had no job.
+
+    Such a revoke stores a job for the handler REVOKED, with the task's id as its idempotency key.
+    """
     return any(row["handler"] == REVOKED for row in _rows(task_id))
 
 
@@ -332,8 +336,8 @@ def revoke(task_id: str, *, terminate: bool) -> None:
 def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
     """Submits the job that reports a cancelled task to Celery. The job's key prevents a second report.
 
-    The history keeps no checksums, so the arguments cannot be verified. A body that is not JSON is therefore dropped,
-    because it could be a pickle.
+    A checksum in the job's `meta` proves that this transport wrote its arguments, but history does not keep it. So a
+    body that is not JSON is dropped, because it could be a forged pickle.
     """
     arguments = row["args"]
     if row["submitter"] is None and "id" in (headers := messages.headers_of(arguments)):

@@ -1,6 +1,7 @@
 """Rota's transport for kombu, the messaging library of Celery.
 
-The message of a task becomes a job. All other messages go through mailboxes in the store (`mailboxes.py`).
+The message of a task becomes a job. All other messages, such as commands and events, go through *mailboxes*:
+short-lived queues in the store (`mailboxes.py`).
 
 kombu calls the transport in the sender's thread, so in Django the job joins the sender's transaction. The transport has
 no connection of its own. In a worker, `intake.py` feeds the consumers of the task queues.
@@ -89,7 +90,7 @@ def _publish_checked(self: Any, body: Any, *args: Any, **options: Any) -> Any:
         options.get("compression") or self.compression
     )
     headers, sender = options.get("headers") or {}, sending.SENDER.get()
-    new = "task" in headers and not (sender and sender.task_id == headers.get("id"))  # a retry may store nothing
+    new = "task" in headers and not (sender and sender.task_id == headers.get("id"))  # a retry may need no new job
     if plain and new and isinstance(getattr(self.connection, "transport", None), Transport):
         refuse_far_too_large(body, objects=False)
     return _unchecked(self, body, *args, **options)
@@ -268,7 +269,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     recoverable_connection_errors = connection_errors
     """Without this, kombu repeats a publish only once, and ignores the `max_retries` of a `retry_policy`."""
     intake: Any = None
-    """The worker's `Intake`, if this is the main connection of a worker."""
+    """The object that feeds Rota's runs to Celery's worker (`intake.py`), if this is the worker's main connection."""
 
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
@@ -376,7 +377,7 @@ def is_broadcast(queue: Any) -> bool:
 def has_tasks(name: str) -> bool:
     """Whether the messages of a queue are jobs.
 
-    They are for the app's queues, except broadcasts, and for a worker's direct queue.
+    That is true of the app's queues, except broadcasts, and of a worker's direct queue.
     """
     queue = dict.get(sending.sending_app().amqp.queues, name)
     return name.endswith(".dq2") if queue is None else not is_broadcast(queue)

@@ -1,4 +1,4 @@
-"""Rota in a Django project: jobs and completions as part of Django's transactions, and `manage.py rota`.
+"""Rota in a Django project: `manage.py rota`, and Django transactions that submit jobs or complete a run.
 
     INSTALLED_APPS = [..., "rota.contrib.django"]
     ROTA = {"BROKER": "amqp://rota:secret@127.0.0.1/", "APP": "shop.jobs:app"}
@@ -11,7 +11,8 @@ import sys
 
 from rota.sched.member.process_one import step_aside
 
-# A supervisor takes over process 1 now, because Django loads the command only after all models.
+# As process 1 of a container, this program would miss SIGTERM while Django loads all models, which it does before it
+# loads the command. So `step_aside` restarts it now, as the child of a small supervisor.
 if sys.argv[1:2] == ["rota"]:
     step_aside()
 

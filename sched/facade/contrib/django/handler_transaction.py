@@ -1,6 +1,7 @@
 """`atomic`: a transaction of Django whose last statement completes the run, as that of `ctx.transaction()` does.
 
-The completion runs on Django's own connection, so the ORM keeps its user, its settings and its types.
+The *completion* is the statement that stores the run as succeeded. It runs on Django's own connection, so the ORM keeps
+its user, its settings and its types.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ _SYNC_ONLY = (
     "Django has no transactions in async code: put atomic() into a sync function, and await sync_to_async(function)()"
 )
 _CHECKED: WeakKeyDictionary[Pools, set[str]] = WeakKeyDictionary()
-"""For each worker's pools, the aliases of the Django databases that were verified to be the worker's store."""
+"""The aliases of the Django databases that were verified to be a worker's store, by that worker's connection pools."""
 
 
 @overload
@@ -257,7 +258,10 @@ class DjangoTransaction(HandlerTransaction):
 
 
 class SandboxTransaction(DjangoTransaction):
-    """In a sandbox, the writes go to Django's test database and the completion to the sandbox. Both end together."""
+    """In a test sandbox, the writes go to Django's test database, and the completion to the sandbox's store.
+
+    The two transactions commit or roll back together.
+    """
 
     drive = HandlerTransaction.drive
 

@@ -101,7 +101,8 @@ async def asubmit_call(call: Call, when: When, **options: Any) -> JobRef:
 def joins(ctx: Context) -> bool:
     """Whether a handler's submits should join a plain `transaction.atomic` that it has open, as a view's submits do.
 
-    False if the attempt has lost its run. The submit then goes through the run's context, which refuses it.
+    False if the run was taken from this attempt, as after its worker was declared dead. The submit then goes through
+    the run's context, which refuses it.
     """
     plain = open_transaction(ctx) is None and bool(_open_transactions()) and not in_sandbox(ctx)
     return plain and not AdaptedRun(ctx).attempt.lost

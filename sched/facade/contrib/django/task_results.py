@@ -73,7 +73,7 @@ def _time(text: str | None, earliest: str | None = None) -> datetime | None:
 
 @transaction(reads=True)
 def find(store: Store, job_id: str, kinds: tuple[RowKind, ...] = _KINDS, tick: str | None = None) -> Steps[Row | None]:
-    """Returns a job's row from the first table that has it.
+    """Returns a job's row from the first table that has it: `job`, `run`, `dead` or `history`.
 
     Searches the tables in the order in which jobs move through them, and twice, because a retry or a redrive can move
     the job back meanwhile.

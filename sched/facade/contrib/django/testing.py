@@ -147,7 +147,8 @@ class Sandbox(testing.Sandbox):
         if undone:
             ctx = CURRENT.get()
             block = ctx and open_transaction(ctx)
-            (block.drive if block else self._own_client.run)(undo_log.undo(undone))  # the block may be ending
+            # The handler's transaction may already be ending. Its `run` would then refuse, but `drive` does not.
+            (block.drive if block else self._own_client.run)(undo_log.undo(undone))
 
     def _commit(self, commit: Callable[[], None]) -> None:
         commit()
@@ -185,9 +186,8 @@ class Sandbox(testing.Sandbox):
 
             return await asyncio.to_thread(_outcome, run, handler(), own)
 
-        with mock.patch.dict(
-            vars(SyncToAsync.threadlocal)
-        ):  # asgiref would send later coroutines to the sandbox's idle loop
+        # Restore asgiref's state afterwards, or it would send later coroutines to the sandbox's idle loop.
+        with mock.patch.dict(vars(SyncToAsync.threadlocal)):
             value, error = copy_context().run(async_to_sync(beside_the_test, force_new_loop=True))
         if error is not None:
             raise error
