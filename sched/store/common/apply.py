@@ -1,10 +1,11 @@
 """`rota apply`: changes the stored schedules of an app to match those that its code declares, in one transaction.
 
 A schedule that has a row in `job` is compared with the code. A schedule without a row is new, has ended or was
-cancelled. It gets a new job if its declaration still allows a tick: one before its `end`, and within `max_runs`.
+cancelled. It gets a new job if its declaration still allows a *tick* (a time to run): one before its `end`, and within
+`max_runs`.
 
-`max_runs` counts the runs of all jobs that the schedule has ever had. The store keeps that count in a record for each
-name and app (`Memory`), which outlasts jobs and history.
+`max_runs` counts the runs of all jobs that the schedule has ever had. The store keeps that count in a *memory*, a
+record for each name and app, which outlasts jobs and history.
 """
 
 from __future__ import annotations
@@ -114,7 +115,7 @@ class _Apply:
         step, memory = difference(row, job), self._memory(job) or Memory()
         if step is not None:
             return (yield from self._change(job, row["id"], step))
-        # An earlier release stored the job without a memory.
+        # The memory is missing or outdated if an earlier release of Rota has stored the job.
         if (memory.job, memory.request) != (row["id"], job.request):
             cursor = datetime.fromisoformat(row["scheduled_for"])
             self._learn(job, memory.of_job(row["id"], stored_schedule(row["schedule"]), cursor, row["runs_left"]))
@@ -165,7 +166,7 @@ class _Apply:
         left, before = row.runs_left, self.before.get(str(job.name))
         if schedule.max_runs is not None and left is not None:
             left = min(left, schedule.max_runs - memory.runs)
-        if before is not None:  # claims read forward in time, and would miss a due time in the past
+        if before is not None:  # schedulers read forward in time, and would miss a due time in the past
             due = max(before.next_run_at, self.now)
             row = row._replace(scheduled_for=before.scheduled_for, next_run_at=due, zone_data=before.zone_data)
         if before is not None or left != row.runs_left:
@@ -218,7 +219,7 @@ class _Apply:
         return memory._replace(runs=runs, finally_runs=runs)
 
     def _add(self, job: NewJob, memory: Memory) -> bool:
-        """Plans a new job, unless the schedule has ended. Returns whether it goes on."""
+        """Plans a new job for `finish` to store, unless the schedule has ended. Returns whether it has planned one."""
         schedule = _schedule(job)
         first = next_run(schedule, memory.runs, self.now)
         if first is None:

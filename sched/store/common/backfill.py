@@ -1,11 +1,12 @@
 """Backfills a schedule: adds runs for ticks (scheduled times) in the past that it has missed.
 
-It works in batches, the oldest tick first. Every store that can backfill uses this, and provides the statements.
+A backfill works in batches, the oldest tick first. Every store that can backfill uses this module, and provides the
+statements.
 
-History has no unique key that would keep a tick from running twice. So each batch locks the schedule, as a claim does,
-and then reads its live, dead and ended runs in one snapshot. A run that ends or dies meanwhile appears exactly once in
-that snapshot. Only a redrive adds a run without the lock, and the snapshot already has that run as dead. A dry run
-locks nothing.
+History has no unique key that would keep a tick from running twice. So each batch locks the schedule's row, as a
+scheduler does when it creates runs, and then reads its live, dead and ended runs in one snapshot. A run that ends or
+dies meanwhile appears exactly once in that snapshot. Only a redrive adds a run without the lock, and the snapshot
+already has that run as dead. A dry run locks nothing.
 """
 
 from __future__ import annotations

@@ -20,13 +20,13 @@ The counter numbers each publication of a run (dispatch number) and each attempt
 margin covers the numbers that were issued after the backup, and of which no record is left.
 """
 READ_ONLY = {"read_only": True}
-"""The figures of `read_only_check`."""
+"""The machine-readable data that marks a check as the result of `read_only_check`."""
 LATE_EVENT = 60.0
 """`rota doctor` warns if an event has waited for longer than this many seconds."""
 
 
 def read_only_check(text: str, remedy: str) -> Check:
-    """The failed check for a store that accepts no writes. Any problems of the members then follow from this one."""
+    """The failed check for a store that accepts no writes. It explains any failures of schedulers and workers."""
     return Check("store", "failed", f"{text}, so no job is stored or run", remedy, READ_ONLY)
 
 
@@ -52,7 +52,10 @@ def event_check(events: EventView) -> Check:
 
 
 def number_check(last: int, highest: int, *, repaired: bool) -> Check:
-    """Checks whether the store repeats numbers, as after a restore from a backup."""
+    """Checks whether the store's counter (see NUMBER_MARGIN) has gone back, as after a restore from a backup.
+
+    `last` is the counter's value, and `highest` is the highest number that was found in use.
+    """
     if repaired:
         return Check("numbers", "ok", f"dispatch numbers and fences continue from {last}")
     text = f"the last number issued is {last}, the highest number seen is {highest}"

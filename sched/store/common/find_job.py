@@ -1,4 +1,7 @@
-"""Finds the job that a user means: by its id, the beginning of its id, its name or its key. Also names the jobs of a list."""
+"""Finds the job that a user means: by its id, the beginning of its id, its name or its idempotency key.
+
+`describe` does the reverse: it adds names and keys to the jobs of a list.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,10 @@ class Finding(Protocol):
         """The id of the job with this name, or nothing."""
 
     def jobs_with_key(self, key: str) -> Steps[Sequence[str]]:
-        """The id of the job that a client or the command line submitted with this key, or of an ended schedule with this name."""
+        """The id of the job that has this idempotency key, or else of an ended schedule with this name.
+
+        It finds only the keys that a client or the command line has submitted.
+        """
 
     def jobs_between(self, span: IdRange) -> Steps[Sequence[str]]:
         """Up to five ids of jobs in this range, in order. Also finds jobs that have ended, by their runs."""
@@ -61,7 +67,7 @@ def find_job(store: Finding, text: str, sender: Sender | None = None) -> Steps[s
     return ids[0]
 
 
-# Adds to the rows of a list what people need to read it. The cost depends on the list, and not on the size of the store.
+# Labels for lists. Their cost depends on the length of the list, and not on the size of the store.
 
 
 def describe(store: Any, rows: Sequence[Row]) -> Steps[list[Row]]:

@@ -1,6 +1,6 @@
 """Reads the large arguments of single rows.
 
-Lists replace large arguments by the placeholder LEFT_OUT (`Filter.whole`).
+To stay small, lists of jobs and runs have the placeholder LEFT_OUT instead of large arguments.
 """
 
 from __future__ import annotations

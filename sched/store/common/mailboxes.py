@@ -35,5 +35,8 @@ def check_names(*names: str, bindings: Iterable[Binding] = ()) -> None:
 
 
 def fitting(bindings: Iterable[tuple[str, str]], fits: Callable[[str], bool] | str) -> list[str]:
-    """The leases that get a letter, each once. `bindings` has pairs of a lease and a key."""
+    """The leases of the mailboxes that get a letter, each once.
+
+    `bindings` has pairs of a lease and a routing key. `fits` is the routing key to match, or a test for it.
+    """
     return sorted({lease for lease, key in bindings if (key == fits if isinstance(fits, str) else fits(key))})

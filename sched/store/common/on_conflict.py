@@ -1,7 +1,8 @@
-"""Submits with `on_conflict`: decides whether a new job takes over a key that another job has. Every store uses this.
+"""Submits with `on_conflict`: decides whether a new job takes over the idempotency key of another job.
 
-A submit first locks the row of the key. It then reads the job that has the key, in a separate statement. So each of
-several concurrent submits sees the job of the previous one.
+Every store uses this module. Each key has a row, which names the job that has the key. A submit first locks that row.
+It then reads the job that has the key, in a separate statement. So each of several concurrent submits sees the job of
+the previous one.
 
 A replaced job may be running, or dead. The submit does not write to its run, because a caller's open transaction would
 then block the end of the running attempt. Instead, it stores two facts in separate tables:
@@ -10,7 +11,7 @@ then block the end of the running attempt. Instead, it stores two facts in separ
   over.
 - The job is the *runner* of the key. Each new job of the key waits until that job has ended (`Policy.after`).
 
-With `keep`, a dead job loses its key to the next job. A redrive gives the key back (`redrive.py`).
+With `on_conflict="keep"`, a dead job loses its key to the next job. A redrive gives the key back (`redrive.py`).
 """
 
 from __future__ import annotations
@@ -73,7 +74,8 @@ def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | New
     if isinstance(former, JobRef):
         return former
     if former is not None and (yield from store.is_there(former)):
-        # Cancel again, because a concurrent pause may just have turned the job's held run back into a job.
+        # `_free` has already cancelled the job. Cancel again, because a concurrent pause can turn a run that waits for
+        # a limit back into a job, which the first cancel may have missed.
         yield from store.cancel(former, None, Cancel(*replacing(job.id)))
         yield from store.note_replaced(former, job.id)
         if (yield from store.has_future(former)):
@@ -96,7 +98,7 @@ def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None
 
 
 def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
-    """Cancels a job and the members that exist only for it. Neither a retry nor a redrive brings one of these back."""
+    """Cancels a job, and the jobs that were submitted only as its `needs`. No retry or redrive brings these back."""
     parts, change = (
         (yield from parts_of(store, known)) if not lacks(store, Needs) else [],
         Cancel(*replacing(replacement)),

@@ -6,7 +6,8 @@ The jobs of a key form a *line*, in which each job has a *place* with a position
 that a line has changed. Only the first job of a line is due.
 
 Two steps are not in this module, but in each store's own statements. The store removes the place of a job that ends,
-and its claims make the first job of each noted line due.
+and before a scheduler takes due jobs, it makes the first job of each noted line due. A periodic *sweep* repairs the
+lines that these steps have missed.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class Lines(Protocol):
     """The statements that a store provides for order keys."""
 
     swept_line: str
-    """The key after which the next sweep of this process continues."""
+    """The order key after which this process continues its next sweep."""
 
     def places_of(self, ids: Sequence[str]) -> Steps[list[Place]]:
         """As in `OrderKeys`."""
@@ -53,7 +54,10 @@ class Lines(Protocol):
         """
 
     def revive_places(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """Clears the mark `died` on the places of these redriven jobs. Returns the jobs that still have a place."""
+        """Clears the mark `died` (see `leave_lines`) of these redriven jobs.
+
+        Returns the jobs that still have a place.
+        """
 
     def lock_first_waiter(self, key: str) -> Steps[int | None]:
         """Locks the first job in a line that still waits for its `needs`. Returns its position, or None."""
@@ -61,12 +65,12 @@ class Lines(Protocol):
     def leave_lines(self, ids: Sequence[str], *, dead: bool) -> Steps[None]:
         """Deletes the places of ended jobs.
 
-        With `dead`, a place without `release_on_dead` stays, and is marked as `died`. It blocks its line until the job
-        is redriven or discarded.
+        `dead` says that the jobs have failed for good. Unless such a job has the option `release_on_dead`, its place
+        stays, and is marked as `died`. It blocks its line until the job is redriven or discarded.
         """
 
     def note_lines(self, keys: Collection[str]) -> Steps[None]:
-        """Makes a scheduler look at these lines after the commit."""
+        """Adds a note for each of these lines, so that a scheduler makes its first job due after the commit."""
 
     def lines_after(self, key: str, most: int) -> Steps[list[str]]:
         """The keys of the next lines, in order."""
@@ -145,9 +149,10 @@ def _members_first(jobs: Sequence[NewJob]) -> list[NewJob]:
 def refuse_later_members(
     store: Any, waiters: Collection[str], new: Sequence[NewJob], stored: Collection[str]
 ) -> Steps[None]:
-    """Raises Refused if a member that is added to a batch could have to wait for that batch.
+    """Raises Refused if a job that is added to the `needs` of a *batch* could itself have to wait for that batch.
 
-    Only `ctx.add_members` makes a job wait for a later one, so only it can close a cycle through a line.
+    Only `ctx.add_members` makes a job wait for one that was submitted later. If the later job is behind it in a line,
+    neither could ever start.
 
     waiters: the jobs that are to wait for the added members, at all depths.
     new, stored: the added members with their own members, and the ids of the members that existed before.
@@ -200,8 +205,8 @@ def after_redrive(store: Any, keys: Mapping[str, str]) -> Steps[None]:
 def sweep_lines(store: Lines) -> Steps[None]:
     """Deletes empty lines, and restarts lines that are stuck because their note is missing.
 
-    A note is missing if a worker dies after a handler's transaction but before the handler's end, or if an older
-    release ends a job.
+    A note is missing if a worker dies after a `ctx.transaction()` has committed, but before its handler returns, or if
+    an older release ends a job.
     """
     keys = yield from store.lines_after(store.swept_line, SWEPT)
     store.swept_line = keys[-1] if len(keys) == SWEPT else ""
@@ -227,7 +232,7 @@ def sweep_lines(store: Lines) -> Steps[None]:
 
 @transaction(reads=True, pinned=True)
 def place_in_line(store: Lines, job_id: str) -> Steps[Row | None]:
-    """The `order` of a `JobView`."""
+    """A job's position in its line, for the field `order` that `Client.get` returns (`JobView`)."""
     for place in (yield from store.places_of([job_id])):
         for first in (yield from store.first_jobs([place.order_key])):
             return {
@@ -241,7 +246,7 @@ def place_in_line(store: Lines, job_id: str) -> Steps[Row | None]:
 
 
 def blocked_lines(store: Lines) -> Steps[Row]:
-    """The `blocked_keys` of a `StatusView`."""
+    """The lines that a dead job blocks, for the field `blocked_keys` of the status (`StatusView`)."""
     dead = yield from store.dead_places(COUNTED + 1)
     longest = sorted(dead, key=lambda each: (each[0].position - each[1], each[0].order_key))[:LISTED]
     listed: list[Row] = []

@@ -27,8 +27,9 @@ OVERLAP = 3600.0
 class Expecting(NamedTuple):
     """A schedule that has an `expect`, or had one at the last check.
 
-    expect: from its stored policy. None if it has none any more. Someone may have edited the row, and then it can be anything.
-    next_tick: its next tick. "" if the schedule has ended.
+    expect: the seconds within which it has to succeed, from its stored policy. None if it has none any more. If someone
+    has edited the row by hand, this can be any JSON value.
+    next_tick: the next time for which it is scheduled. "" if the schedule has ended.
     known: the result of the last check. None if this is the first one.
     succeeded_at: the latest success since the last check.
     """

@@ -1,8 +1,8 @@
 """Redrives and discards dead runs in batches, the oldest death first. Every store uses this, and provides the statements.
 
-Each batch reads at most `DeadFilter.portion` rows without locking them. The write that follows locks the selected rows, and
-skips rows that another command has locked. So a redrive of 100,000 runs blocks no other work, and two commands never take the
-same run.
+A run is identified by its job and its *tick*, the time for which it was scheduled. Each batch reads at most
+`DeadFilter.portion` rows without locking them. The write that follows locks the selected rows, and skips rows that
+another command has locked. So a redrive of 100,000 runs blocks no other work, and two commands never take the same run.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
     Write = Callable[[Sequence[RunKey]], Steps[dict[RunKey, datetime]]]
-    """Redrives or discards the given runs. Returns those that it has written, each with the time of the write or dispatch."""
+    """Redrives or discards the given runs.
+
+    Returns those that it has written, each with the time of its discard, or at which it is due again.
+    """
 
 
 class DeadRow(NamedTuple):
@@ -69,13 +72,13 @@ class DeadStatements(Keys, Protocol):
     def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:
         """The store's time, and the number of dead runs that the filter selects.
 
-        Ignores the filter's search text for errors.
+        Ignores the filter's conditions on errors (`error` and `cause`).
         """
 
     def next_dead(self, which: DeadFilter) -> Steps[Sequence[DeadRow]]:
         """The next dead runs that the filter selects, by time of death.
 
-        The search text for errors only sets `DeadRow.matches`.
+        The filter's conditions on errors (`error` and `cause`) exclude no rows. They only set `DeadRow.matches`.
         """
 
     def named_dead(self, keys: Sequence[RunKey], which: DeadFilter) -> Steps[Sequence[DeadRow]]:
@@ -106,9 +109,9 @@ def discard(store: DeadStatements, which: DeadFilter, write: Write) -> Steps[Dea
 def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
     """Adds `refusal` to each dead run: why a redrive would fail now, or None.
 
-    Code that offers a redrive checks this first.
+    Code that offers users a redrive calls this first.
 
-    It applies the same rules as `_take`, but locks and writes nothing, so the right to read is enough.
+    It applies the same rules as a real redrive (`_take`), but locks and writes nothing, so the right to read is enough.
     """
     ids, batch = sorted({run["job_id"] for run in runs}), DeadResult()
     live = {_key(run) for run in (yield from store.rows("run", Filter(jobs=ids, limit=None)))}
@@ -268,7 +271,10 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
 
 
 def _resolved(store: DeadStatements, which: DeadFilter, batch: DeadResult) -> Steps[list[RunKey]]:
-    """The named runs of this batch with full job ids, without duplicates. Names that match no job go to `left`."""
+    """The runs that the user has named for this batch, with full job ids, and without duplicates.
+
+    A name that matches no job goes to `batch.left`, which has the skipped runs with their reasons.
+    """
     keys, rest = which.keys[: which.portion], which.keys[which.portion :]
     batch.rest = replace(which, keys=rest) if rest else None
     found = []

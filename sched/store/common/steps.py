@@ -2,9 +2,9 @@
 
 Every store uses this, and provides the statements.
 
-A *wait* is a step that ends at a time or with a signal. While a run waits it *sleeps*, without a worker. Sending a
-signal, beginning a wait and putting a run to sleep all lock the row of the run. So the run either sees the signal, or
-the signal wakes it.
+A *step* is a part of a handler whose result is stored, so that a later attempt skips it. A *wait* is a step that ends
+at a time or with a signal. While a run waits it *sleeps*, without a worker. Sending a signal, beginning a wait and
+putting a run to sleep all lock the row of the run. So the run either sees the signal, or the signal wakes it.
 
 After a deploy, a run may have open waits that its code no longer has. These become *dormant* when the run goes to
 sleep: the store sets their `signals` to None, so that no signal wakes the run for them. They keep their deadlines, in
@@ -44,7 +44,8 @@ class Stepping(Finding, KeptSteps, Protocol):
         """Stores a wait, and replaces any wait of the same name.
 
         If the wait has ended, this resets the run's attempts, count of lost workers and expiry, as any finished step
-        does. With `renews`, it also sets the run's due time to now, which restarts its `retry_for`.
+        does. With `renews`, it also sets the run's due time to now. That restarts the period in which the run may be
+        retried (`retry_for`).
         """
 
     def take_signal(self, key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
@@ -57,7 +58,11 @@ class Stepping(Finding, KeptSteps, Protocol):
         """Stores a signal. If a sleeping run waits for it, wakes that run, at the commit at the latest."""
 
     def latest_steps(self, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
-        """The latest SHOWN steps of these runs and signals of their job, the oldest first. Large JSON is None, and `bytes` has its size."""
+        """The latest steps of the runs that are scheduled for `ticks`, and the latest signals of their job.
+
+        Each list has at most 100 rows (SHOWN), the oldest first. A large result or value is None, and the column
+        `bytes` has its size.
+        """
 
     def forget_steps_from(self, key: RunKey, number: int) -> Steps[None]:
         """Deletes the step with this number, and the later ones, with the signals that they have taken."""
@@ -77,7 +82,9 @@ def stored_steps(store: Stepping, key: RunKey, name: str | None = None) -> Steps
 
 @transaction(pinned=True)
 def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step | None]:
-    """Begins a wait, or ends it if a signal has come or its time is over. None if the attempt is superseded.
+    """Begins a wait, or ends it if a signal has come or its time is over.
+
+    Returns None if the attempt that `fence` identifies is no longer the run's current one.
 
     The deadline is stored once, when the wait begins. The signal names are updated on each call, because a deploy may
     change them.

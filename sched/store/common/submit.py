@@ -28,8 +28,9 @@ def submit_jobs(
 ) -> Transaction[list[JobRef | Refused]]:
     """Like `Requests.submit`, for any number and any kind of jobs, in one transaction.
 
-    It locks the jobs' order keys first (`order.py`). Each statement then locks its idempotency keys and names in sorted
-    order. That order has to hold across the statements, too, or two submits could deadlock.
+    So that two submits cannot deadlock, all take their locks in the same order: first the order keys (`order.py`), then
+    the idempotency keys and the names of schedules, each sorted. A submit that needs several statements therefore locks
+    all its idempotency keys in advance.
     """
     how, ordered = {"repeated": repeated, "own_transaction": own_transaction}, _names_in_order(jobs)
     if any(job.needs or job.joins for job in jobs):
@@ -71,7 +72,7 @@ def _names_in_order(jobs: Sequence[NewJob]) -> Sequence[NewJob]:
 def in_batches(jobs: Sequence[NewJob]) -> list[Sequence[NewJob]]:
     """Divides jobs into batches.
 
-    A job stays in one batch with the members that it needs, and their size counts, too.
+    A job stays in one batch with the jobs in its `needs`, and their size counts, too.
     """
     if not any(job.needs or len(job.args) > LARGE for job in jobs):
         return [jobs[n : n + BATCH] for n in range(0, len(jobs), BATCH)]

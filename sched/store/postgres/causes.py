@@ -1,4 +1,7 @@
-"""SQL for the cause of a dead run."""
+"""SQL for the *cause* of a dead run: its reason without the parts that vary, such as numbers.
+
+Lists group dead runs by their cause, and a filter can select one.
+"""
 
 from __future__ import annotations
 

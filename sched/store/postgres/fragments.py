@@ -1,8 +1,9 @@
 """SQL fragments and array parameters that several statements share.
 
-A *tick* is a time for which a job is scheduled (`scheduled_for`). A *member* is a scheduler or worker process. A
-*sweep* is a scheduler's periodic search for dead members and stuck runs. A run's *key* in a limit is the value, such as
-a customer's id, by which that limit counts runs separately.
+A *tick* is a time for which a job is scheduled (`scheduled_for`). A *member* is a scheduler or worker process. In a
+*claim*, a scheduler turns due jobs into runs. A *sweep* is a scheduler's periodic search for dead members and stuck
+runs. A run's *key* in a limit is the value, such as a customer's id, by which that limit counts runs separately. A
+*held* run waits until its limits have room. A *sleeping* run waits for a time or a signal, without a worker.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def is_large(args: str) -> str:
 
 
 def brief(args: str, kind: str = "jsonb") -> str:
-    """SQL for arguments, or for LEFT_OUT if they are large."""
+    """SQL for a job's arguments, or for a placeholder (LEFT_OUT_JSON) if they are large."""
     return f"case when {is_large(args)} then '{LEFT_OUT_JSON}' else {args}::{kind} end"
 
 
@@ -86,7 +87,7 @@ REMEMBER = f"""insert into rota.former_name (name, job_id, until)
 LIVE_MEMBER = """me as materialized (
   select id from rota.member where id = %(member)s and state = 'live' for key share
 )"""
-"""Locks the caller's own member row, so that only live members can claim and begin (docs/explanation/protocol.md).
+"""Locks the caller's own member row, so that a member that was declared dead can neither claim jobs nor begin runs.
 
 KEY SHARE allows heartbeats. It conflicts with the FOR UPDATE lock that a sweep takes before it declares a member dead.
 """
@@ -139,10 +140,12 @@ DIED_AGAIN = f"""on conflict (job_id, scheduled_for) do update
 
 
 def with_error(errors: str, entry: str) -> str:
-    """SQL that adds `entry`, with the current time, to a run's errors. Keeps the first failure and the latest, KEPT in total.
+    """SQL that adds `entry`, with the current time, to a run's errors.
+
+    The list keeps the first failure and the latest entries, KEPT in total.
 
     An *interruption* is an entry that is no failure of the handler, such as a lost worker. It replaces an entry of the
-    same type just before it. Three errors at most keep their logs.
+    same type just before it. An entry can have the log lines of its attempt, but at most three entries keep theirs.
     """
     stamped = f"{entry} || jsonb_build_object('at', {tick('clock_timestamp()')})"
     shortened = f"{errors} - case when {errors} -> 0 ? 'interruption' then 0 else 1 end"
@@ -171,10 +174,13 @@ A sleeping run is stored as `retrying`, with `claimed_at` equal to `retry_at`.
 """
 
 HELD = "timestamptz '9999-12-31 00:00+00'"
-"""The `ready_at` of a held run, which waits until its limits have room."""
+"""The `ready_at` of a held run. That column says when a scheduler publishes the run, and this time never comes."""
 
 BEHIND = f"timestamptz '{order.BEHIND}'"
-"""The due time of a job that waits behind others of its order key, and the `ready_at` of a run that does."""
+"""A time that never comes, for jobs and runs that wait behind earlier jobs with the same order key.
+
+A job has it as its due time, and a run as its `ready_at`.
+"""
 
 CANCELLED_FOR = (
     "(select c.reason from rota.cancelled_run c where c.job_id = {0}.job_id and c.scheduled_for = {0}.scheduled_for)"
@@ -189,7 +195,8 @@ DURABLE = (
 )
 """A condition that is always true, and turns `synchronous_commit` on if it is off.
 
-A handler's transaction ends its run under the user's settings, and that end has to survive a crash of Postgres.
+A handler's `ctx.transaction()` stores the run's outcome under the user's settings, and that outcome has to survive a
+crash of Postgres.
 """
 
 NO_OWN_RUN = "not exists (select from rota.run r where r.job_id = j.id and r.backfill is null)"
@@ -240,7 +247,10 @@ def _limits_of(run: str) -> str:
 
 
 def kinds(rows: str) -> str:
-    """SQL for the CTE `kinds`: the limits of each queue and handler in `rows`. Reading them for each row would double its cost."""
+    """SQL for the CTE `kinds`: the limits of each queue and handler in `rows`.
+
+    Reading the limits for each row instead would double the cost of the statement.
+    """
     return f"""kinds as materialized (
   select x.*, l.* from (select distinct queue, handler from {rows} where exists (select from rota.limits)) x
   cross join lateral ({_limits_of("x")}) l
@@ -302,7 +312,7 @@ where not exists (select from rota.queue q where q.name = x.name) order by name 
 """
 
 WAKE_CHANNEL = "rota_wake"
-"""The NOTIFY channel of schedulers, for cancel requests and for jobs that are due before a scheduler wakes (see `late`)."""
+"""The NOTIFY channel for jobs that are due before a scheduler wakes (see `late`), and for the notes below."""
 
 SLOT_NOTE = "!slot"
 """The notification that a run no longer counts towards its limits, so that a scheduler can start a held run."""
@@ -314,12 +324,15 @@ NEEDS_NOTE = "!needs "
 """The prefix of a notification that jobs have begun to wait for other jobs (`needs`). The waiting jobs' ids follow."""
 
 UNFINISHED = f"(h.result = '{NO_RESULT}' or h.goes_on)"
-"""SQL that is true if a `ctx.transaction()` has written row `h` of history, and its handler's end is still missing."""
+"""SQL that is true if a `ctx.transaction()` has written row `h` of history, but the handler's result is missing.
+
+The worker adds it when the handler returns.
+"""
 RESULT_MAY_COME = "(select m.state from rota.member m where m.id = owner) = 'live'"
-"""SQL that is true for a row of history to which its worker can still add the result."""
+"""SQL that is true if the worker that wrote a row of history is live, and so can still add the handler's result."""
 
 MAX_PAUSE = 5.0
-"""The longest time between two polls of a scheduler, in seconds."""
+"""The longest time between two queries of a scheduler for due jobs, in seconds."""
 
 
 def sleeps_past(at: str) -> str:
@@ -331,9 +344,9 @@ def sleeps_past(at: str) -> str:
 def late(at: str, condition: str) -> str:
     """SQL for the payload of a wake-up notification about something that is due `at`.
 
-    Claims read forward in time. If `condition` holds, they may already be past `at`. The payload is then that time, and
-    schedulers read again from there. The time is in whole seconds, because Postgres merges equal notifications of one
-    transaction.
+    Each claim reads jobs from about the due time at which the previous claim stopped. If `condition` holds, claims may
+    already be past `at`, and would miss it. The payload is then that time, and schedulers read again from there. The
+    time is in whole seconds, because Postgres merges equal notifications of one transaction.
     """
     return f"case when {condition} then floor(extract(epoch from {at}))::bigint::text else '' end"
 
@@ -354,10 +367,11 @@ OF_HANDLER = """(%(handler)s::text is null or handler = %(handler)s or (
 
 ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
     and claimed_at <= (select clock_timestamp()) and ready_at is distinct from {HELD}"""
-"""Selects the live runs that were claimed between `duty.low` and now.
+"""Selects the live runs, without reading the index entries of runs that ended long ago.
 
-Sweeps keep `low` at or before the oldest claim of a live run that is not held (upkeep/sweep.py). A scan of the index
-run_claimed thus skips the entries of ended runs, which an old snapshot keeps from being vacuumed.
+The column `low` of the table `duty` has a time at or before the oldest claim of a live run that is not held. Sweeps
+keep it up to date (upkeep/sweep.py). A scan of the index run_claimed starts there, and so skips the entries of ended
+runs, which an old snapshot keeps from being vacuumed.
 
 The condition leaves out held runs, and runs whose `claimed_at` is in the future: they sleep, or a redrive with a rate
 starts them later.

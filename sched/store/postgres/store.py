@@ -108,7 +108,8 @@ _NO_DAY = "history had no table for today, because no scheduler has run for more
 class PostgresStore(Base):
     """The PostgreSQL store. All its tables are in the schema `rota` of the database in the URL.
 
-    Each part is a module of functions. The class lists those that are calls or statements of a store (docs/decisions/0032).
+    The methods are functions in the modules of this package. The class binds those that the store's interface or the
+    shared code in `sched/store/common` calls (docs/decisions/0032).
     """
 
     dialect = "postgresql"
@@ -373,8 +374,9 @@ class PostgresStore(Base):
     def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
         """Like `change`, for a caller's transaction that commits later.
 
-        An update creates a new queue on a separate connection. At the commit, it notifies the schedulers of the due
-        time from which to read.
+        If an update names a new queue, that queue is created on a separate connection, because an uncommitted row would
+        block its workers. Schedulers may have read past the job's due time by the commit, so the commit notifies them
+        of the time from which to read again.
         """
         from rota.sched.model.edits import Update  # noqa: PLC0415 - a submit does not need it
         from rota.sched.store.postgres.jobs.changes import wake_at_commit  # noqa: PLC0415 - a submit does not need it

@@ -15,7 +15,7 @@ LATEST = "0505"
 """The last migration in this package."""
 
 REQUIRED = "0505"
-"""The last migration without which this code fails."""
+"""The oldest schema on which this release runs."""
 
 STOP = "0403"
 """The last migration that breaks earlier releases, so that all schedulers and workers have to stop before it runs."""

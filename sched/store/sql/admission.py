@@ -1,7 +1,7 @@
 """Starts held runs in the SQL store when their limits have room. `rota.sched.model.limits.admission` decides which.
 
-A *held* run waits for room in its limits. Its *gates* are its queue and its limits, each with the run's key, as JSON
-text in the column `limits`. Held runs with equal gates form a *group*.
+A *held* run waits for room in its limits. Its *gates* are its queue and its limits, each with the run's key (such as a
+customer's id), as JSON text in the column `limits`. Held runs with equal gates form a *group*.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 _j, _r = t.job.c, t.run.c
 GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(~t.queue.c.paused)
-"""The queues that are not paused, with their caps."""
+"""The queues that are not paused, each with its cap on runs that are published but have not begun."""
 
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED)
 FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
@@ -68,7 +68,7 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
     ):  # their attempts may have ended before the replacement was committed
         runs = yield from store.lock_free_runs(_r.job_id.in_(replaced), _r.state.in_(states_that(is_pending)))
         yield from store.write((yield from without_stopped(runs, (yield from store.now()))).values())
-    # The next tick of these schedules is about to be claimed, and goes before backfilled runs.
+    # These schedules are about to get their next regular run, which goes before the runs that a backfill has added.
     firing = {job.id for job in (yield Query(FREE_SCHEDULES.where(t.job.c.id.in_(ids))))}
     return {*ids} - locked - taken - firing
 
@@ -104,7 +104,10 @@ def withdraw_groups(store: Base, name: str, gates: Sequence[str]) -> Steps[None]
 
 
 def next_starts(store: Base, now: datetime, most: int, *, dry: bool = True) -> Steps[Turns]:
-    """The held runs that may start now. Writes nothing."""
+    """Decides which held runs may start now, but does not start them.
+
+    Unless `dry`, it also takes back runs that use up a limit in a queue without workers.
+    """
     if not (yield Query(_ANY_HELD)):
         return Turns({}, {}, AGAIN)
     going = {name for name, _ in (yield Query(GOING))} - {*store.closed}

@@ -1,4 +1,8 @@
-"""Backfills in the SQL store (`sched/store/common/backfill.py`). A tick has one row, so its new run replaces the ended one."""
+"""Backfills in the SQL store (`sched/store/common/backfill.py`).
+
+A backfill adds runs for past *ticks*, the times for which a job was scheduled. This store has one row for each tick, so
+the new run replaces an ended one.
+"""
 
 from __future__ import annotations
 
@@ -50,8 +54,8 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
         )
         for fill in fills
     ]
-    # The runs get their column `limits` now, because it also records that they must not overlap. By the time that they
-    # are due, the schedule that says so may have ended.
+    # The runs get their column `limits` now, because it also records that they must not overlap. That rule comes from
+    # the schedule's `overlap` policy, and the schedule may have ended by the time that they are due.
     mine = gates((yield from limits_of(store, [job]))(job), runs[0], alone=takes_turns(job.schedule))
     replaced = yield from store.runs_of([run.key for run in runs])
     yield from store.replace_rows([run._replace(limits=mine) for run in runs])

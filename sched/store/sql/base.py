@@ -63,11 +63,12 @@ class Base(FullStore):
 
     dialect: str
     closed: Collection[str] = ()
-    """The queues that the latest claim skipped, because too many of their runs wait in the broker."""
+    """The queues whose due jobs the scheduler currently skips, because too many of their runs wait in the broker."""
     paces = True
     """Whether `begin` checks rate limits.
 
-    A sandbox need not, because there each run begins as soon as it is admitted.
+    The check is for runs whose messages have waited in a broker. In a sandbox (`rota.testing`), a run begins as soon as
+    its limits allow it, so no second check is needed.
     """
     latest_turn: str | None = None
     """When this scheduler last let the next job of an order key start. The longer ago that is, the less often it polls."""
@@ -88,7 +89,7 @@ class Base(FullStore):
 
     @staticmethod
     def numbers(count: int) -> Steps[list[int]]:
-        """The next numbers of the store's counter. Other claims and begins wait until this transaction ends.
+        """The next numbers of the store's counter. Others who need numbers wait until this transaction ends.
 
         Such a number identifies one publication of a run (*dispatch number*), one attempt (*fence*), or one event.
         """
@@ -98,7 +99,10 @@ class Base(FullStore):
 
     @staticmethod
     def check_live(member: int) -> Steps[None]:
-        """Locks the caller's own row, so that no sweep declares it dead meanwhile. Raises Superseded if it is not live."""
+        """Locks the row of the calling scheduler or worker, so that no scheduler declares it dead meanwhile.
+
+        Raises Superseded if it has already been declared dead, or has left.
+        """
         if not (yield Query(_CHECK_LIVE, {"member": member})):
             raise Superseded(f"member {member} was declared dead: it must join again")
 
@@ -180,7 +184,7 @@ class Base(FullStore):
 
     @staticmethod
     def add(runs: Sequence[Run]) -> Steps[list[Run]]:
-        """Stores new runs. Skips ticks that already have a run."""
+        """Stores new runs. Skips each whose job already has a run for the same scheduled time."""
         known = {tuple(row) for row in (yield from _by_keys(_KNOWN_KEYS, [run.key for run in runs]))}
         new = [run for run in runs if run.key not in known]
         if new:

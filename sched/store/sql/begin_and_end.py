@@ -88,7 +88,8 @@ def begin(  # noqa: PLR0913 - as the protocol says
 def _may_be_paused(run: Run) -> bool:
     """Whether `begin` has to check the run for a pause.
 
-    A redrive clears a run's own pause. So if a redriven run has one, it was paused after the redrive.
+    A pause is recorded on the job, or on the run itself (`paused_by`) if the job has no row any more. A redrive clears
+    `paused_by`. So if a redriven run (one with a `lineage`) has a `paused_by`, it was paused after the redrive.
     """
     return any(getattr(run, name) for name in _MAY_BE_PAUSED) or bool(run.lineage and run.paused_by)
 
@@ -189,7 +190,7 @@ def compare(
 
 
 def _standings(keys: Collection[RunKey], runs: dict[RunKey, Run], now: str) -> Steps[dict[RunKey, Standing]]:
-    """The current state of runs whose begin or end was refused."""
+    """The current state of runs that the store has refused to begin, or whose outcome it has refused to store."""
     owners = {runs[key].owner for key in keys if key in runs and runs[key].state == "running"}
     m = t.member.c
     rows = (yield Query(sa.select(m.id, m.beat_at, m.lease_s).where(m.id.in_(owners)))) if owners else []
@@ -209,7 +210,10 @@ def _keep_checkpoint(key: RunKey, text: str) -> Steps[bool]:
 
 
 def _with_checkpoint(run: Run) -> Steps[Run]:
-    """Gives a redriven or backfilled run the checkpoint that was last committed for its tick, unless the run has its own."""
+    """Gives a redriven or backfilled run the checkpoint that was last committed for its job and scheduled time.
+
+    A run that has a checkpoint of its own keeps it.
+    """
     if run.checkpoint is not None or not (run.lineage or run.backfill):
         return run
     rows = yield Query(sa.select(t.run_checkpoint.c.value).where(*_checkpoint_of(run.key)))

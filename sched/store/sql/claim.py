@@ -1,6 +1,7 @@
 """A scheduler's claims in the SQL store: one-off jobs that are due, and *ready* runs.
 
-A run is ready if it needs a new message, for example after a redrive, and its `ready_at` has come.
+A *claim* turns due jobs into runs, and hands them to the scheduler to publish. A run is ready if it needs a new
+message, for example after a redrive, and its `ready_at` has come.
 """
 
 from __future__ import annotations
@@ -125,7 +126,10 @@ def _claim_runs(queue: str, now: str, limit: int) -> Steps[list[Run]]:
 
 
 def _few_whole(rows: Sequence[Any], make: Callable[[Any], Run], *, job: bool = False) -> Steps[list[Run]]:
-    """Makes runs from the first rows, and reads their full arguments. Stops after a few rows with large arguments."""
+    """Makes runs from the first rows, and reads the large arguments that the rows have left out.
+
+    To bound the size of a claim, it stops after a few rows with large arguments.
+    """
     runs = list(map(make, up_to_few(rows, attrgetter("args"))))
     for n in [n for n, run in enumerate(runs) if run.args == LEFT_OUT_JSON]:
         runs[n] = runs[n]._replace(args=(yield from args_of(rows[n], job=job)))

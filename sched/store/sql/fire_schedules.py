@@ -85,8 +85,9 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
         run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for else tick, now)
         run = run._replace(catchup=fire.catchup, missed=fire.missed)
         mine = gates(limits(job), run, alone=takes_turns(job.schedule))
-        # Unless the tick `waits`, its job has no other live run, so only other limits can hold it. If a user's change
-        # has created the run (`member` is None), a scheduler checks its limits later.
+        # `fire.waits` says that the run has to wait for earlier runs of its job. Without it, only real limits can hold
+        # the run, and the rule against overlap cannot. If a user's change has created the run (`member` is None), a
+        # scheduler checks its limits later.
         if mine is None or member is None or (only_alone(mine) and not fire.waits):
             new.append(run._replace(limits=mine))
         else:
@@ -115,7 +116,10 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
 
 
 def _give_way(store: Base, jobs: Collection[str], now: str) -> Steps[None]:
-    """Delays the backfilled runs of these schedules, so that their regular held ticks start first (`backfill.GIVE_WAY`)."""
+    """Lets the held regular runs of these schedules start before the runs that a backfill has added for past ticks.
+
+    Held runs start in the order of their due times, so this moves the due times of the backfilled runs into the future.
+    """
     if not jobs:
         return
     unpublished = sa.or_(_r.state == "held", _r.ready_at.is_not(None))

@@ -29,11 +29,11 @@ if TYPE_CHECKING:
     from rota.sched.store.sql.base import Base
 
 _FIRST, _LAST = "0", "z"
-"""These sort before and after all ticks."""
+"""The `scheduled_for` of the two placeholder runs. They sort before and after all real times, which are text."""
 
 
 def reserve_keys(ids: Collection[str]) -> Steps[None]:
-    """Locks idempotency keys. A missing one gets a row that has expired."""
+    """Locks idempotency keys. A missing one gets a row that counts as expired, so that there is a row to lock."""
     if ids:
         yield from insert_missing(t.key, [{"id": each} for each in sorted(ids)])
 

@@ -76,11 +76,12 @@ def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
 
 
 def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
-    """Puts those of these locked runs that the pause of their job stops into the state `held`, and returns them.
+    """Keeps locked runs from starting if their job is paused: puts them into the state `held`, and returns them.
 
     A run that was triggered or redriven during the pause is not stopped. If another transaction has locked the
-    schedule, that may be a resume that has not seen the run. The run is then held without the mark of a pause
-    (NO_QUEUE), so a scheduler checks the pause again before it starts the run.
+    schedule, that may be a resume that has not seen the run. The run is then held without the usual mark of a pause,
+    which is an empty queue name (NO_QUEUE) in its column `limits`. So a scheduler checks the pause again before it
+    starts the run.
     """
     since = dict((yield from in_portions(_PAUSED, {run.job_id for run in runs})))
     stopped = [

@@ -31,7 +31,7 @@ SERVED_SECONDS = 7 * 86_400.0
 PORTION = 1000
 """The most ended runs that one transaction deletes."""
 MEMBER_SECONDS = 2 * 86_400.0
-"""Members are kept this long after they have ended."""
+"""The rows of schedulers and workers are kept this long after their processes have ended."""
 
 
 async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
@@ -46,7 +46,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
     while gone_now := await link.run(_forget(store, keep, before)):
         ended += gone_now
     await forget_edges(store, link)
-    with suppress(NotMigrated):  # members work without migrations 0008 and 0009
+    with suppress(NotMigrated):  # the store may still lack these tables (migrations 0008 and 0009)
         while await link.run(mailboxes.forget(store)) or await link.run(steps.forget(store, keep)):
             pass
     return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
@@ -126,7 +126,7 @@ def _forget_keys(now: str) -> Steps[None]:
 
 
 def _forget_checkpoints() -> Steps[None]:
-    """Deletes the checkpoints of ticks that neither a redrive nor a backfill can run again."""
+    """Deletes the checkpoints of ended runs that neither a redrive nor a backfill can run again."""
     c, r = t.run_checkpoint.c, t.run.c
     run = sa.exists().where(r.job_id == c.job_id, r.scheduled_for == c.scheduled_for)
     gap = sa.exists().where(t.job.c.id == c.job_id) & ~run.where(r.state == "succeeded")

@@ -23,7 +23,7 @@ _REST = 1024 * 1024
 
 
 def brief(columns: Iterable[Any]) -> list[Any]:
-    """These columns, with LEFT_OUT in place of large arguments."""
+    """These columns, with the placeholder LEFT_OUT_JSON instead of large arguments."""
     return [
         sa.case((sa.func.length(each) > LARGE, LEFT_OUT_JSON), else_=each).label("args")
         if each.name == "args"
@@ -47,7 +47,7 @@ def args_of(row: Any, *, job: bool = False) -> Steps[str]:
 def check_packet(dialect: str, texts: Iterable[str]) -> Steps[None]:
     """Raises Refused for arguments that may exceed `max_allowed_packet` in a later statement.
 
-    They would make a whole claim fail.
+    Schedulers turn many due jobs into runs in one transaction, and one such job would make it fail for all.
     """
     if dialect in MYSQL and (large := [text for text in texts if len(text) > LARGE]):
         need = _REST + max(len(text.encode()) + sum(map(text.count, "\"'\\")) for text in large)

@@ -1,6 +1,7 @@
 """Limits in the SQL store, and the *gates* of each run: the limits that it has to pass, each with the run's key.
 
-A run that has gates is *held*: it waits in the store until all of these limits have room.
+A *key* is the value, such as a customer's id, by which a limit counts runs separately. The column `limits` of a run has
+its gates. A *held* run waits in the store until all of its limits have room.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ _ALONE = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=
 _ALONE = _ALONE.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
 """The jobs whose runs must not overlap. Once a schedule has ended, only the gates of its runs show that.
 
-A dead run keeps its gates for this reason.
+A dead run keeps its gates, so that the rule still holds after a redrive.
 """
 _HELD = sa.select(*t.RUN).where(_r.state == "held")
 
@@ -94,7 +95,8 @@ def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
 
 
 def withdraw(store: Base, name: str | None) -> Steps[None]:
-    # Each claim locks its scheduler's row. So this waits for the running claims, which may not have seen a new limit.
+    # A scheduler locks its own row while it turns due jobs into runs. So this waits for those transactions, which may
+    # not have seen a new limit.
     live = (t.member.c.kind == "scheduler", t.member.c.state == "live")
     yield Query(sa.select(t.member.c.id).where(*live).order_by(t.member.c.id).with_for_update())
     runs = yield from store.lock_free_runs(_r.state.in_(states_that(is_admitted)), _HAS_MESSAGE)

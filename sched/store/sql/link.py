@@ -35,13 +35,13 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# Limits how long a link's driver waits. SQLAlchemy has no option for this.
+# The following functions limit how long a link's driver waits for the server. SQLAlchemy has no option for this.
 
 CONNECT_SECONDS = 10
 _LEAST = 0.1
 """The least time that a statement gets, in seconds, even after the deadline.
 
-A long transaction can thus finish while the server answers.
+So a long transaction can finish after its deadline, as long as the server answers each statement promptly.
 """
 
 _DEADLINE: ContextVar[float] = ContextVar("deadline")
@@ -72,7 +72,7 @@ def connect(engine: sa.Engine, deadline: float) -> sa.Connection:
 
 
 def limited(connection: sa.Connection, steps: Steps[T], deadline: float) -> Steps[T]:
-    """Adds a deadline to steps.
+    """Adds a deadline to the *steps* of a transaction, a generator that yields its queries.
 
     With PyMySQL, each statement and the commit fail if the server has not answered by `deadline`.
     """

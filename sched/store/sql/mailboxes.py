@@ -1,7 +1,10 @@
-"""Mailboxes (`sched/store/common/mailboxes.py`), queue lengths and records of starts in the SQL store, for Celery support.
+"""Mailboxes, queue lengths and records of starts in the SQL store, for Celery support.
 
-`post` and `take_letters` begin as readers, because most calls write nothing. If SQLite refuses a later write, the link
-repeats the transaction.
+A *mailbox* is a temporary queue for Celery's commands, replies and events (`sched/store/common/mailboxes.py`). A
+*record of a start* has the latest attempt of a run whose Celery task has really started.
+
+`post` and `take_letters` begin without SQLite's write lock, because most calls write nothing. If SQLite refuses a later
+write, the transaction is repeated.
 """
 
 from __future__ import annotations

@@ -59,7 +59,7 @@ def leave(
 def _report(
     member: int, now: str, stats: Mapping[str, Any] | None, watermark: int | None, **changed: str
 ) -> Steps[bool]:
-    """Updates the row of a member, with its figures for the store's current day. Returns whether it is live."""
+    """Updates the row of a scheduler or worker, and stamps its statistics with the day. Returns whether it is live."""
     mine = (t.member.c.id == member, t.member.c.state == "live")
     rows = yield Query(sa.select(t.member.c.watermark).where(*mine).with_for_update())
     if rows:

@@ -1,6 +1,7 @@
 """Brings the schema of an SQL store up to date, with the migrations in `sched/store/sql/migrations`.
 
-A new store gets the tables of `tables.py` directly. Each sandbox is such a store, and importing Alembic would slow it down.
+A new store gets the tables of `tables.py` directly. Each sandbox, which users create for a test, is such a store, and
+importing Alembic would slow it down.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ def _upgrade(engine: sa.Engine) -> None:
 
 
 def _live(connection: sa.Connection) -> list[Any]:
-    """The members whose lease has not ended."""
+    """The schedulers and workers whose last heartbeat is recent enough for them to count as running."""
     m, clock = t.member.c, CLOCKS.get(connection.dialect.name)
     now = rfc3339(connection.scalar(sa.text(clock)).replace(tzinfo=UTC) if clock else datetime.now(UTC))
     rows = connection.execute(

@@ -43,7 +43,10 @@ The proxy shares sessions, so their state is unknown.
 
 
 class ProcessList:
-    """The sessions of a server. `engine` returns an engine without a pool, which `limit_connecting` has prepared."""
+    """The sessions of a server.
+
+    `engine` returns an engine without a pool, whose connections obey a deadline (`limit_connecting` in link.py).
+    """
 
     def __init__(self, engine: Callable[[], sa.Engine]) -> None:
         self._engine = engine

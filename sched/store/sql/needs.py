@@ -46,8 +46,8 @@ _WAITS = sa.exists().where(_j.id == _e.member, _j.needs.is_not(None))
 _UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~_BOTH_RUN, ~_WAITS))
 """Whether to show the member's current state instead of the outcome on its edge.
 
-A recorded death may be outdated by a redrive. But a live waiter keeps seeing the death until the redriven member ends
-again.
+The outcome `dead` (failed for good) may be outdated by a redrive. But a waiter that already has a live run keeps seeing
+`dead` until the redriven member ends again.
 """
 _SHOWN = sa.case((_UNDECIDED, sa.func.coalesce(_SCHEDULED, _of_run(t.shown_state(_r)), UNKNOWN)), else_=_e.outcome)
 _OPEN = sa.select(*_KEY, _e.regardless, _STATE, _of_run(_r.retry_at)).where(_IS_OPEN).limit(sa.bindparam("most"))
@@ -258,7 +258,7 @@ def states_of_all(waiters: Sequence[str], named: int) -> Steps[dict[str, tuple[i
 
 
 def branches(waiter: str) -> Steps[list[Branch]]:
-    """The branches below a waiter.
+    """The edges below a waiter, at all depths, whose members are waiters themselves.
 
     Reads level by level, because MariaDB and MySQL end a recursive statement at a depth of 1,000.
     """

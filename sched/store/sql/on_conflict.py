@@ -121,7 +121,10 @@ def _put(table: sa.Table, key: str, value: str) -> Steps[None]:
 
 
 def _exists(job_id: str, runs: sa.ColumnElement[bool]) -> Steps[bool]:
-    """Whether a job has a row, or one of these runs. It is one statement, because a job can move between the two tables."""
+    """Whether a job has a row in `job`, or a run that meets the condition `runs`.
+
+    It is one statement, because a job can move between the two tables.
+    """
     stored = sa.select(t.job.c.id).where(t.job.c.id == job_id)
     return bool((yield Query(sa.union_all(stored, sa.select(t.run.c.job_id).where(t.run.c.job_id == job_id, runs)))))
 

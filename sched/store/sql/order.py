@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rota.sched.store.sql.base import Base
 
 NOTES = 1000
-"""The most notes that one claim reads."""
+"""The most notes that a scheduler reads at a time."""
 
 _l, _p, _n, _j, _r = t.order_line.c, t.order_place.c, t.order_note.c, t.job.c, t.run.c
 _PLACE = [_p[name] for name in Place._fields]
@@ -112,7 +112,8 @@ def lock_first_waiter(key: str) -> Steps[int | None]:
 def after_ends(runs: Sequence[Run]) -> Steps[None]:
     """Removes runs from their lines, if both the run and its handler have ended.
 
-    In Postgres, the trigger `leave_line` does this.
+    A `ctx.transaction()` ends the run before its handler returns, and `goes_on` is true in between. In the Postgres
+    store, the trigger `leave_line` does this work.
     """
     for dead in (False, True):
         if ids := [run.job_id for run in runs if not (run.live or run.goes_on) and (run.state == "dead") is dead]:

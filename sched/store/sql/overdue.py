@@ -1,4 +1,7 @@
-"""Schedules that have stopped succeeding, in the SQL store (`sched/store/common/overdue.py`)."""
+"""Schedules that have stopped succeeding, in the SQL store (`sched/store/common/overdue.py`).
+
+A schedule's `expect` is the longest time that may pass without a successful run.
+"""
 
 from __future__ import annotations
 

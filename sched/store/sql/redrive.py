@@ -78,7 +78,7 @@ def discard(store: Base, which: DeadFilter, why: str) -> Steps[DeadResult]:
 
 
 def _locked(store: Base, keys: Sequence[RunKey], *, whole: bool = True) -> Steps[list[Run]]:
-    """Locks those of the runs that are still dead, in this order."""
+    """Locks these runs, and returns those that are still dead, in the order of `keys`."""
     runs = yield from store.runs_of(keys, whole=whole)
     return [runs[key] for key in keys if key in runs and runs[key].state == "dead"]
 
@@ -156,7 +156,7 @@ def passing(rows: Sequence[Any], which: Selection, *, job: bool = False) -> Step
 
 
 def passes(row: Any, which: Selection, args: str) -> bool:
-    """Whether a row matches the filters that Python checks, because each database has its own idea of case and of JSON.
+    """Whether a row matches the filters that Python checks, because databases differ in case folding and JSON.
 
     MariaDB also takes two names as equal if they differ only in spaces at their end.
     """

@@ -1,4 +1,6 @@
-"""The store of a sandbox. Code under test may pass it a connection to any database, or a mock.
+"""The store of a *sandbox*, in which users test their jobs without servers.
+
+Code under test can make a *request*, such as a submit, on a connection to any database, or on a mock:
 
 - A request on a connection to the sandbox's own file joins that connection's transaction.
 - A request on another connection or session of SQLAlchemy gets its answer from a dry run, and takes effect at the
@@ -40,7 +42,10 @@ class SandboxStore(SqlStore):
     durable = paces = False
     throwaway = True
     committed: Callable[[], None] | None = None
-    """A callback for the commit of a connection that a request has used. An eager sandbox sets it."""
+    """A callback for the commit of a connection that a request has used.
+
+    A sandbox with `eager=True` sets it, in order to run due jobs as soon as their submit has committed.
+    """
 
     def __init__(self, file: Path) -> None:
         super().__init__(f"sqlite:///{file}")
@@ -84,7 +89,7 @@ class SandboxStore(SqlStore):
     def _watch(self, connection: Any) -> None:
         """Arranges for `committed` to be called after each commit.
 
-        It patches a `Connection`, for which SQLAlchemy has no such event.
+        SQLAlchemy has no event after the commit of a `Connection`, so this patches the connection.
         """
         if self.committed and _is(connection, sqlite3.Connection):
             raise UsageError(
@@ -203,7 +208,8 @@ class _Pending:
     def _undo(self, *_: object) -> None:
         del self._txns[self._savepoints.pop() if self._savepoints else 0 :]
 
-    # The commit of a session counts even inside a transaction of its connection, which many test suites roll back at the end.
+    # Many test suites wrap each test in an outer transaction of the connection, and roll that back at the end. So a
+    # session's commit counts as final, even inside such a transaction.
 
     def _session_began(self, _: Session, transaction: SessionTransaction) -> None:
         if transaction.nested:

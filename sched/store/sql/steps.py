@@ -1,4 +1,8 @@
-"""Steps and signals in the SQL store (`sched/store/common/steps.py`)."""
+"""Steps and signals in the SQL store (`sched/store/common/steps.py`).
+
+A *step* is a part of a handler whose result is stored, so that a later attempt skips it. A *wait* is a step that ends
+at a time or with a signal. Meanwhile its run *sleeps*, without a worker.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +103,10 @@ def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
 
 
 def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
-    """The same rules as `rota.add_signal` and `rota.wake_for_signal` of the Postgres store."""
+    """Stores a signal, and wakes a sleeping run that waits for it.
+
+    It mirrors the SQL functions `rota.add_signal` and `rota.wake_for_signal` of the Postgres store.
+    """
     jobs = yield Query(sa.select(t.job.c.recurring).where(t.job.c.id == job_id).with_for_update())
     unended = sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead")
     runs = yield from store.lock_runs(unended if tick is None else t.run.c.scheduled_for == tick, job=job_id)

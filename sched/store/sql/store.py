@@ -84,7 +84,8 @@ T = TypeVar("T")
 class SqlStore(Base):
     """A store in SQLite, MariaDB or MySQL. Its tables begin with `rota_`.
 
-    Each part is a module of functions. The class lists those that are calls or statements of a store (docs/decisions/0032).
+    The methods are functions in the modules of this package. The class binds those that the store's interface or the
+    shared code in `sched/store/common` calls (docs/decisions/0032).
     """
 
     durable = True
@@ -459,7 +460,7 @@ class SqlStore(Base):
 
 
 def _begin(connection: sa.Connection) -> None:
-    """Begins a transaction as a writer, unless it only reads. A reader that starts to write later could fail."""
+    """Begins an SQLite transaction with the write lock, unless it only reads. Taking the lock later could fail."""
     connection.exec_driver_sql("begin" if connection.info.get(READS) else "begin immediate")
 
 

@@ -143,8 +143,8 @@ def _remember(jobs: Sequence[NewJob], new: set[str], now: str) -> Steps[None]:
 def _cancelled(job_id: str, job: NewJob) -> Steps[str | None]:
     """Returns a text that says who has cancelled a job, why and when. None if it was not cancelled.
 
-    A cancelled schedule leaves a run that was never claimed. That distinguishes it from a schedule of which only one
-    run was cancelled.
+    Cancelling a schedule leaves a cancelled row in `run` without a `claimed_at`. That distinguishes it from a schedule
+    of which only one run was cancelled.
     """
     if (yield Query(sa.select(t.job.c.id).where(t.job.c.id == job_id))):
         return None

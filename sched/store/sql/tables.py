@@ -1,7 +1,8 @@
 """The tables of the SQL store, in types that every database has.
 
-Times are RFC 3339 text in UTC with microseconds. So they compare like times in every database, and people can read them. JSON
-values are text, too. `run` holds live, dead and ended runs, so a tick is in exactly one row from its claim on.
+Times are RFC 3339 text in UTC with microseconds. So they compare like times in every database, and people can read
+them. JSON values are text, too. `run` holds live, dead and ended runs, so a run keeps its one row until history is
+deleted. A *tick* is a time for which a job is scheduled, and a *member* is a scheduler or worker.
 
 A change here needs a migration, too (docs/contributing/compatibility.md).
 """
@@ -25,7 +26,10 @@ if TYPE_CHECKING:
     from rota.sched.model.access import Right
 
 VERSION = 5
-"""The version of the schema. Members refuse any other, so only a migration that they cannot work without changes it."""
+"""The version of the schema.
+
+Members refuse any other, so only a migration that has to stop older members changes it.
+"""
 
 metadata = sa.MetaData()
 
@@ -150,8 +154,8 @@ The checks refuse three writes of older clients:
 
 - storing `needs` in `policy`, instead of in its column;
 - making a job due that waits for others;
-- turning a held run into a job without columns such as `predecessor`. Such a write leaves `missed` at its default of
-  -1.
+- turning a run that waits for a limit back into a job, and losing the columns that they do not know, such as
+  `predecessor`. Such a write leaves `missed` at its default of -1.
 """
 
 _RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested goes_on"
@@ -182,7 +186,7 @@ key = _table(
 )
 """Idempotency keys, under the id that `key_id` returns.
 
-The check refuses other data, which older clients stored in this table.
+Older clients also kept other records in this table, which now have tables of their own. The check refuses those.
 """
 run_checkpoint = _table("run_checkpoint", "job_id scheduled_for", "value")
 former_name = _table("former_name", "id", "job_id until")
@@ -190,7 +194,7 @@ applied_schedule = _table("applied_schedule", "id", "memories")
 replaced_job = _table("replaced_job", "job_id", "replacement")
 key_runner = _table("key_runner", "id", "job_id")
 latest_start = _table("latest_start", "scope", "began matters")
-"""The latest real start under each rate (`sched/model/limits/pace.py`)."""
+"""For each rate limit, or key of one, the time at which its latest run began (`sched/model/limits/pace.py`)."""
 former_key = _table("former_key", "job_id", "id request")
 regating = _table("regating", "name", "again", "after_job after_tick")
 """`sched/store/postgres/schema.sql` explains the tables from `run_checkpoint` to here.
@@ -198,7 +202,7 @@ regating = _table("regating", "name", "again", "after_job after_tick")
 Each `id` is a hash, which one of the functions above returns.
 """
 expected = _table("expected", "job_id", "expect since", "overdue_at")
-"""The schedules that have an `expect`, with the fields of an `Expected`."""
+"""The schedules that have to succeed within some time (`expect`), and since when each is overdue, if it is."""
 need = _table(
     "need",
     "waiter place member",
@@ -232,7 +236,7 @@ mailbox_letter = _table(
     sa.Index("rota_mailbox_letter_lease", "lease", "until"),
 )
 run_start = _table("run_start", "job_id scheduled_for", "attempt")
-"""The latest attempt of a run whose code has started."""
+"""For Celery's own worker, the latest attempt of each run whose task has really started."""
 
 step = _table(
     "step",
@@ -302,7 +306,7 @@ migration = _table("migration", "version_num", "")
 number = _table("number", "name", "last")
 """The counter that numbers each publication of a run (dispatch number), each attempt (fence) and each event.
 
-It has a table of its own, because all claims and begins wait for its row.
+It has a table of its own, because each transaction that publishes or begins runs waits for the lock on its row.
 """
 
 RUN = [run.c[name] for name in Run._fields]

@@ -1,6 +1,8 @@
 """Undoes committed requests in the store of a sandbox, for the rollback of a transaction in another database.
 
-Triggers record the statement that reverses each change of a row.
+A sandbox runs jobs in users' tests, on an SQLite store of its own. If the test rolls back a transaction in the app's
+database, the submits and changes made in it have to disappear, too. So triggers record the statement that reverses each
+change of a row.
 """
 
 # ruff: noqa: S608 - the names are those of Rota's tables, and SQLite quotes the values

@@ -52,8 +52,8 @@ def _has_key(store: Changing, text: str) -> Steps[bool]:
 def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
     """Cancels a job or one of its runs.
 
-    If it finds nothing of a job, it tries again. A concurrent pause or update can turn a run that waits for a limit
-    back into a job, after the store has searched the jobs and before it searches the runs.
+    If the store finds neither the job nor a run of it, this tries once more. A concurrent pause or update can turn a
+    run that waits for a limit back into a job, after the store has searched the jobs and before it searches the runs.
     """
     with suppress(ValueError, TypeError, RecursionError):  # a row that someone has damaged can still be cancelled
         if tick is None and (row := (yield from store.lock_job(job_id, None))):
@@ -69,9 +69,9 @@ def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> S
 
 
 def discard_if_blocking(store: Any, job_id: str, tick: str | None, why: str) -> Steps[bool]:
-    """Discards a dead job that blocks the later jobs of its order key, so that a cancel lets the next one start.
+    """Discards a dead job if it blocks the later jobs of its order key, which run one after the other.
 
-    Returns whether it did.
+    So cancelling that job lets the next one start. Returns whether the job was discarded.
     """
     if not any(place.died for place in (yield from store.places_of([job_id]))):
         return False
@@ -82,7 +82,10 @@ def discard_if_blocking(store: Any, job_id: str, tick: str | None, why: str) -> 
 
 
 def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[Any]:
-    """Changes the live runs of a job that no longer has a row in `job`. `find_job` has checked the sender's rights."""
+    """Changes a job that has no row in the table `job` any more, because a scheduler has turned it into a run.
+
+    `find_job` has already checked the sender's rights.
+    """
     taken = not isinstance(change, Resume) and (yield from take_back(store, job_id))
     if taken and isinstance(change, Update) and change.version is not None:
         raise Conflict(

@@ -1,8 +1,8 @@
 """Updates, pauses, resumes and triggers a job that has not ended.
 
-Each of these changes locks the job's row, as a claim does, so a change and a claim never overlap. A due tick was
-either claimed before the change, or the change itself turns it into a run or skips it. The job's row keeps a record of
-its latest changes.
+A *tick* is a time for which a job is scheduled. In a *claim*, a scheduler turns the due ticks into runs. Changes and
+claims both lock the job's row, so they never overlap. A due tick was either claimed before the change, or the change
+itself turns it into a run or skips it. The job's row keeps a record of its latest changes.
 """
 
 from __future__ import annotations
@@ -51,7 +51,10 @@ CHANGES = 20
 
 
 def note_declared(store: Changing, job_id: str, row: StoredJob, *, cancelled: bool = False) -> Steps[Memory]:
-    """Updates what `rota apply` remembers of a locked job, if an app has declared it. Returns the memory."""
+    """Updates and returns the record in which `rota apply` counts the runs of a locked schedule.
+
+    A job that no app has declared in its code has no such record, and gets an empty one.
+    """
     app = owner(row.policy)
     if app is None or row.name is None:
         return Memory()
@@ -65,7 +68,7 @@ def note_declared(store: Changing, job_id: str, row: StoredJob, *, cancelled: bo
 
 
 def set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[PauseResult | None]:
-    """Pauses or resumes a queue or job. None if it does not exist. A second pause keeps the name of the first user."""
+    """Pauses or resumes a queue or job. None if it does not exist. A second pause changes nothing."""
     found = yield from store.lock_pause(name, queue=change.queue)
     if found is None:
         return None
@@ -152,7 +155,7 @@ class LockedJob:
     # Extra runs.
 
     def _trigger(self, change: Trigger) -> Steps[Triggered]:
-        """Adds a run whose tick is now. Refused if it would overlap a live run and the overlap policy forbids that."""
+        """Adds an extra run, scheduled for now. Raises Refused if the overlap policy forbids it next to a live run."""
         done = self._done(change, "triggered")
         if done is not None:
             return Triggered(RunKey(self.id, done["run"]), self.place.paused)

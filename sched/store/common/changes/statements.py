@@ -53,7 +53,10 @@ class StoredJob(NamedTuple):
 
 
 class Paused(NamedTuple):
-    """Whether a queue or job is paused, by whom, when and why. `by` is None if a scheduler has paused the job."""
+    """Whether a queue or job is paused, by whom, when and why.
+
+    `by` is None if a scheduler has paused the job, because it could not compute the job's schedule.
+    """
 
     paused: bool
     by: str | None = None
@@ -72,13 +75,16 @@ class Changing(Finding, Holding, Declarations, Needs, MemberFigures, Protocol):
         """
 
     def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
-        """Locks the row of a job that has not ended. Waits for a claim of the job. None if the sender may not change it."""
+        """Locks the row of a job that has not ended. Waits for a scheduler that is turning the job into a run.
+
+        Returns None if there is no such row, or if the AMQP user `sender` may not change the job.
+        """
 
     def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
         """Changes the row of a locked job, and creates its queue if necessary.
 
         The job is no longer paused if a scheduler had paused it. If its queue changes, its due time becomes now at the
-        earliest. Claims read a queue forward in time, and may already be past an earlier due time.
+        earliest. Schedulers read each queue forward by due time, and could miss a job that appears behind them.
         """
 
     def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
@@ -88,13 +94,13 @@ class Changing(Finding, Holding, Declarations, Needs, MemberFigures, Protocol):
         """
 
     def add_run(self, job_id: str, at: datetime) -> Steps[None]:
-        """Adds a run whose tick is `at`, the current time. Schedulers dispatch it at once."""
+        """Adds a run that is scheduled for `at`, the current time. Schedulers publish it at once."""
 
     def note(self, job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
         """Adds an entry to the job's record of changes, which keeps the latest `kept`."""
 
     def wake(self, job_id: str, *, at_once: bool) -> Steps[None]:
-        """Wakes a scheduler for a changed job: always, or only if it would sleep past the job's due time."""
+        """Wakes a scheduler for a changed job. Without `at_once`, only if it would sleep past the job's due time."""
 
     def lock_pause(self, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
         """Locks a queue or job. Returns the store's time, and whether it is paused. None if it does not exist."""

@@ -46,7 +46,10 @@ def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row
 
 
 def announce_limits(store: Limiting, handlers: Iterable[HandlerRow]) -> Steps[None]:
-    """Notes the limits of handlers that a worker has announced, in a store that does not know which workers declare them."""
+    """Stores the limits that a worker's code declares for these handlers.
+
+    This is for a store that does not track which worker declares which limit. Other stores use `declarations.py`.
+    """
     options = {handler.name: handler.options for handler in handlers}
     if announced((yield from store.known_limits()), options):
         yield from store.lock_turns()

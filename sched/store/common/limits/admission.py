@@ -1,8 +1,9 @@
 """Decides which held runs start, and says what the others wait for. Every store uses this, and provides the statements.
 
 A *held* run waits in the store until all of its limits have room. A *gate* is one of these limits, together with the
-run's key in it. A run stores its queue and its gates as JSON text, in the column `limits`. Held runs with equal text
-form a *group*. Runs that must not overlap have their job as a further gate.
+run's *key*: the value, such as a customer's id, by which the limit counts runs separately. A run stores its queue and
+its gates as JSON text, in the column `limits`. Held runs with equal text form a *group*. If the runs of a job must not
+overlap, that job is a further gate, which lets one run pass at a time.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ class Admitting(ChangingLimits, Protocol):
         """All limits by name."""
 
     def occupied(self) -> Steps[list[Slot]]:
-        """The published runs that have limits."""
+        """The runs that use up room in their limits, because they are published or running. Counted by group."""
 
     def latest_starts(self, scopes: Collection[str]) -> Steps[dict[str, float]]:
         """The Unix time of the latest start in each scope: a rate limit, or one key of it (`pace.py`).
@@ -52,7 +53,7 @@ class Admitting(ChangingLimits, Protocol):
         """
 
     def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """Locks jobs, so that no new tick of them starts.
+        """Locks jobs, so that no scheduler creates a further run of them meanwhile.
 
         Returns the *free* ones, which have no run that is published or waits for a retry.
         """
@@ -67,10 +68,13 @@ class Admitting(ChangingLimits, Protocol):
 def limits_of(
     store: Admitting, gates: Iterable[str], known: Mapping[str, StoredLimit] | None = None
 ) -> Steps[dict[str, StoredLimit]]:
-    """Returns `known`, plus the limits that these gates name, and the rows with the pauses and breakers of their keys.
+    """Returns `known`, plus the limits that these gates name.
+
+    A key that is paused or has failed has its own entry among the limits (`pauses.py`). The result has these, too.
 
     For a rate of at most one start a second, the limit's next start is counted from the time at which its latest run
-    really started. Otherwise the next run could reach its worker too early, and be sent back.
+    really started. Otherwise the next run could reach its worker too early, and the worker would return it to the
+    schedulers.
     """
     found, named = dict(known or {}), {gate for each in gates for gate in gates_in(each)}
     if names := {name for name, _ in named if not name.startswith(JOB)} - found.keys():
@@ -85,9 +89,9 @@ def limits_of(
 
 
 def may_start(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
-    """The groups whose gates are up to date, and whose runs would not overlap another run of their job.
+    """Leaves out the groups whose gates predate a change of limits, or whose runs would overlap a run of their job.
 
-    Locks these jobs.
+    Only jobs that forbid overlap are checked. They stay locked until the commit.
     """
     groups = yield from without_outdated(store, groups)
     jobs = sorted({job for group in groups for job in group.jobs})

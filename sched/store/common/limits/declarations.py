@@ -1,5 +1,7 @@
 """Stores the limits that workers declare for their handlers, and updates the limits in force to match.
 
+Workers *announce* their handlers to the store. During a deploy, two versions of an app can declare different limits for
+one handler. So the store keeps a *declaration* for each version, which is outdated once none of its workers is live.
 `rota.sched.model.limits.declarations` has the rules.
 """
 
@@ -66,8 +68,8 @@ def settle_limits(store: Declaring, former: Collection[str] = (), *, left: bool 
     Returns whether a limit has changed.
 
     former: the names of further limits to check, which handlers may no longer declare.
-    left: a worker has just left. A recent announcement that names no member may have come from it, and so no longer
-    counts.
+    left: a worker has just stopped. A recent announcement without a worker's id normally counts, because its worker may
+    still be starting. Now it does not, because it may have come from the worker that has stopped.
     """
     yield from store.lock_turns()
     rows, limits = yield from _changes(store, former, left=left)

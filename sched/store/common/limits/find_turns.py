@@ -1,19 +1,20 @@
 """Finds the held runs that start next, at a cost that does not depend on the number of keys, tenants or limits.
 
 A held run waits until its limits have room. Its *gates* are a JSON text of its queue and its limits, each with the
-run's key. Held runs with equal gates form a *group*. Groups take turns, and one call of `look` (a *look*) decides whose
-turn it is.
+run's *key*: the value, such as a customer's id, by which the limit counts runs separately. Held runs with equal gates
+form a *group*. Groups take turns, and one call of `look` (a *look*) decides whose turn it is.
 
 The index of held runs is sorted by gates. So the groups with the same queue and the same first limit are neighbours,
-and form a *section*. For this purpose all tenants' limits count as one limit, and so do all gates of jobs. `look` finds
-the sections, and skips those whose queue or limit has no room. All sections of one limit form its *line*.
+and form a *section*. For this purpose all tenants' limits count as one limit, and so do all the gates that keep the
+runs of a job from overlapping. `look` finds the sections, and skips those whose queue or limit has no room. All
+sections of one limit form its *line*.
 
-If a line is long, `look` reads only a *window* of it: the groups that follow the latest turn. The schedulers share that
-position (*place*) in the state of the limit.
+If a line is long, `look` reads only a *window* of it: the groups after the one that last had its turn. That position
+(*place*) is stored in the limit's state, so that all schedulers share it.
 
-If few keys of a window can start, the next call reads the next window, and so scans the line. Meanwhile, free room goes
-to the groups that have recently arrived or started. So a healthy key does not wait for a scan over thousands of paused
-keys.
+If few groups of a window can start, for example because their keys are paused, the next call reads the next window, and
+so scans the line. Meanwhile, free room goes to the groups in which a run was recently held or started. So a healthy key
+does not wait for a scan over thousands of paused keys.
 """
 
 from __future__ import annotations
@@ -50,14 +51,17 @@ BUSY_SCAN_PAUSE = 0.25
 _CHUNK = 20
 """The number of groups that a look reads at once while it finds the sections."""
 _RECENT = 50
-"""A scheduler remembers this many groups that have arrived, and as many that have started."""
+"""A scheduler remembers this many groups with newly held runs, and as many with newly started runs.
+
+These groups get the room that a window leaves unused.
+"""
 
 
 class Looking(MemberFigures, Pausing, Protocol):
     """The statements that a store provides for a look."""
 
     def held_between(self, low: str, high: str, most: int) -> Steps[list[str]]:
-        """The gates of the first `most` groups between these texts, without both ends, in the order of their characters."""
+        """The gates of the first `most` groups that sort strictly between `low` and `high`, by code point."""
 
     def held_in(self, gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
         """The groups with these gates, counted up to `most`."""
@@ -79,7 +83,8 @@ class Bookmarks:
     sizes: dict[str, int] = field(default_factory=dict)
     """The size of the next window of each long line.
 
-    It follows the number of starts in the last window, because a rate may allow only one.
+    It grows and shrinks with the number of starts in the last window. If a rate limit allows only one start at a time,
+    reading a full window would be wasted.
     """
     arrived: list[str] = field(default_factory=list)
     started: list[str] = field(default_factory=list)
@@ -163,7 +168,7 @@ def _latest_turn(limits: Mapping[str, StoredLimit], states: Mapping[str, Mapping
 def look(  # noqa: PLR0913 - as `next_turns`, and the memory
     store: Looking, marks: Bookmarks, queues: Collection[str], now: datetime, most: int, *, dry: bool = False
 ) -> Steps[Turns]:
-    """Decides which held runs start now, at most `most`. Skips the runs of other queues than `queues`.
+    """Decides which held runs start now, at most `most`. Skips runs whose queue is not in `queues`.
 
     dry: the caller starts no runs. If some could start, the next look finds them again.
     """
@@ -225,7 +230,8 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
 def free_room(store: Looking, names: Collection[str], now: datetime) -> Steps[dict[str, int]]:
     """The number of runs that each of these limits lets start at once, without being held first.
 
-    Leaves out the limits that a held run waits for. The caller must have called `lock_turns`.
+    Leaves out the limits that a held run waits for, so that new runs do not overtake it. The caller must hold the lock
+    that guards all starts of held runs (`lock_turns`).
     """
     heads = [section.known[0] for section in (yield from _sections(store)) if queue_in(section.known[0])]
     awaited = {name for head in heads for name, _ in gates_in(head)}
@@ -245,9 +251,10 @@ def _slots(  # noqa: PLR0913 - a part of a look
     *,
     dry: bool,
 ) -> Steps[list[Slot]]:
-    """The slots of limits that published runs occupy.
+    """The *slots* in use: each published or running run takes one in each of its limits.
 
-    If a queue has no workers, and other queues wait for its slots, this first takes back the queue's published runs.
+    If a queue has no workers, and other queues wait for its slots, this first takes back the queue's published runs,
+    which frees their slots.
     """
     slots, heads = (yield from store.occupied()), [section.known[0] for section in sections]
     if len({*map(queue_in, heads), *(queue_in(slot.limits) for slot in slots)}) < 2 and not known.yielding:

@@ -1,6 +1,7 @@
 """Pauses and updates *held* runs, which wait for a limit.
 
-Every store uses this, and provides the statements (`HeldChanges`).
+Every store uses this, and provides the statements (`HeldChanges`). A *tick* is a time for which a job is scheduled, and
+also stands for the run of that time. When a one-off job is due, a scheduler replaces its row in `job` by a run.
 
 | the held run | pause | update |
 |---|---|---|
@@ -46,7 +47,7 @@ class Holding(HeldChanges, Protocol):
 
 
 def _unpublished(store: Holding, job_id: str) -> Steps[list[Row]]:
-    """Locks and reads the runs of a job that have no message."""
+    """Locks and reads the runs of a job that are held, or wait for a scheduler to publish them."""
     ticks = set((yield from store.lock_unpublished(job_id)))
     runs = (yield from store.rows("run", Filter(job=job_id, limit=None))) if ticks else []
     return [run for run in runs if run["scheduled_for"] in ticks]

@@ -26,14 +26,14 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps
 
 PRUNE_EVERY, PRUNE_MOST = timedelta(minutes=1), 200
-"""While keys of a limit fail, the rows of its idle keys are deleted this often, and this many in one transaction."""
+"""How often a limit's keys are checked for rows that are too old to matter, and how many one transaction deletes."""
 
 
 class Pausing(Limiting, Protocol):
     """The statements that a store provides for pauses."""
 
     def withdraw_groups(self, name: str, gates: Sequence[str]) -> Steps[None]:
-        """Takes back published runs of the limit `name`, so that their limits are checked again.
+        """Invalidates the messages of published runs of the limit `name`, so that their limits are checked again.
 
         It selects the runs whose column `limits` (queue, limits and keys) is one of `gates`. Runs that have begun
         continue.
@@ -76,10 +76,10 @@ def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps
 
 
 def _prune(store: Pausing, limit: StoredLimit, now: datetime) -> Steps[dict[str, StoredLimit]]:
-    """The rows to write in order to delete the idle keys of a limit.
+    """The rows to write in order to delete a limit's *idle* keys, whose last pause and failure are too old to matter.
 
-    An empty `StoredLimit` deletes its row. The result also sets SWEPT in the limit's state, because schedulers ignore
-    the rows of a limit's keys without that entry.
+    An empty `StoredLimit` deletes its row. The result also stores the time of this cleanup in the limit's state, under
+    SWEPT. Schedulers read the rows of a limit's keys only if that entry exists.
     """
     if limit.state.get(SWEPT, "") > rfc3339(now - PRUNE_EVERY):
         return {}

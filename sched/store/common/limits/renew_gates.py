@@ -1,10 +1,10 @@
 """Applies a change of limits to the runs that wait for a worker, or for room in their limits (*held* runs).
 
-When a scheduler claims a run, it stores the run's *gates*: its limits, each with the run's key. A change that adds,
-removes or re-keys a limit makes these gates out of date. The change itself renews the gates of the first PORTION runs,
-and requests a *pass* in the store. In that pass, schedulers renew the gates of all held runs, one batch in each
-transaction. The pass begins after the change is committed, so it also finds the runs of claims that raced with the
-change.
+When a scheduler *claims* a due job, it creates a run and stores the run's *gates*: its limits, each with the run's key
+(such as a customer's id). A change that adds or removes a limit, or changes the argument that gives its key, makes
+these gates out of date. The change itself renews the gates of the first PORTION runs, and requests a *pass* in the
+store. In that pass, schedulers renew the gates of all held runs, one batch in each transaction. The pass begins after
+the change is committed, so it also finds the runs of claims that raced with the change.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ PORTION = 1000
 class Progress(NamedTuple):
     """The position of the pass over the held runs.
 
-    after: the job id and tick of the last run that it has seen. None before the first batch.
+    after: the job id and scheduled time of the last run that the pass has seen. None before the first batch.
     again: whether another pass has to follow.
     """
 
@@ -50,7 +50,7 @@ class ChangingLimits(Protocol):
         """Stores limits. Deletes those that nothing uses any more."""
 
     def withdraw(self, name: str | None) -> Steps[None]:
-        """Takes back published runs, so that their limits are checked again.
+        """Invalidates the messages of published runs, so that their limits are checked again.
 
         This affects the runs of the limit `name`, and the runs that were published before a limit applied to them. A
         run that a worker has already begun continues, and counts towards its limits from now on.
@@ -66,7 +66,7 @@ class ChangingLimits(Protocol):
         """Stores the progress of the pass."""
 
     def renew_gates(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
-        """Renews the gates of the held runs among the next `most` runs, in key order.
+        """Renews the gates of the held runs among the next `most` runs, ordered by job id and scheduled time.
 
         A run that has no limits left returns to the schedulers, which publish it.
 
@@ -135,8 +135,8 @@ def next_portion(store: ChangingLimits) -> Steps[bool]:
 def without_outdated(store: ChangingLimits, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
     """Leaves out the groups whose gates are still outdated, because their runs would be chosen but could not start.
 
-    To keep the order, a group is also left out if an outdated group has an older run with one of the same gates. The
-    remaining groups count only the runs that were checked.
+    So that no run overtakes an older one, a group is also left out if an outdated group has an older run with one of
+    the same gates. Only the oldest runs of each group are checked, so the returned groups count only those.
     """
     if not (groups and (yield from store.renewal())):
         return list(groups)

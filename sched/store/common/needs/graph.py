@@ -1,7 +1,8 @@
 """Follows the graph of `needs` through all its levels, to cancel or reopen jobs (`sched/model/needs.py`).
 
 A *waiter* is a job that waits for other jobs, its *members*. A waiter with its members is a *batch*. An *edge* ties a
-waiter to one member, and is *open* until a scheduler has recorded on it how the member ended.
+waiter to one member, and is *open* until a scheduler has recorded on it how the member ended. A member that has *died*
+has failed for good, until someone redrives it.
 
 Every store uses this module, and provides the statements.
 """
@@ -35,7 +36,7 @@ class Edges(Protocol):
         """The edges of these members, open or not."""
 
     def own_members(self, waiters: Sequence[str], most: int) -> Steps[list[str]]:
-        """The members that were stored only for these waiters (`Edge.own`), and whose edge is open or records a death.
+        """The members that were stored only for these waiters (`Edge.own`), and whose edge is open or says `dead`.
 
         The store may stop at `most` members for each waiter.
         """
@@ -44,7 +45,10 @@ class Edges(Protocol):
         """The cancelled jobs among `ids`."""
 
     def note_members_paused(self, waiter: str) -> Steps[None]:
-        """Notes on a locked, paused waiter that its members are paused with it. `write_pause` removes the note."""
+        """Notes on a locked, paused waiter that its members are paused with it.
+
+        The next pause or resume of the waiter (`write_pause`) removes the note.
+        """
 
     def paused_with_members(self, ids: Sequence[str]) -> Steps[set[str]]:
         """The jobs among `ids` that are paused together with their members (`note_members_paused`)."""
@@ -56,7 +60,9 @@ class Edges(Protocol):
         """
 
     def note_ends(self, edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
-        """Copies outcome, reason and result of members to their edges. Returns how many edges it has closed, and the failures.
+        """Copies outcome, reason and result of members to their edges.
+
+        Returns how many edges it has closed, and the members that did not succeed although their waiter requires it.
 
         An edge stays open while the member's handler is still running after its `ctx.transaction()` has committed,
         because its result is not stored yet.
@@ -69,7 +75,7 @@ class Edges(Protocol):
         """
 
     def give_up(self, reasons: Mapping[str, str]) -> Steps[None]:
-        """Cancels locked waiters."""
+        """Cancels locked waiters. `reasons` has the reason for each, by id."""
 
 
 def above(store: Edges, ids: Iterable[str]) -> Steps[list[Edge]]:

@@ -1,10 +1,10 @@
 """Stores jobs together with the jobs that they need (`sched/model/needs.py`). Every store uses this, and provides the statements.
 
-A *waiter* is a job that waits for other jobs, its *members*. An *edge* ties a waiter to one member. All three are
-stored in one transaction, so a scheduler never sees a part of a batch. The waiter is stored first: if it is a
-duplicate, its members are not stored again.
+A *waiter* is a job that waits for other jobs, its *members*. An *edge* ties a waiter to one member. A waiter with its
+members is a *batch*. Waiter, members and edges are stored in one transaction, so a scheduler never sees a part of a
+batch. The waiter is stored first: if it is a duplicate, its members are not stored again.
 
-A running member can add further members (`ctx.add_members`). It does so in the transaction that stores its own end,
+A running member can add further members (`ctx.add_members`). It does so in the transaction that stores its own outcome,
 without a lock on the waiter. That is safe, because the member's own edge keeps the waiter waiting until then. A
 scheduler that has seen the member's end also sees the new edges in its next statement.
 """
@@ -43,7 +43,7 @@ class Submitting(Finding, Edges, Protocol):
     def submit(
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
     ) -> Transaction[list[JobRef | Refused]]:
-        """As in `Requests`. A waiter gets the due time NEVER, so that no scheduler claims it yet."""
+        """Stores jobs, as in `Requests`. A waiter gets a due time in the year 9999, so that it does not run yet."""
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
         """As in `Changing`."""
@@ -60,11 +60,11 @@ class Submitting(Finding, Edges, Protocol):
     def unfit(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
         """The ids that cannot be members, because they name no one-off job.
 
-        The value of each is UNKNOWN or `schedule`.
+        The value of each is `schedule`, or UNKNOWN if the store has no such job.
         """
 
     def lock_edges(self) -> Steps[None]:
-        """Serializes the transactions that call this method.
+        """Serializes the transactions that call this method, so that two of them cannot close a cycle between them.
 
         Fails if another of them has committed since this transaction's snapshot.
         """
@@ -91,8 +91,8 @@ def keeping_needs(store: Any) -> Any:
 class _Submit:
     """One submit.
 
-    refs: the answer for each new job, by its id.
-    stored: the id for each text that names a stored job.
+    refs: for each new job, by its id, the reference to the stored job, or the reason why the store refused it.
+    stored: the id of each member that is given as a text (an id, a name or a key), by that text and the AMQP user.
     apart: the ids of the jobs that the caller has submitted directly, and not only as members.
     """
 

@@ -1,7 +1,9 @@
 """Records how members have ended, and releases their waiters (`sched/model/needs.py`).
 
 A *waiter* is a job that waits for other jobs, its *members*. An *edge* ties a waiter to one member, and is *open* until
-the member's outcome is recorded on it. A waiter without open edges becomes due.
+the member's outcome is recorded on it. A waiter without open edges becomes due. A waiter that is `regardless` accepts
+any outcome. Other waiters need each member to succeed. If a member is *dead* (it has failed for good), they wait for
+its redrive.
 
 `poll` only reads. If it finds members that have ended, `settle` locks their waiters and records the outcomes. It then
 checks in a separate statement whether open edges are left. So several schedulers can poll the same waiter, and any of
@@ -37,7 +39,7 @@ RECHECK_SECONDS = 86_400.0
 It deletes the edges of a waiter that is gone.
 """
 NAMED = 5
-"""The most dead members whose ids `progress` lists."""
+"""For each state, `progress` reads the ids of this many members. It also lists this many dead ones at most."""
 
 _ALL = 2**31 - 1
 
@@ -58,12 +60,12 @@ class Waiting(Submitting, Protocol):
         """The first open edges of each waiter."""
 
     def open_after(self, after: Place | None, most: int) -> Steps[list[OpenEdge]]:
-        """The open edges that follow a key, in order. With None, the last ones, which are those of the latest waiters."""
+        """The open edges that follow the key `after`, in order. With None, those of the newest waiters."""
 
     def note_first(self, waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
-        """Like `note_ends`, for the ended members among a waiter's first `most` open edges.
+        """Records the outcomes of the ended members among a waiter's first `most` open edges, as `note_ends` does.
 
-        It may leave some to `note_ends`.
+        It may skip rare cases, such as dead members. A later `note_ends` records those.
         """
 
     def still_open(self, waiters: Sequence[str]) -> Steps[set[str]]:
@@ -87,8 +89,8 @@ class Waiting(Submitting, Protocol):
     def branches(self, waiter: str) -> Steps[list[Branch]]:
         """The edges below a waiter, at all depths, whose members are waiters themselves.
 
-        The search follows only edges that are `own`, were added by a member, are open, or record a death. So the
-        finished steps of a long chain cost nothing.
+        The search follows only edges that are open or record a death, and those whose member was submitted only for its
+        waiter (`own`) or added with `ctx.add_members`. So the finished steps of a long chain cost nothing.
         """
 
     def await_end(self, job_id: str) -> Steps[None]:
@@ -101,7 +103,10 @@ class Waiting(Submitting, Protocol):
         """Records that housekeeping has checked these waiters."""
 
     def drop_edges(self, waiters: Sequence[str], most: int) -> Steps[None]:
-        """Deletes about `most` edges of these waiters. The first edge of each goes last, because `unchecked` reads it."""
+        """Deletes about `most` edges of these waiters.
+
+        The first edge of each waiter is deleted last, because `unchecked` finds the waiter by that edge.
+        """
 
 
 class Settled(NamedTuple):
@@ -149,7 +154,7 @@ def settle(store: Waiting, ended: Sequence[OpenEdge]) -> Steps[Settled]:
 def advance(store: Waiting, waiter: str) -> Steps[Settled]:
     """Does `poll` and `settle` for one large batch in one step.
 
-    The edges never leave the database, which halves the cost.
+    The store need not send the edges to the scheduler and back, which halves the cost.
     """
     waits = yield from store.lock_waiters([waiter])
     if not waits:
@@ -230,8 +235,8 @@ def next_place(edges: Sequence[OpenEdge]) -> Place | None:
 async def settle_all(store: Waiting, link: AsyncLink) -> Settled:
     """Scans all open edges once, and records the outcomes of ended members.
 
-    Housekeeping calls this before it drops history, which has these outcomes. If a waiter was locked, its edges still
-    lack them, so the history has to stay.
+    Housekeeping calls this before it drops old history, which is the only other record of these outcomes. A waiter that
+    another transaction has locked is skipped. The history then has to stay.
     """
     done: list[Settled] = []
     after: Place | None = START
@@ -251,7 +256,7 @@ async def settle_all(store: Waiting, link: AsyncLink) -> Settled:
 
 
 async def forget_edges(store: Waiting, link: AsyncLink) -> None:
-    """Deletes the edges of waiters that have left history."""
+    """Deletes the edges of waiters that have ended, and whose history has been dropped."""
     while await link.run(_forget(store)):
         pass
 
@@ -318,7 +323,7 @@ def summary(found: Counted) -> Row:
 
 
 def progress(store: Waiting, waiter: str, *, regardless: bool = False) -> Steps[Row]:
-    """The `needs` of a `JobView`."""
+    """Counts a waiter's members by state, for the field `needs` that `Client.get` returns (`JobView`)."""
     tally = Tally(store, waiter, (yield from store.branches(waiter)))
     every, direct = summary((yield from tally.count())), summary((yield from tally.direct()))
     awaited = yield from tally.count(lambda branch: branch.outcome in {None, "succeeded"})

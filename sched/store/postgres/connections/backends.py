@@ -68,8 +68,8 @@ class Backends:
     def working(self, sessions: Sequence[Backend | None]) -> list[bool]:
         """Returns for each backend whether it is working.
 
-        None stands for a connection without a backend, and counts as not working. Such a connection cannot still be
-        queued in a pooler, because this query came later and has been served.
+        None stands for a connection whose backend is not known yet, and counts as not working. Such a connection cannot
+        just be waiting in a pooler's queue: this query was sent after it, and has got an answer.
         """
         tests = [
             f"""exists (select from pg_stat_activity where pid = {each.process:d} and ({each.is_same}) is not false

@@ -72,7 +72,9 @@ async def run_on_async(connection: object, txn: Transaction[T], url: str) -> T:
 
 
 def _step(connection: Borrowed, txn: Transaction[T], url: str) -> Work[T]:
-    """Runs `txn` inside the caller's transaction, under a savepoint unless it is that transaction's last step.
+    """Runs `txn` inside the caller's transaction, under a savepoint.
+
+    With `txn.last`, the savepoint is not needed, because any error rolls back the caller's whole transaction.
 
     Errors that concern the caller's transaction are not converted to Rota's: a conflict with another transaction, a
     timeout, or a lost connection.

@@ -45,7 +45,7 @@ RESTORED = (
     "TimeZone",
     "standard_conforming_strings",
 )
-"""The settings that a pooler sets for each client. A reset clears them, so Rota sets them again."""
+"""The settings that a pooler sets for each client. _RESET clears them, so Rota sets them again."""
 _LONG = 4000
 """The length from which the check of a statement is not cached.
 

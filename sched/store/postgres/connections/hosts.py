@@ -86,7 +86,10 @@ class Hosts:
         self.pooled = False
         """Whether the latest connection may share its session with other clients of a pooler."""
         self.lenders = WeakSet[Any]()
-        """The `Link` objects whose idle connection the watchdog can borrow, if the server refuses a new one."""
+        """The `Link` objects whose idle connection the watchdog can borrow, if the server refuses a new one.
+
+        The watchdog is a thread that asks the server whether a silent connection is still alive.
+        """
         self._backends = [
             Backends(partial(self._dial_for_check, host), partial(self._borrow, host))
             for host in range(len(self.places))
@@ -293,7 +296,8 @@ def _reason(error: Exception) -> str:
     return " ".join(str(error).partition("\n")[0].rpartition("failed: ")[2].split())
 
 
-# Translates the options of a Postgres URL for libpq. Providers also write those of asyncpg, Prisma and node-postgres.
+# The rest of this module translates the options of a Postgres URL for libpq. The URLs that hosting providers hand out
+# can have options of asyncpg, Prisma and node-postgres.
 
 MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 """The values of `sslmode`, from weak to strong."""

@@ -3,10 +3,11 @@
 Both kinds share their code as generators (`Work`), which yield the result of each driver call and receive its value. On an
 asyncio connection that result is a coroutine, which the link awaits first.
 
-A link begins a transaction as session.py describes, runs its steps and commits. Some transactions run without a transaction
-block, which saves two round trips. After a deadlock or a serialization failure the link tries again, a limited number of times.
-It also creates the history table for a day if that is missing. After a lost connection or a timeout the outcome is
-unknown. The link then raises Unreachable, and the caller decides whether to repeat the transaction.
+A link begins a transaction as session.py describes, runs its *steps* (a generator of queries) and commits. Some
+transactions run without a transaction block, which saves two round trips. After a deadlock or a serialization failure
+the link tries again, a limited number of times. It also creates the history table for a day if that is missing. After a
+lost connection or a timeout the outcome is unknown. The link then raises Unreachable, and the caller decides whether to
+repeat the transaction.
 
 A proxy or a restart may close a connection between two transactions. The link normally finds that out when its first
 statement fails, and then reconnects and repeats the statement. That is unsafe for a statement that commits on its own
@@ -311,14 +312,20 @@ class Link(_Link):
             return run_now(self._transact(txn, min(txn.deadline, time.monotonic() + self._seconds)))
 
     def connection(self) -> psycopg.Connection[Any]:
-        """The connection, opened if necessary. From now on the caller may use it at any time, so the link does not lend it."""
+        """The connection, opened if necessary.
+
+        From now on the caller may use it at any time, so the link no longer lends it to the watchdog (`lend`).
+        """
         self._hosts.lenders.discard(self)
         with self._lock:
             connection: psycopg.Connection[Any] = run_now(self._open())
         return connection
 
     def lend(self, host: int, statements: bytes) -> list[PGresult] | None:
-        """Runs statements of the watchdog. Returns None unless the link has an idle connection to this host that answers."""
+        """Runs statements for the watchdog, a thread that checks silent connections, if it cannot open its own.
+
+        Returns None unless the link has an idle connection to this host that answers.
+        """
         if self._process != os.getpid() or not self._lock.acquire(blocking=False):
             return None
         try:

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rota.sched.store.user_writes import Patience
 
 TURN = 0x726F_7461_7772_6974
-"""The advisory lock that a group takes if groups have to commit one at a time: `rotawrit` in ASCII."""
+"""The advisory lock with which groups commit one at a time for a while, after a conflict: `rotawrit` in ASCII."""
 _OWN = {
     **dict.fromkeys(("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bitmapscan", "jit"), "off"),
     "plan_cache_mode": "force_generic_plan",
@@ -56,7 +56,9 @@ The schema alone does not identify them, because a role named `rota` creates its
 _SESSION = f"""select {", ".join(f"current_setting('{name}')" for name in _KEPT)} where exists (
     select from pg_proc where oid >= 16384 and prolang not in (12, 13)
       and not (pronamespace = 'rota'::regnamespace and proname ~ '^({_ROTAS})$'))"""
-"""Returns the values of _KEPT, but only if the database has user-defined functions, which could change the session.
+"""Returns the values of _KEPT, but only if the database has user-defined functions.
+
+A run's writes could call such a function, and so change the session for the next run of the group.
 
 Postgres's own objects have OIDs below 16384. The languages 12 and 13 are `internal` and `c`.
 """

@@ -4,9 +4,9 @@ A wait ends at a deadline, when the watchdog declares the connection dead (`rota
 has become the primary (`hosts.py`). Ending a wait does not cancel the statement. A frozen server would not respond to a
 cancel, and a commit that waits for a standby would succeed without the standby.
 
-If someone else cancels such a commit, Postgres reports success with a warning, although a failover could still undo the
-commit. The connection then commits an empty WAL record and waits for that. A standby receives all records in order, so
-this also confirms the earlier commit.
+If someone else cancels a commit that waits for a standby, Postgres reports success with a warning, although a failover
+could still undo the commit. The connection then commits an empty WAL record and waits for that. A standby receives all
+records in order, so this also confirms the earlier commit.
 """
 
 from __future__ import annotations
@@ -214,8 +214,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
     def _has_to(self, method: str) -> bool:
         """Whether there is a transaction to end.
 
-        Raises if it is sealed. SQLAlchemy also ends each transaction that `seal` has already ended, and that second
-        call can be skipped.
+        Raises if only Rota may end it (`sealed`). After Rota has ended such a transaction, SQLAlchemy commits or rolls
+        back once more, and that second call can be skipped.
         """
         if self.sealed:
             raise forbidden(f"the driver's {method}()")

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 def may(row: str, needs: str = "%(needs)s::text[]", user: str = "%(user)s::text") -> str:
     """SQL that is true if `user` has the rights `needs` on `row`, a job or run. A null user may do everything.
 
-    Users may change and redrive what they submitted themselves. Everything else needs an entry in `access`.
+    Users may change and redrive what they submitted themselves, except for jobs of the shell handler. Everything else
+    needs an entry in `access`.
     """
     return f"""({user} is null or not exists (
     select from unnest({needs}) need(action)

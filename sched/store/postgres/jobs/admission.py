@@ -6,9 +6,9 @@ A *slot* is a limit's room for one run. A held run has no message and takes no s
 limits, each with the run's key (such as a customer's id), as JSON text in the column `limits`. Held runs with equal
 gates form a *group*. The index run_held finds a group, however many other runs are held.
 
-Only one transaction at a time starts held runs or changes limits. It locks the row `turns` of `rota.duty`, and only
-then reads which slots are free. If one statement did both, its snapshot would be older than the lock, and two
-schedulers could give away the same slot.
+Only one transaction at a time starts held runs or changes limits. It locks a row that exists for this purpose (`turns`
+in `rota.duty`), and only then reads which slots are free. If one statement did both, its snapshot would be older than
+the lock, and two schedulers could give away the same slot.
 """
 
 from __future__ import annotations
@@ -47,7 +47,8 @@ if TYPE_CHECKING:
     from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
-# Counts the slots in use. A run with a `ready_at` takes none: it is held, or waits to be published again.
+# Counts the slots in use. `ready_at` is the time at which a scheduler is to publish a run. A run that has one takes no
+# slot: it is held, or waits to be published again.
 SLOTS = f"""
 select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
 where limits is not null and ready_at is distinct from {HELD} and ready_at is null and {state_that(takes_slot)}
@@ -113,7 +114,7 @@ select count(*) from (
 
 # Locks jobs whose runs must not overlap, before one of their held runs starts. Returns the jobs that it could lock, and
 # those that have no row any more. Leaves out a schedule whose next regular run is about to be claimed, because that run
-# goes before backfilled ones.
+# goes before the runs that a backfill has added for past times.
 LOCK_JOBS = f"""
 with locked as materialized (
   select id from rota.job j where id = any(%(ids)s::uuid[]) and not (held and not paused and {NO_OWN_RUN})
@@ -132,11 +133,11 @@ def _admit(order: str) -> str:
     """SQL that starts the first runs of the given groups, in this `order`.
 
     It sets `claimed_at` to now, because the search for stuck runs skips old claims (ALIVE in fragments.py). If the
-    limits of a run have changed, the run does not start. It gets a `ready_at` of now, so that READY in claim.py
-    computes its gates again.
+    limits of a run have changed, the run does not start. It gets a `ready_at` of now, so that a scheduler takes it
+    again and computes its new gates (READY in claim.py).
 
-    The statement selects the runs without locking them. A lock would leave an `xmax` in the row, which slows down its
-    begin and its end (FREE).
+    The statement selects the runs without locking them. A lock would leave an `xmax` in the row, and a worker's
+    statements then need an extra lookup to see whether the row is still locked (FREE in fragments.py).
     """
     return f"""
 with {LIVE_MEMBER},

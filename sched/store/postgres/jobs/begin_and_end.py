@@ -90,8 +90,10 @@ _PACED = "(r.paced and r.limits is not null)"
 _SUSPECT = f"(r.losses >= {SUSPECT_LOSSES} and not %(suspects)s)"
 _LARGE = f"(not %(few)s and {is_large('r.args')})"
 
-# Begins runs, except three kinds: suspects, which have lost several workers, unless `suspects` is set; runs with large
-# arguments, unless the batch has only a `few`; and runs with a rate limit, unless their starts are already `counted`.
+# Begins runs, except three kinds, which LEFT_OUT then finds:
+# - suspects, whose workers have died several times, unless `suspects` is set;
+# - runs with large arguments, unless the batch is small (`few`);
+# - runs with a rate limit, unless their starts were already recorded against that rate (`counted`).
 BEGIN = f"""
 with {LIVE_MEMBER},
 took as (
@@ -143,8 +145,8 @@ from gone returning 1
 """
 
 # Handles runs whose handler the worker lacks. The first such worker stores the time in `unknown_since`, and the run
-# dies `after` seconds later. That period restarts when any worker announces the handler. Meanwhile, a run with limits
-# gives up its slot and its message, like a retry.
+# fails for good `after` seconds later. That period restarts when any worker announces the handler. Meanwhile, a run
+# with limits gives up its slot and its message, like a retry.
 UNKNOWN = f"""
 with x as materialized (
   select r.job_id as id, r.scheduled_for as tick,
@@ -209,8 +211,9 @@ select n, limits from gone where {DURABLE}
 """
 
 
-# Ends attempts after which the run continues: a retry, a snooze or a release. If the worker sets `redispatch`, or a
-# limit applies, the run's message becomes invalid, and a scheduler publishes a new one at `ready_at`.
+# Ends attempts after which the run continues: a retry, a snooze or a release. If the worker asks for a new message
+# (`redispatch`), or a limit applies, the run's message becomes invalid, and a scheduler publishes a new one at
+# `ready_at`.
 def _return(free: str) -> str:
     return f"""
 update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
@@ -252,7 +255,7 @@ HOLDS = "select 1 from rota.run where job_id = %s and scheduled_for = %s and fen
 
 FINISH, RETURN, KEEP = (statement(f"{FREE} and ") for statement in (_finish, _return, _keep))
 _WAITING = {FINISH: _finish(""), RETURN: _return(""), KEEP: _keep(""), REPORT: REPORT, KEEP_STEP: KEEP_STEP}
-"""The same statements without `FREE`, for ends that wait for a lock.
+"""The same statements without the condition `FREE`, which skips locked runs, for ends that have to wait for the lock.
 
 They are separate texts, because with a parameter each `ctx.transaction()` would pay for the planning of `FREE`.
 """
@@ -269,7 +272,7 @@ select 1, limits from gone where {DURABLE}
 """
 """FINISH for the single run of a `ctx.transaction()`.
 
-With the user's settings, Postgres would plan FINISH again for each call.
+That transaction has the user's planner settings, under which Postgres would plan FINISH again for each call.
 """
 
 UNDO_LOSS = f"""
@@ -329,7 +332,10 @@ _STATEMENTS = {
     "progress": REPORT,
     "pardon": UNDO_LOSS,
 }
-"""The statement for each kind of end, except `completed`, whose table depends on the day."""
+"""The statement for each kind of end, except `completed`, which adds to a row in a day's history (`_append`).
+
+A `pardon` says that a worker which was declared dead had not crashed, so its loss does not count against the run.
+"""
 
 OWNED = f"""
 select {_KEY}, r.fence, r.attempt, r.cancel_requested
@@ -491,8 +497,8 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
     if undone := batches.pop(UNDO_LOSS, None):
         yield Query(UNDO_LOSS, _ends(undone))
     missing: dict[RunKey, End] = {}
-    # FINISH comes last. Each statement commits on its own, and a deadlock repeats them all. A repeated FINISH would
-    # report the runs that it had ended as refused.
+    # FINISH comes last. Each statement commits on its own, and a deadlock repeats them all. A repeated FINISH would no
+    # longer find the runs that it had ended, and would report their ends as refused.
     for statement in sorted(batches, key=lambda each: each is FINISH):
         batch = batches[statement]
         rows = yield Query(_WAITING[statement] if any(end.waits for end in batch) else statement, _ends(batch))

@@ -36,9 +36,9 @@ if TYPE_CHECKING:
 
     from rota.sched.model.access import Sender
 
-# A run can begin or stop running after this statement took its snapshot, so only the state in `locked` decides its fate.
-# Unless `running` is set, the statement does not lock runs that were already running. A caller who replaces a job may
-# keep its transaction open, and must not keep these runs from ending.
+# A run can begin or stop running after this statement took its snapshot, so only the state in `locked` decides its
+# fate. Unless `running` asks to stop running handlers, the statement does not lock runs that were already running. A
+# caller who replaces a job may keep its transaction open, and must not keep these runs from ending.
 CANCEL_RUNS = f"""
 with seen as materialized (
   select scheduled_for, state = 'running' and not %(running)s as spared from rota.run
@@ -94,8 +94,8 @@ STANDING = """
 select clock_timestamp(), count(*)::int from rota.run where job_id = %(id)s
 """
 
-# The claims of the new queue may already be past the job's due time. So a job that changes its queue is due now at the
-# earliest.
+# Claims in the job's new queue may already have read past the job's due time. So a job that changes its queue is due
+# now at the earliest.
 REDEFINE = """
 update rota.job set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
   request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
@@ -119,8 +119,9 @@ select id, %(at)s, part, 'waiting', 0, {JOB_TO_RUN}, %(at)s, %(at)s, %(at)s,
 from rota.job where id = %(id)s
 """
 
-# This waits for a worker that is beginning a run, and then leaves that run out. HASTEN reads the clock after that wait,
-# so claims are not yet past `ready_at`, the time at which HASTEN has the run published again.
+# These two statements start a retry now, instead of after its backoff. LOCK_RETRYING waits for a worker that is
+# beginning a run, and then leaves that run out. HASTEN sets `ready_at`, the time at which a scheduler publishes the
+# run. It reads the clock after that wait, so claims have not yet read past this time.
 LOCK_RETRYING = f"""
 select {tick("scheduled_for")}, {tick("begun_at")} from rota.run
 where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[]) and state = 'retrying' order by scheduled_for for update
@@ -150,7 +151,8 @@ LOCK_JOB_PAUSE = f"select {_PAUSE} from rota.job where id = %(id)s for update"
 
 _SET_PAUSE = "paused = %(paused)s, paused_by = %(by)s, paused_at = %(at)s, paused_reason = %(reason)s"
 PAUSE_QUEUE = f"update rota.queue set {_SET_PAUSE} where name = %(id)s"
-# A tick that became late during the pause is due now: claims do not read older times, and `expires` should count from here.
+# If a job's due time has passed during its pause, the resume makes it due now. Claims would miss the older time, and
+# the period in which the run has to begin (`expires`) should count from the resume.
 PAUSE_JOB = f"""
 update rota.job set {_SET_PAUSE}, members_paused = null,
   next_run_at = case when %(paused)s then next_run_at else greatest(next_run_at, clock_timestamp()) end

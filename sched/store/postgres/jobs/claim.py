@@ -3,20 +3,20 @@
 `claim` runs up to three statements, each its own transaction. POLL finds out what is due now and when something is due
 next. CLAIM turns due jobs into runs. READY takes the runs whose `ready_at` has come: redriven runs, retries and runs
 that lost their worker. CLAIM and READY give each run a *dispatch number*, which identifies its next message. But they
-*hold* the runs that have limits: these wait until `fire` finds room for them (admission.py).
+*hold* the runs that have limits: these wait unpublished until their limits have room (admission.py).
 
 pacing.py decides when to poll. Claims read by *lane*, which is one partition of one queue. A lane's *low watermark* is
-the due time from which they read it (lanes.py). While an order key is in use, GIVE_TURNS runs first, and makes the next
-job of each key due (order.py).
+the due time from which they read it (lanes.py). Jobs with the same *order key* run one after the other. While such a
+key is in use, GIVE_TURNS runs first, and makes the next job of each key due (order.py).
 
-Holding a run and starting it later doubles its cost. So a busy scheduler first checks whether the limits in its last
-claim have room for a whole claim. It checks under the lock that guards all starts of held runs (`lock_turns`), and
-CLAIM then starts the runs of these limits in the same transaction.
+Holding a run and starting it later doubles its cost. So a busy scheduler first checks whether the limits of the jobs
+that it claimed last have room for a whole batch of further jobs. It checks under the lock that guards all starts of
+held runs (`lock_turns`), and CLAIM then starts the runs of these limits in the same transaction.
 
 When a scheduler finds nothing, it stores in `member.wakes_at` when it will claim again. Clients send a NOTIFY only for
 a job that is due earlier, because a NOTIFY locks the whole database at commit. A submit may read `wakes_at` just before
-the scheduler updates it. The next poll finds such a job, usually within a second. After a notification, the scheduler
-claims and publishes first, and polls afterwards.
+the scheduler updates it. It then sends no NOTIFY, but the next poll finds the job, usually within a second. After a
+notification, the scheduler claims and publishes first, and polls afterwards.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ def _since(at: str) -> str:
 _SOON = "(select now() + interval '1 min')"
 """SQL for the latest due time that a poll reads.
 
-Without this bound, Postgres compares a whole index page in each lane.
+Without this bound, Postgres checks every entry of an index page in each lane, although it needs only the first.
 """
 
 POLL = f"""
@@ -134,7 +134,7 @@ _HAS_ROOM = f"""cardinality(%(roomy)s::text[]) > 0 and gone.predecessor is null
 """Whether all limits of a claimed job have room for the whole claim."""
 
 # The index job_due serves each lane, and no lane is read beyond its limit. A claim copies the arguments, so it also
-# stops after HIGHEST_LIMIT bytes of them. The last column says whether it has stopped for that reason.
+# stops when their total size reaches HIGHEST_LIMIT bytes. The last column says whether it has stopped for that reason.
 CLAIM = f"""
 with {LIVE_MEMBER},
 due as materialized (
@@ -201,9 +201,9 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Tran
 
 
 def _claim_with_room(store: Base, me: SchedulerState, closed: Collection[str], limit: int) -> Steps[Claimed]:
-    """Claims jobs under `lock_turns`, and starts at once those whose limits have room.
+    """Claims jobs under the lock of limits (`lock_turns`), and publishes at once those whose limits have room.
 
-    It does not poll. A poll updates the scheduler's member row, which a change of limits locks, too.
+    It does not poll. A poll updates the scheduler's row in `member`, which a change of limits locks, too.
     """
     me.set_lanes(closed)
     rooms = yield from free_room(store, me.limits, (yield from store.lock_turns()))

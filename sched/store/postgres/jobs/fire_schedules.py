@@ -88,7 +88,8 @@ OWN_RUNS = (
     f"select {tick('scheduled_for')} from rota.run where job_id = %(id)s and backfill is null order by scheduled_for"
 )
 
-# Delays the backfilled runs of these schedules, so that their regular held ticks start first (`backfill.GIVE_WAY`).
+# Lets the held regular runs of these schedules start before the runs that a backfill has added for past ticks. Held
+# runs start in the order of their due times, so this moves the due times of the backfilled runs into the future.
 POSTPONE = f"""
 with behind as materialized (
   select job_id as id, scheduled_for as tick, ctid as place from rota.run
@@ -154,8 +155,8 @@ select {DISPATCH} from fired where state = 'waiting'
 """
 
 
-# For the runs that a user's change has created. Only schedulers publish, so these runs get a `ready_at`. A scheduler
-# publishes each at that time, if its limits have room.
+# An update of a schedule turns the ticks that were already due into runs. Only schedulers publish, so these runs get a
+# `ready_at`. A scheduler publishes each at that time, if its limits have room.
 READY = f"""
 update rota.run r set state = 'waiting', ready_at = x.at, scheduler = null, claimed_at = greatest(r.claimed_at, x.at)
 from unnest(%(ticks)s::timestamptz[], %(ats)s::timestamptz[]) x(tick, at)
@@ -195,7 +196,8 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
 def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
     """Locks due schedules and plans their ticks.
 
-    Returns the plan, and the lane and due time of each schedule that was due. None if there was no schedule to advance.
+    Returns the plan, and a list with the queue (as a `Lane`) and due time of each schedule that was due. The list tells
+    the scheduler from which time to read next. It is None if there was no schedule to advance.
     """
     params = {
         "member": me.member,

@@ -1,7 +1,7 @@
 """Handlers and queues: workers announce them, and clients look them up by name.
 
-Workers announce their handlers at the start and every ten minutes. So an app whose last announcement is older than
-LATELY has no workers left.
+Workers announce their handlers at the start and every ten minutes. So an app whose last announcement is older than half
+an hour (LATELY) has no workers left.
 """
 
 from __future__ import annotations

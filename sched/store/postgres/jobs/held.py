@@ -26,15 +26,16 @@ LOCK_UNPUBLISHED = f"""
 select {tick("scheduled_for")} from rota.run where job_id = %(id)s and ready_at is not null order by scheduled_for for update
 """
 
-# `changes` is not null, so the row causes no event `job.submitted`.
+# Turns a run back into a job. The trigger of the event `job.submitted` skips rows whose `changes` is not null, so this
+# does not count as a new submit.
 UNCLAIM = f"""
 with gone as (delete from rota.run where job_id = %(id)s and scheduled_for = %(tick)s returning *)
 insert into rota.job (id, part, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, changes)
 select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_at), '[]' from gone
 """
 
-# A run that is no longer held gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE
-# in fragments.py).
+# Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits anew. Such a run
+# gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE in fragments.py).
 WRITE_HELD = f"""
 update rota.run r set limits = x.limits, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
   state = case when x.again then 'waiting' else 'held' end,
@@ -69,10 +70,11 @@ order by scheduled_for on conflict do nothing returning 1
 """
 FORGET_PAUSE = "delete from rota.paused_run where job_id = %(id)s returning 1"
 
-# A paused run is held with NO_QUEUE as the queue in its gates, so that no admission starts it.
+# A paused run is held with an empty name (NO_QUEUE) as the queue in its gates, so that no admission starts it.
 # If another transaction has locked the schedule or the row in `paused_run`, it may be a resume that has not seen this
 # run. The run then keeps its queue, so the next admission checks the pause again.
-# A held run needs at least one gate. A run without limits gets the gate of its job, until its gates are computed again.
+# A held run needs at least one gate. A run without limits gets the gate that keeps the runs of its job from
+# overlapping, until its gates are computed again.
 _GATES = f"coalesce(r.limits::jsonb, jsonb_build_array(r.queue, jsonb_build_array('{JOB}' || r.job_id, '')))"
 HOLD_PAUSED = f"""
 with stopped as materialized (

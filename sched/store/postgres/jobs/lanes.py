@@ -55,7 +55,10 @@ class LaneBook:
         """The index of the lane where the next walk starts."""
         self._latest = START
         self._lowered = False
-        """Whether a watermark moved back during the current statement. The result then cannot move watermarks forward."""
+        """Whether a notification or a poll has moved a watermark back since the current statement read the watermarks.
+
+        That statement has not read from the new watermark, so its result must not move watermarks forward.
+        """
 
     def __len__(self) -> int:
         return len(self._lows)

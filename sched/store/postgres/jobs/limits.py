@@ -40,9 +40,11 @@ on conflict (name) do update set handlers = excluded.handlers, key = excluded.ke
   state = excluded.state
 """
 
-# CLAIMS waits for the claims that do not know a new limit yet, because each claim locks its scheduler's row.
-# WITHDRAW then takes back published runs. Running runs continue, but count towards their limits from now on. It also
-# takes back a run that has lost its worker: that run has a `ready_at`, but the broker can still deliver its message.
+# A scheduler locks its own row while it *claims* due jobs, that is, turns them into runs. So CLAIMS waits for the
+# claims that do not know a new limit yet. WITHDRAW then invalidates the messages of published runs, so that their
+# limits are checked again. Running runs continue, but count towards their limits from now on. WITHDRAW also covers a
+# run that has lost its worker: that run waits for a new message (it has a `ready_at`), but the broker can still deliver
+# the old one.
 CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live' order by id for update"
 WITHDRAW = f"""
 with x as materialized (
@@ -61,7 +63,8 @@ from x where {SAME_RUN}
 """
 
 # After a change of limits, schedulers renew the gates of all held runs, batch by batch. The table `regating` stores
-# their progress (sched/store/common/limits/renew_gates.py). REQUEST_RENEWAL needs no lock.
+# their progress (sched/store/common/limits/renew_gates.py). REQUEST_RENEWAL asks for another round over all held runs.
+# Unlike NOTE_RENEWAL, it keeps the stored progress, so it can run without LOCK.
 RENEWAL = f"select case when after_job is not null then array[after_job::text, {tick('after_tick')}] end, again from rota.regating"
 NOTE_RENEWAL = """
 insert into rota.regating (after_job, after_tick, again) values (%s, %s, %s)
@@ -72,9 +75,10 @@ REQUEST_RENEWAL = "insert into rota.regating (again) values (true) on conflict (
 _RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limits, r.state"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
 
-# Renews the gates of one batch of held runs. It skips paused runs, which get their gates when they are resumed.
-# A run that is no longer held gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE).
-# With a test of `ready_at` instead of `state`, the planner was seen to read the whole index run_held for each run.
+# Renews the gates of one batch of held runs. It skips paused runs, which get their gates when they are resumed. A run
+# that is no longer held gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE in
+# fragments.py). With a test of `ready_at` instead of `state`, the planner was seen to read the whole index run_held for
+# each run.
 REGATE = f"""
 with portion as materialized (
   select {_RUN} from rota.run r where (r.job_id, r.scheduled_for) > (%(id)s::uuid, %(tick)s::timestamptz)

@@ -1,4 +1,8 @@
-"""Statements that Celery support needs: mailboxes (`sched/store/common/mailboxes.py`), queue lengths, and records of starts."""
+"""Statements that Celery support needs: mailboxes, queue lengths, and records of starts.
+
+A *mailbox* is a temporary queue for Celery's commands, replies and events (`sched/store/common/mailboxes.py`). A
+*record of a start* has the latest attempt of a run whose Celery task has really started.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +66,7 @@ select (select name from rota.mailbox_lease m where m.lease = taken.lease), body
 COUNT = f"""
 select count(*) from rota.mailbox_lease m join rota.mailbox_letter l using (lease) where name = %s and m.until > {_NOW} and l.until > {_NOW}
 """
-# One statement, because a claim moves jobs from one table to the other.
+# One statement, because a scheduler may move a due job from `job` to `run` between two statements.
 LENGTH = f"""
 select (select count(*) from rota.run where queue = %(queue)s and {state_that(is_queued)}) + (
   select count(*) from rota.job where part = any(array(select generate_series(0, {PARTITIONS - 1})::smallint))

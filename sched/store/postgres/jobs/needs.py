@@ -54,9 +54,9 @@ _STANDS = """(e.outcome is not null and (e.outcome <> 'dead' or (select true fro
 _NOTED = f"case when {_STANDS} then e.outcome end"
 """The outcome that is recorded on edge `e`, if it is still valid. Otherwise null.
 
-A recorded death may be outdated by a redrive, so it is valid in only two cases. Either the waiter and the redriven
-member are both live: the waiter then sees the death until the member ends again. Or the member itself still waits, and
-was marked as dead because it needs a dead job.
+The outcome `dead` (failed for good) may be outdated by a redrive, so it is valid in only two cases. Either the waiter
+and the redriven member are both live: the waiter then sees the death until the member ends again. Or the member itself
+still waits, and was marked as dead because it needs a dead job.
 """
 
 ADD = """
@@ -102,8 +102,8 @@ CANCELLED = f"""
 select x.id::text from {_IDS} where (select true from rota.job j where j.id = x.id) is null
   and (select h.outcome from rota.history h where h.job_id = x.id limit 1) = 'cancelled'
 """
-# A handler's transaction may have an old snapshot, which would miss that one of these waiters was cancelled or paused.
-# This statement then raises a serialization failure.
+# A handler that adds members may do so in a transaction with an old snapshot. If one of these waiters was cancelled or
+# paused since, the transaction would not see that. This statement then raises a serialization failure.
 UNCHANGED = """
 select from rota.job where id = any(%(ids)s::uuid[]) and current_setting('transaction_isolation') <> 'read committed' order by id for share
 """
@@ -145,8 +145,8 @@ with x as materialized (
 ),
 {_NOTE_X}"""
 
-# Records the outcomes of the ended members among a waiter's first open edges. It leaves the rare cases to NOTE: deaths,
-# missing members, and ends with a future time, which a wrong clock has written.
+# Records the outcomes of the ended members among a waiter's first open edges. It leaves the rare cases to NOTE: dead
+# members, missing members, and members whose `ended_at` is in the future, because the clock was wrong.
 NOTE_FIRST = f"""
 with x as materialized (
   select e.at, h.outcome, h.reason, h.result from (
@@ -198,10 +198,12 @@ left join lateral (select * from (select outcome, reason, result {_PAST}) h wher
 order by e.place, e.member
 """
 
-# Members that were submitted within 16 ms have neighbouring ids, and form a group here. One range scan of each table
-# finds the states of a whole group, with a fraction of the buffers that a lookup for each member takes. The scan is
-# used for 20 or more members, and gives up if the range has too many other jobs.
-# Runs are stored in the order of their claims. The `or` leads to a bitmap scan, which reads each of their pages once.
+# Counts members by state. Ids begin with the time, so members that were submitted within 16 ms have neighbouring ids,
+# and form a group here. One range scan of each table finds the states of a whole group, with a fraction of the buffers
+# that a lookup for each member takes. The scan is used for 20 or more members, and gives up if the range has too many
+# other jobs.
+# The rows of `run` are not stored in the order of their ids. So the `or` in _ALIVE asks for a bitmap scan, which reads
+# each page once.
 _SCAN = f"""left join lateral (
   select * from (select jsonb_object_agg(id, state order by rank) as states, count(*) as found from ({{rows}} limit {MOST_MEMBERS}) x) y
   where {{wanted}} >= 20 and found < {MOST_MEMBERS} offset 0)"""

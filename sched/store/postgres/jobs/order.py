@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
 NOTES = 1000
-"""The most notes that one claim reads."""
+"""The most notes that a scheduler reads at a time."""
 
 _PLACE = "p.job_id::text, p.order_key, p.position, p.release_on_dead, p.died"
 _WAKE = f"rota.notify_at_commit({late('clock_timestamp()', 'true')})"
@@ -64,9 +64,9 @@ ADD_REDRIVEN = _add_places(
     f"update rota.run r set ready_at = {BEHIND}, expires_at = null from x where r.job_id >= x.id and r.job_id <= x.id returning x.*"
 )
 
-# Makes the first job of each noted line due. If that is a redriven run, its due time and expiry count from now.
-# The claim that follows takes only jobs of this scheduler's partitions. So the statement notifies the schedulers if a
-# job of another partition, or a redriven run, has become due.
+# Makes the first job of each noted line due. If that is a redriven run, its due time and expiry count from now. This
+# scheduler then claims due jobs, but only those in its own share of all jobs (its *partitions*). So the statement
+# notifies the schedulers if a job of another partition, or a redriven run, has become due.
 GIVE_TURNS = f"""
 with noted as (
   delete from rota.order_note where ctid = any(array(

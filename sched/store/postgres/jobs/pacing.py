@@ -2,7 +2,8 @@
 
 A *poll* finds out what is due, and a *claim* takes it (claim.py). A *lane* is one partition of one queue, and its
 *watermark* is the due time from which claims read it (lanes.py). A *held* run waits until its limits have room. A
-*ready* run waits to be published again. A queue's *cap* limits its runs that are published but have not begun.
+*ready* run waits to be published again. A queue's *cap* limits its runs that are published but have not begun. A queue
+that has reached its cap is *closed*, and claims skip it.
 
 The functions update a `SchedulerState`. `began` and `ended` are the start and end of a poll on the monotonic clock.
 """
@@ -33,18 +34,27 @@ QUIET_SECONDS = 10.0
 DEEP_SECONDS, DEEP = 5.0, timedelta(seconds=20)
 """Polls start at the watermarks of claims. Every five seconds, one starts 20 s earlier to find submits that committed late."""
 WHOLE_SECONDS, WHOLE_SHARE = 60.0, 0.001
-"""Every minute, a poll reads all lanes from the start to find rows that were changed by hand. Slow polls do so less often."""
+"""Every minute, a poll reads all lanes from the start to find rows that were changed by hand.
+
+If that poll is slow, the interval grows, so that such polls take at most WHOLE_SHARE of the time.
+"""
 DEAF_SECONDS = 5.0
 """Replaces WHOLE_SECONDS while notifications do not arrive."""
 BUSY_SECONDS = 5.0
-"""A scheduler counts as busy for this long after a full claim, because a queue at its cap interrupts the claims of a backlog."""
+"""A scheduler counts as busy for this long after a claim that took as many runs as it could.
+
+The next claim alone would not show a backlog, because claims pause while a queue is at its cap.
+"""
 HEAD_START = 0.01
 """After a claim that skipped its poll, the poll waits this many seconds.
 
-It would compete for CPU with the delivery of the claimed runs.
+An immediate poll would compete for CPU with the delivery of the claimed runs.
 """
 TIGHT_SECONDS = 0.25
-"""If no limit had room for a whole claim, claims skip that check for this many seconds."""
+"""A busy scheduler checks whether limits have room for a whole claim, so that it need not hold those runs.
+
+If no limit had that much room, claims skip the check for this many seconds.
+"""
 LONG_AGO = 86_400.0
 """If a schedule has been due for longer than this many seconds, schedules are read from the start."""
 
@@ -75,7 +85,7 @@ class SchedulerState:
     any_ready: bool = False
     any_held: bool = False
     any_free: bool = False
-    """Whether a schedule can continue, because its runs have ended."""
+    """Whether a schedule that had to wait for its previous run can continue, because that run has ended."""
     any_line: bool = False
     """Whether an order key is in use."""
     any_asleep: bool = False
@@ -92,13 +102,17 @@ class SchedulerState:
     """The scheduler has a backlog until then, because a claim has published as many runs as it could."""
     poll_at: float = 0.0
     next_at: float = 0.0
-    """The time when something is due next, if the last poll has stored a `wakes_at`. Otherwise 0."""
-    admitted: bool = False
-    """Whether the last claim has only returned `firing`, so that held runs get started, and has run no statement."""
-    rested_at: float = 0.0
-    """The earliest time for a poll that an unrelated commit may have caused (notifications.py).
+    """The time when something is due next, if the scheduler was idle at its last poll. Otherwise 0.
 
-    It keeps polls within POLL_SHARE.
+    Such a poll also stores that time in `member.wakes_at`, so that clients notify the scheduler of any earlier job.
+    """
+    admitted: bool = False
+    """Whether the last claim ran no statement, and only told the scheduler to start held runs (`wait_without_poll`)."""
+    rested_at: float = 0.0
+    """The earliest time at which a commit may cause the next poll.
+
+    Behind a pooler, any commit on the server causes one (notifications.py). This keeps those polls within POLL_SHARE of
+    the scheduler's time.
     """
     deep_at: float = 0.0
     whole_at: float = 0.0
@@ -170,7 +184,10 @@ class SchedulerState:
 
     @property
     def leads(self) -> bool:
-        """Whether this scheduler starts held runs as soon as a limit gets room. The others check once a second."""
+        """Whether this is the one scheduler that starts held runs as soon as a limit gets room.
+
+        The others check once a second.
+        """
         return 0 in self.parts
 
 

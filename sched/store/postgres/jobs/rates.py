@@ -1,6 +1,7 @@
 """Enforces rate limits when a worker begins runs (`sched/model/limits/pace.py`).
 
-Each statement may commit on its own.
+Messages can wait in the broker and then arrive together, so the schedulers' check of the rate is not enough. The
+statements here need no transaction block.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ select extract(epoch from clock_timestamp())::float8,
   (select json_object_agg(scope, extract(epoch from began)) from rota.latest_start where scope = any(%(scopes)s::text[]))
 """
 
-# Writes all rows or none. It writes none if another worker has recorded a start in one of them since READ.
+# Records the latest start under each rate, in all rows or in none. It writes none if another worker has recorded a
+# start in one of them since READ.
 COUNT = """
 with x as (select * from unnest(%(scopes)s::text[], %(before)s::float8[], %(began)s::float8[], %(matters)s::float8[])
   x(scope, before, began, matters)),
@@ -54,7 +56,7 @@ def latest_starts(scopes: Collection[str]) -> Steps[dict[str, float]]:
 
 
 def count_starts(gates: Mapping[K, str]) -> Steps[dict[K, float]]:
-    """Records the starts of runs against their rate limits. `gates` has the limits of each run.
+    """Records the starts of runs against their rate limits. `gates` has each run's column `limits`.
 
     Returns the runs that are too early, with the seconds that they have to wait.
     """

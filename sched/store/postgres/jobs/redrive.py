@@ -74,8 +74,8 @@ _LOCKED = """locked as materialized (
 )"""
 
 # The dispatch number identifies a run's current message, and 0 matches none. A scheduler gives the run a new number
-# when it publishes the run. All times count from the redrive. Only redriven runs leave `dead`: if `run` already has a
-# row for the same job and time, the dead row stays.
+# when it publishes the run. The run's due time and expiry count from the redrive. Only redriven runs leave `dead`: if
+# `run` already has a row for the same job and time, the dead row stays.
 REDRIVE = f"""
 with {_LOCKED},
 start as materialized (select greatest(clock_timestamp(), %(ready_from)s::timestamptz) as at),

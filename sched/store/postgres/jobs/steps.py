@@ -1,7 +1,8 @@
 """Statements for steps and signals (`sched/store/common/steps.py`).
 
-A *wait* is a step that ends at a time or with a signal. Meanwhile its run *sleeps*, without a worker. The trigger
-`wake_for_signal` wakes a run at the commit of a signal.
+A *step* is a part of a handler whose result is stored, so that a later attempt skips it. A *wait* is a step that ends
+at a time or with a signal. Meanwhile its run *sleeps*, without a worker. The trigger `wake_for_signal` wakes a run at
+the commit of a signal.
 """
 
 from __future__ import annotations
@@ -52,8 +53,9 @@ select n, null from mine join kept on (job_id, scheduled_for) = (id, tick) where
 
 _OPEN_SIGNAL = "g.job_id = {0} and g.taken_by is null and coalesce(g.scheduled_for = {1}, true)"
 # Puts runs to sleep until the first of their waits ends. It follows the statement that has locked the runs, so it sees
-# every signal that came too early to wake them. A sleeping run drops its `limits`, unless they keep it from overlapping
-# another run.
+# every signal that came too early to wake them. A sleeping run needs no room in its limits, so its column `limits` is
+# cleared. The column stays if it also makes the run wait for other runs: those of its own job, or of a job that it has
+# replaced.
 FALL_ASLEEP = f"""
 with x as materialized (
   select y.id, y.tick, y.waits, greatest(clock_timestamp(), (

@@ -102,11 +102,12 @@ def _given(*, keyed: bool, recurring: bool) -> dict[str, str]:
 def _wake(at: str, *, always: bool) -> str:
     """SQL that notifies the schedulers of a job that is due `at`.
 
-    With `always`, the job is in the caller's transaction, and the trigger `rota.send_notice` decides at its commit.
-    Otherwise the SQL notifies only if a scheduler would sleep past that time, because NOTIFY locks the whole database
-    at commit.
+    `always` is for a job in the caller's transaction, which may commit much later. The SQL then leaves the notification
+    to the trigger `rota.send_notice`, which runs at the commit. Otherwise the SQL notifies only if a scheduler would
+    sleep past that time, because NOTIFY locks the whole database at commit.
 
-    `always` is no parameter of the statement: a plan for its value would look cheaper, so Postgres would plan every submit again.
+    `always` changes the SQL text instead of being a bound parameter. With a parameter, a custom plan would look cheaper
+    than the prepared one, so Postgres would plan every submit again.
     """
     if always:
         return f"rota.notify_at_commit({late(at, 'true')})"
@@ -183,8 +184,8 @@ with input as materialized (
 
 # Finds the stored jobs that have the key, name or id of a new one. The last column says whether the name belongs to a
 # job that the sender may not change.
-# A key that has expired, or is only reserved, stands for no job. Its row is still there if an unknown queue has stopped
-# the insert.
+# A key that has expired, or that RESERVE_KEYS has only locked, counts as free. Such a row is still there if the insert
+# has stored nothing, because a queue was unknown.
 # The fourth column has the reason if the key's job was cancelled before it began. For a schedule, only a row of history
 # without `claimed_at` counts: the other rows are cancels of single runs.
 KNOWN = f"""
@@ -215,7 +216,11 @@ where j.id = x.id and j.schedule is null and (
 def submit(
     store: Base, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
 ) -> Transaction[list[JobRef | Refused]]:
-    """Stores jobs. In a caller's transaction, the commit notifies the schedulers of the due time from which to read."""
+    """Stores jobs.
+
+    A caller's transaction may commit after the schedulers have read past the jobs' due times. So its commit notifies
+    them of the due time from which to read again.
+    """
     # A single job, and jobs that nothing can conflict with, need only one statement, so they need no transaction block.
     alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse"
     single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))

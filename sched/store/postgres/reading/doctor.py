@@ -36,7 +36,7 @@ OLD_TRANSACTIONS = 100_000
 UNVACUUMED_SECONDS = 600.0
 
 WRAPAROUND = 2**31
-"""The number of ids that can be in use at the same time."""
+"""The number of transaction ids, or of multixact ids, that Postgres can have in use at the same time."""
 
 _ANY_DAY = "create table rota.history_rest partition of rota.history default"
 
@@ -125,8 +125,8 @@ order by 1
 OWN_TABLES = "|".join([*table_names.POSTGRES, r"history_(\d{8}|rest)"])
 """A pattern for the names of Rota's own tables."""
 
-# The role whose search_path begins with the schema `rota`: that of this session, or a role named rota with the default
-# path.
+# Finds a role whose search_path begins with the schema `rota`. It checks this session's role, and any role named `rota`
+# that has the default path, which begins with `$user`.
 _AFFECTED = """
 select quote_ident(current_database()), quote_ident(session_user) where (current_schemas(false))[1] = 'rota'
 union all

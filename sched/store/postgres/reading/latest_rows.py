@@ -1,7 +1,7 @@
 """Bounds searches: reads the latest rows of a table from an index, however large the table is.
 
 History has only a coarse (BRIN) index by time, because a better one would slow down the end of every run. So a search
-of history first finds a window of time that contains enough runs.
+of history first finds, by bisection, a window of time in which at least 20,000 runs (RECENT) have ended.
 """
 
 from __future__ import annotations
@@ -83,10 +83,10 @@ def searched_since(until: datetime | None) -> Steps[datetime | None]:
     return found
 
 
-# The rest of this module finds the keys and the tenants for the console's lists. No index serves either search, because
-# it would slow down every submit.
-# A key expires KEY_SECONDS after its submit, and its job's id contains the approximate submit time. So the index by
-# expiry narrows the search for a job's key to a few rows.
+# The rest of this module finds the idempotency keys and the tenants of jobs for the console's lists. No index serves
+# either search, because it would slow down every submit.
+# An idempotency key expires a fixed time after its submit (KEY_SECONDS), and its job's id contains the approximate
+# submit time. So the index by expiry narrows the search for a job's key to a few rows.
 
 READ = 5_000
 """The most keys that one search reads."""

@@ -138,7 +138,8 @@ _MEMBER = {
     "started_at": tick("m.started_at"),
     "beat_s": "round(extract(epoch from clock_timestamp() - m.beat_at)::numeric, 3)::float8",
 }
-# This includes members that ended today or in the last hour, because their counters belong to these totals.
+# This includes members that ended today or in the last hour, because the status adds their counts of runs to its totals
+# for the day and the hour.
 MEMBERS = """rota.member m
 where m.state = 'live' or m.ended_at >= least(clock_timestamp() - interval '1 hour',
   date_trunc('day', clock_timestamp() at time zone 'utc') at time zone 'utc')
@@ -199,7 +200,8 @@ _DAY = {
     "late": f"coalesce(goes_at < clock_timestamp() - {LATE}, false)",
     "why": "told->'why'->>to_char(day, 'YYYYMMDD')",
 }
-# The column `told` stores the results of the last round of maintenance: how long a day is kept, and why a day could not be dropped.
+# The column `told` of the row `retention` in `rota.duty` stores the results of the last round of maintenance: how long
+# a day is kept, and why a day could not be dropped.
 DAYS = f"""(
   select *, case when attached then (day + 1 + make_interval(secs => (told->>'keep_s')::float8)) at time zone 'utc' end as goes_at
   from (select {ATTACHED} as attached, c.oid, c.reltuples, to_date({DAY}, 'YYYYMMDD') as day, (clock_timestamp() at time zone 'utc')::date as today,
@@ -382,8 +384,9 @@ def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
 def _page(day: str, after: str) -> Steps[Page]:
     """A page of a day's table. The rows come in storage order, from the block `after` on.
 
-    A handler that ends after its transaction updates its row, which moves the row in storage. So while a worker of that
-    day is alive, the rows come in the order of their keys.
+    If a handler returns after its `ctx.transaction()` has written the row, the worker adds the result. That update
+    moves the row in storage, so a page could miss or repeat it. While a worker of that day is alive, the rows therefore
+    come in the order of their keys.
     """
     table = f"rota.history_{date.fromisoformat(day):%Y%m%d}"
     ((there, moving, blocks),) = yield Query(EXTENT, {"table": table, "day": day})

@@ -2,8 +2,8 @@
 
 A *tick* is a time for which a job is scheduled (`scheduled_for`). Its due time (`next_run_at`) may add jitter.
 
-Jobs are corrected in batches. Each batch is a transaction that locks its rows, as a claim does. Correct rows stay
-unchanged, so the work can be repeated, and several schedulers can do it at the same time.
+Jobs are corrected in batches. Each batch is a transaction that locks its rows, so no scheduler turns them into runs
+meanwhile. Correct rows stay unchanged, so the work can be repeated, and several schedulers can do it at the same time.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Events: triggers store them in `rota.event`, in the transaction of the change that they report, and a scheduler publishes them.
 
-The trigger of an event is named after its type, and exists only while the event is on. So an event that is off costs
-nothing, and the statements that change jobs and runs need not know about events. Two rare events are always on:
-`run.dead` has its trigger from a migration, and overdue.py inserts `job.overdue` without a trigger.
+The trigger of an event is named after its type, and exists only while an operator has switched that type on. So an
+event that is off costs nothing, and the statements that change jobs and runs need not know about events. Two rare
+events are always on: `run.dead` has its trigger from a migration, and overdue.py inserts `job.overdue` without a
+trigger.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ TRIGGERS = {
     "job.resumed": ("update", "job", _RESUMED),
     "job.cancelled": ("insert", "history", "new.outcome = 'cancelled' and new.claimed_at is null"),
     "run.started": ("update", "run", "new.state = 'running' and old.state <> 'running'"),
-    # A snooze, a release and the loss of a worker lower `attempt`, so they do not count as failures.
+    # Some attempts end without failing: the handler snoozes, or the worker hands the run back or is lost. These lower
+    # `attempt`, which is how the condition excludes them.
     "run.failed": ("update", "run", "old.state = 'running' and new.state = 'retrying' and new.attempt = old.attempt"),
     "run.succeeded": ("insert", "history", "new.outcome = 'succeeded'"),
     "run.cancelled": ("insert", "history", "new.outcome = 'cancelled' and new.claimed_at is not null"),

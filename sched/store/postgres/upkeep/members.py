@@ -34,8 +34,8 @@ select concat(kind, ' ', id, ' on ', host), lease_s, beat_at < clock_timestamp()
 from rota.member where state = 'live' order by id for update
 """
 
-# Deletes the Postgres broker's messages, because sweeps publish their runs again. Parked messages stay: they have no
-# run from which to restore them.
+# Deletes the Postgres broker's messages, because sweeps publish their runs again. The messages in `rota.parked`, whose
+# own queue was missing, stay: they have no run from which to restore them.
 CHANGE_BROKER = """
 with dead as (update rota.member set state = 'dead', ended_at = clock_timestamp() where state = 'live'),
 copies as (delete from rota.broker_message where queue <> 'rota.parked'),
@@ -99,9 +99,10 @@ def leave(
 ) -> Steps[None]:
     """Ends a membership.
 
-    Other schedulers take over its partitions at once, and the limits that a worker has declared stop counting.
+    If the member is a scheduler, the others take over its partitions at once. If it is a worker, the limits in its code
+    stop counting, unless other workers declare them.
 
-    This waits for a claim or begin of the member that is still open, so nothing commits after it.
+    This waits for any open transaction in which the member claims jobs or begins runs, so none of those commits later.
     """
     kinds = yield Query("select kind from rota.member where id = %s for update", [member])
     yield Query(

@@ -19,7 +19,8 @@ select {tick("clock_timestamp()")}, {tick("ran_at")} from rota.duty where name =
 _EXPECTED = f"""jsonb_build_object(
     'expect', e.expect, 'since', {tick("e.since")}, 'overdue_at', {tick("e.overdue_at")})"""
 
-# The index job_expect serves this. Without an `expect`, it reads nothing.
+# Reads the schedules that have to succeed within some time (`expect` in their policy), and their latest successes.
+# Thanks to the index job_expect, it reads no other jobs.
 EXPECTING = f"""
 select coalesce(j.id, e.job_id)::text, j.name, j.policy -> 'expect', coalesce({tick("j.scheduled_for")}, ''),
   case when e.job_id is not null then {_EXPECTED} end,

@@ -51,12 +51,13 @@ if TYPE_CHECKING:
 PORTION = 5000
 """The most runs that one sweep moves."""
 
-# Every claim before this time has committed, because the server limits Rota's statements and the pauses between them.
+# Every run whose `claimed_at` is before this time has been committed, because the server limits Rota's statements and
+# the pauses between them.
 _SETTLED = "turn.at - interval '5 min'"
 
 # This is one statement, so that no time passes between checking the last sweep and declaring members dead. FOR UPDATE
-# conflicts with the lock that a claim or begin holds on its member. Such a member is skipped, and the next sweep checks
-# it.
+# conflicts with the lock that a member holds on its own row while it claims jobs or begins runs. Such a member is
+# skipped, and the next sweep checks it.
 TURN = f"""
 with turn as materialized (
   select d.low, d.ran_at, now.at, abs(extract(epoch from now.at - d.ran_at)) > %(lease)s as paused,
@@ -93,15 +94,17 @@ took as (
 )
 select turn.scan, array(select id from dead order by id), exists (select from rota.order_line) from turn
 """
-"""Returns whether to scan the runs, the newly dead members, and whether an order key is in use. Returns no row if another scheduler is
-running this statement.
+"""Returns whether to scan the runs, the newly dead members, and whether an order key is in use.
+
+Returns no row if another scheduler is running this statement.
 
 - If the last sweep was more than a lease ago, members may have been unable to send heartbeats. All members whose last heartbeat
   is old, or in the future, get a new lease.
 - If the last sweep is in the future, the clock was set back. That time is copied to the row `retention`, so that
   housekeeping notices the change.
 - A scan of the runs is due after a member has ended, and every `after / 4` seconds.
-- Each scan moves `low` up to the first run that is alive (see ALIVE).
+- Each scan moves `low` up to the oldest `claimed_at` of a live run, so later scans skip the ended runs before it (ALIVE
+  in fragments.py).
 """
 
 # The message of a run is `missing` if a worker should have received it long ago: its queue is empty, or a worker began a run
@@ -258,8 +261,8 @@ def redispatch(refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
 def _named(refs: Rows, event: str) -> dict[str, object]:
     """Returns the parameters of a statement in `_MOVES`. `refs` are rows of job, tick, dispatch number and fence.
 
-    Each time that a run's message seems `missing`, `doubts` raises its `audits`, which doubles the wait until the next
-    time.
+    `doubts` is added to the run's column `audits`, which counts how often its message has seemed `missing`. Each count
+    doubles the time that LOST waits for the next message.
     """
     ids, ticks, dispatches, fences = ([row[n] for row in refs] for n in range(4))
     return {
