@@ -82,12 +82,13 @@ def listing(first: Callable[Concatenate[Any, P], Listing[T]]) -> _List[P, T]:
 class Base:
     """The store and the settings of a client."""
 
+    brief = False
+    """Whether lists omit large arguments. Set it to save memory if you collect many rows, as the console does."""
+
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
         if name is not None:
             check_text(name, "name", requests.SCOPE_LIMIT)
         self.store = store
-        self.brief = False
-        """Whether lists omit large arguments. Set it to save memory if you collect many rows, as the console does."""
         self.name = name or f"client@{socket.gethostname()}"
         self._timeout = seconds(timeout, "timeout")
         self._ends: PerProcess[Watcher] = PerProcess(store.end_watcher)

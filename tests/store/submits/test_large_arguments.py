@@ -7,6 +7,7 @@ import random
 
 import pytest
 from rota import App, AsyncClient, Client, DeadRun, Refused, UsageError, every
+from rota.cli.web.connections import Reader
 from rota.sched.base.sizes import ARGS_LIMIT, FEW, HIGHEST_LIMIT, LARGE, LEFT_OUT
 from rota.sched.model.attempts import End
 from rota.sched.model.job import Call
@@ -95,6 +96,7 @@ async def test_a_page_leaves_them_out_and_a_client_reads_them_row_by_row(place, 
     day = house.find("history")[0]["ended_at"][:10]
     check("history", lambda **which: client.runs(history=True, **which))
     assert all(row["args"] in wanted for row in client.runs(day=day))
+    assert Reader(place.store).brief, "the console's lists leave them out"
     client.brief = True
     assert [row["args"] for row in client.runs(history=True)].count(LEFT_OUT) == 2
 
