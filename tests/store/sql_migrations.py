@@ -101,7 +101,8 @@ def test_doctor_and_members_ask_for_a_missing_migration(new_url):
         SqlStore.migrate(house.store)
         assert house.run(house.store.checkup())[0].state == "ok"
         execute(house.store, "update rota_migration set version_num = '0002'")
-        assert ": 0003" in house.run(house.store.checkup())[0].text
+        check = house.run(house.store.checkup())[0]
+        assert (check.state, ": 0003" in check.text) == ("failed", True)
         SqlStore.migrate(house.store)  # as after a failure halfway
         assert house.run(house.store.checkup())[0].state == "ok"
 

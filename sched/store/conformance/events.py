@@ -57,3 +57,13 @@ def test_one_scheduler_publishes_all_events(house: House) -> None:
     assert len(house.run(house.store.next_events(first))) == 1
     house.run(house.store.leave(first))
     assert len(house.run(house.store.next_events(second))) == 1
+
+
+def test_a_scheduler_without_a_broker_leaves_events_to_the_others(house: House) -> None:
+    _need_events(house)
+    first, _, _, begun = house.started()
+    second = house.join()
+    _die(house, begun)
+    house.run(house.store.beat(first, {"degraded": ["broker"]}))
+    assert house.run(house.store.next_events(first)) == []
+    assert len(house.run(house.store.next_events(second))) == 1

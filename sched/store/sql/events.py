@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
@@ -31,10 +32,13 @@ def events(store: Base, switch: Mapping[str, bool] | None = None) -> Steps[Event
 
 @transaction()
 def next_events(member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
-    """Deletes published events, and returns the next ones. Only the oldest scheduler gets any."""
+    """Deletes published events, and returns the next ones. Only the oldest scheduler that can use the broker gets any."""
     if published:
         yield Query(sa.delete(t.event).where(t.event.c.number.in_(published)))
     m, columns = t.member.c, [t.event.c[name] for name in Event._fields]
-    first = sa.select(sa.func.min(m.id)).where(m.kind == "scheduler", m.state == "live").scalar_subquery()
-    rows = yield Query(sa.select(*columns).where(first == member).order_by(t.event.c.number).limit(PORTION))
+    live = yield Query(sa.select(m.id, m.stats).where(m.kind == "scheduler", m.state == "live"))
+    able = [each for each, stats in live if not {"broker", "broker_blocked"} & {*json.loads(stats).get("degraded", ())}]
+    if member != min(able, default=None):
+        return []
+    rows = yield Query(sa.select(*columns).order_by(t.event.c.number).limit(PORTION))
     return [Event(*row) for row in rows]

@@ -279,7 +279,7 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
     schema = Check("store", "ok", text)
     if missing := (yield from missing_migrations(store.dialect)):
         text += f", without the migrations of version {__version__}: {', '.join(missing)}"
-        schema = Check("store", "warning", text, "run `rota migrate`")
+        schema = Check("store", "failed", text, "run `rota migrate`")
     checks = [schema, Check("history", "warning" if late else "ok", text_, "run a scheduler")]
     checks += [event_check((yield from store.events().steps())), *clash_checks((yield from store.clashes()))]
     return [*checks, (yield from _check_numbers(seen, renumber=renumber))]

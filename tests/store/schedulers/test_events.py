@@ -119,15 +119,6 @@ def test_events_that_are_off_cost_nothing(house):
     assert waiting(house) == []
 
 
-def test_a_scheduler_without_a_broker_leaves_events_to_the_others(house):
-    first, _, _, begun = house.started()
-    second = house.join()
-    house.run(house.store.settle([End(begun.key, begun.fence, "dead", "no")]))
-    house.run(house.store.beat(first, {"degraded": ["broker"]}))
-    assert house.run(house.store.next_events(first)) == []
-    assert len(house.run(house.store.next_events(second))) == 1
-
-
 def test_the_oldest_events_are_dropped_if_too_many_wait(house, monkeypatch):
     monkeypatch.setattr(events, "DROP", events.DROP.replace(str(events.MOST), "3"))
     house.sql(
