@@ -135,7 +135,7 @@ screenshots: setup ## take the screenshots of the console for the README
 	@PYTHONPATH="$(CURDIR)/bench" $(SERVICES) run -- $(VENV)/python tools/screenshots/take.py
 
 bench: setup ## run the benchmarks of docs/explanation/performance.md (BENCH="pipeline --rounds 3" runs only bench/pipeline.py)
-	@$(SERVICES) run -- $(VENV)/python bench/$(BENCH_NAME).py $(filter-out $(BENCH_NAME),$(BENCH))
+	@$(SERVICES) run -- $(VENV)/python bench/$(BENCH_NAME).py $(if $(filter $(BENCH_NAME),$(firstword $(BENCH))),$(wordlist 2,99,$(BENCH)),$(BENCH))
 
 upgrade: setup ## lock and install the newest versions that pyproject.toml allows
 	@UV_CUSTOM_COMPILE_COMMAND="make upgrade" $(VENV)/uv pip compile -q --upgrade --universal --python-version 3.11 \

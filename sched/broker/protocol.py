@@ -117,7 +117,7 @@ class Browsing(Protocol):
 
 @runtime_checkable
 class Probing(Protocol):
-    """An optional interface of a publisher, to tell an empty queue from a failed one.
+    """An optional interface of a publisher, to distinguish an empty queue from a failed one.
 
     RabbitMQ reports zero messages and zero consumers for both.
     """

@@ -128,7 +128,7 @@ class Handler(Generic[P, R]):
     def default_key(self) -> str | None:
         """The value by which the handler's limit counts a run that omits the argument named in `Limit.key`.
 
-        This is the default of that argument. None if it has no JSON default.
+        This is the argument's default. None if it has no JSON default.
         """
         parameter = self._arguments.signature.parameters.get((self.limit and self.limit.key) or "")
         if (

@@ -185,7 +185,7 @@ class Heartbeat(threading.Thread):
         """
 
     def run(self) -> None:
-        pause = self._beat / 10  # send the first heartbeat early: it tells schedulers a worker's queue weights
+        pause = self._beat / 10  # send the first heartbeat early: schedulers read a worker's queue weights from it
         while not self._ending.wait(pause):
             try:
                 self._ping_loop(pause)

@@ -204,7 +204,7 @@ def pause_at(changes: Sequence[Mapping[str, Any]], tick: str) -> Mapping[str, An
 def find_gaps(
     ticks: Iterable[str], rows: Collection[Recorded], changes: Sequence[Mapping[str, Any]], kept_from: str
 ) -> tuple[list[Gap], Counter[str]]:
-    """Returns the missed and the unknown ticks, and the numbers of the other ticks by state.
+    """Returns the missed and the unknown ticks, and a count of the other ticks for each state.
 
     rows: the rows of these ticks, and of the skipped series that begins before them.
     kept_from: the store may already have dropped runs that ended before this time.

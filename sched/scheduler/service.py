@@ -255,7 +255,7 @@ class Scheduler:
             if done != Swept():
                 self._swept(done)
             # One sweep takes over only a limited number of the runs whose message no broker has confirmed. A switch to
-            # another broker leaves many of those, so repeat until none is left.
+            # another broker leaves many such runs, so repeat until none is left.
             if not done.adopted:
                 return
 

@@ -48,7 +48,7 @@ _NO_BACKFILLS = "this store cannot backfill: submit a job for each missed tick"
 
 
 class Notifications(Protocol):
-    """Without notifications, a new job waits for the next claim, and a cancel request for the worker's next heartbeat."""
+    """Without notifications, a new job waits for a scheduler's next poll, and a cancel waits for the worker's next heartbeat."""
 
     on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)
     """A callback that a scheduler sets.

@@ -32,7 +32,7 @@ class IsolatedError(Exception):
 
 
 def in_run(attempt: Attempt, write: Callable[..., None], *args: Any) -> None:
-    """Logs in the context variables of a run, where filters and Sentry find what the run has set."""
+    """Calls the logging function `write` with the run's context variables, so that filters and Sentry see what the run has set."""
     variables = copy_context() if attempt.variables is None else attempt.variables.copy()
     variables.run(REPORTING.set, True)
     variables.run(write, *args)

@@ -18,7 +18,7 @@ from typing import NoReturn
 from rota.sched.member.lifecycle import STOP_SIGNALS
 
 depth = 0
-"""The number of forks between the original process and this one. Code that has saved it can tell that it is in a fork.
+"""The number of forks between the original process and this one. Code that has saved it can detect a fork.
 
 Comparing `os.getpid()` instead would take a twentieth of a short run's time.
 """

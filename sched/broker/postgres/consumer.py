@@ -81,7 +81,7 @@ class _Reader:
     told: float = math.inf
     """The most messages to take in the next poll. Infinite means no limit.
 
-    If a publish notifies several consumers, it tells each its share of the new messages, so that one does not take all.
+    If a publish notifies several consumers, it gives each its share of the new messages, so that one does not take all.
     """
     mark: Mark = field(default_factory=Mark)
 

@@ -84,7 +84,7 @@ class Session:
         self.doubtful = False
         """Whether unconfirmed messages may have reached their queue before RabbitMQ closed the channel over another.
 
-        If so, the client must not tell its caller that a command had no effect.
+        If so, the client must not report that a command had no effect.
         """
 
     @property

@@ -34,7 +34,7 @@ The gate names the run's own job if that job's runs must not overlap. Otherwise 
 replaced with `on_conflict="replace"` (`Policy.after`).
 """
 SWEPT = "swept"
-"""An entry in the state of a limit, which tells schedulers that single keys of the limit may be paused.
+"""An entry in the state of a limit, which shows schedulers that single keys of the limit may be paused.
 
 A key that has failed or is paused has a row of its own in the table of limits (`circuit.py`). Schedulers read those
 rows only if this entry exists, so removing it resumes all keys. Its value is the time at which the rows that no longer

@@ -214,7 +214,8 @@ def _with_all_args(store: DeadStatements, rows: Sequence[DeadRow]) -> Steps[list
 def _one_of_each_key(store: Keys, batch: DeadResult, lost: dict[str, tuple[object, str | None]]) -> Steps[set[RunKey]]:
     """Moves a run to `batch.left` if another job has its idempotency key, and is live or is being redriven.
 
-    lost: for each dead job that has lost its key to `on_conflict="keep"`, the key and the job that has it now.
+    lost: a dead job loses its idempotency key to a new job that is submitted with `on_conflict="keep"`. This has, for
+        each such dead job, the key and the job that has the key now.
 
     Returns the runs whose jobs get their key back.
     """

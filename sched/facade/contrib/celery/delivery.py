@@ -114,7 +114,7 @@ def _adjust_times(headers: dict[str, Any], message: Message, attempt: Attempt) -
 def _check_key(task: Any, attempt: Attempt, arguments: Mapping[str, Any], message: Message) -> None:
     """Raises NoRetry if the task's limit counts by an argument that the job does not store under its name.
 
-    That happens with a pickled or compressed body. The store cannot read the argument there, and so cannot apply the
+    This happens with a pickled or compressed body. The store cannot read the argument there, and so cannot apply the
     limit for its value.
     """
     key = getattr(attempt.handler.limit, "key", None)

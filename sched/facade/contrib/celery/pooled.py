@@ -56,7 +56,8 @@ class _Returned(NamedTuple):
 def _in_pool(ticket: Ticket, function: Callable[..., Any] | None = None, *args: Any) -> _Returned:
     """Executes an attempt inside the pool.
 
-    `function` is Celery's, or None for a handler that only reports to Celery.
+    `function` is the function with which Celery runs a task in its pool. It is None for Rota's own handlers, which run
+    no task, but report to Celery an outcome that it has missed, such as a lost worker (`ends.py`).
     """
     traced = function and Traced(function, args)
     before = TRACED.set(traced)

@@ -34,7 +34,7 @@ insert into rota.job (id, part, {JOB_TO_RUN}, scheduled_for, next_run_at, create
 select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_at), '[]' from gone
 """
 
-# Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits anew. Such a run
+# Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits again. Such a run
 # gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE in fragments.py).
 WRITE_HELD = f"""
 update rota.run r set limits = x.limits, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,

@@ -107,7 +107,7 @@ class SchedulerState:
     Such a poll also stores that time in `member.wakes_at`, so that clients notify the scheduler of any earlier job.
     """
     admitted: bool = False
-    """Whether the last claim ran no statement, and only told the scheduler to start held runs (`wait_without_poll`)."""
+    """Whether the last claim ran no statement, and only let the scheduler start held runs (`wait_without_poll`)."""
     rested_at: float = 0.0
     """The earliest time at which a commit may cause the next poll.
 
