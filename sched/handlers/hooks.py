@@ -50,7 +50,9 @@ def _check_takes(function: Callable[..., Any], where: str, *takes: str) -> None:
         inspect.signature(function).bind(*takes)
     except TypeError as error:
         given = ", ".join(takes) or "no arguments"
-        raise UsageError(f"{where}: hook {name_of(function)} must accept a call with {given}: {error}") from None
+        raise UsageError(
+            f"{where}: hook {name_of(function)} has the wrong parameters, because it receives {given}: {error}"
+        ) from None
 
 
 class Entered:

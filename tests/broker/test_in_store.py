@@ -327,5 +327,5 @@ async def test_an_event_that_someone_has_turned_on_is_dropped_with_one_warning(b
             event = Outgoing(EVENTS, kind, b"{}", kind, type=kind, mandatory=False)
             assert await pair.publisher.send(event) is Publish.CONFIRMED
     (warning,) = [text for text in caplog.messages if text.startswith("events need RabbitMQ")]
-    assert warning.endswith(asked)
+    assert warning.endswith(f"{asked} are dropped")
     assert not db.execute("select from rota.broker_message").rowcount

@@ -25,7 +25,7 @@ SAME = NewMember("scheduler", "one-host", 7, "0")
 
 
 def test_sgl_01_a_scheduler_that_cannot_claim_leaves_the_work_to_others(store_url, broker_url, tmp_path, make_role):
-    """Without `await tolerant(log, "leave", self._leave())` (sched/scheduler/service.py), it stays a live member after its
+    """Without `await tolerant(log, "cannot deregister", self._leave())` (sched/scheduler/service.py), it stays a live member after its
     claim has failed, and its share of the jobs is never claimed.
     """
     with fleet_on(store_url, broker_url, tmp_path) as fleet:

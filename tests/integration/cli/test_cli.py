@@ -562,7 +562,7 @@ def test_limits_can_be_changed_on_the_command_line(rota):
 
 def test_one_key_of_a_limit_can_be_paused_on_the_command_line(rota):
     rota("limits", "set", "queue:mail", "--running", "5")
-    assert "pauses 1 key" in rota("limits", "pause", "queue:mail", "--key", "acme", "--reason", "unpaid").output
+    assert "1 key paused" in rota("limits", "pause", "queue:mail", "--key", "acme", "--reason", "unpaid").output
     assert re.search(r"acme .*paused until it is resumed by \S+: unpaid", rota("limits", "list").output, re.DOTALL)
     (row,) = map(json.loads, rota("limits", "list", "--json").output.splitlines())
     assert (row["paused_until"], [each["key"] for each in row["paused_keys"]]) == (None, ["acme"])

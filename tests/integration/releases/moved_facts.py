@@ -167,7 +167,7 @@ def check(client, ids, until):
 
     members.end(runs["third"], "succeeded", goes_on=True)
     error = '{"attempt": 1, "type": "OSError", "message": "", "after_commit": true}'
-    members.end(runs["third"], "completed", reason="it failed later", error=error, spoiled=True)
+    members.end(runs["third"], "completed", reason="it failed later", error=error, failed_after_commit=True)
 
 
 if __name__ == "__main__":

@@ -376,7 +376,7 @@ def test_a_connection_to_another_database_gets_the_remedy(place, client, empty_s
     with closing(psycopg2.connect(empty_store_url)) as other, Client.open(f"sqlite:///{tmp_path}/dev.db") as dev:
         with pytest.raises(NotMigrated, match="a database other than the store"):
             client.submit(send.call(), connection=other)
-        with pytest.raises(UsageError, match=r"one to Postgres, but the store is sqlite.*ROTA_STORE"):
+        with pytest.raises(UsageError, match=r"is to Postgres, but the store is sqlite.*ROTA_STORE"):
             dev.submit(send.call(), connection=other)
     with closing(sqlite3.connect(":memory:")) as other, pytest.raises(UsageError, match="one to SQLite"):
         client.submit(send.call(), connection=other)

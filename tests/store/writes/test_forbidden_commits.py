@@ -668,7 +668,7 @@ def test_a_handler_that_returns_inside_its_block_has_not_succeeded(handler):
 
 @on("sqlite")
 def test_no_block_opens_after_its_handler_has_ended(handler):
-    handler.attempt.over = True
+    handler.attempt.phase = "returned"
     with pytest.raises(Refused, match="has ended"):
         handler.run(lambda connection: insert(connection, 1))
 

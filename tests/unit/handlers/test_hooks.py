@@ -149,7 +149,7 @@ def test_a_function_that_cannot_be_a_hook_is_refused(around):
     with pytest.raises(UsageError, match=f"^{around}: .*no_yield.* is not a generator function"):
         getattr(App("a"), around)(no_yield)
     with pytest.raises(
-        UsageError, match=f"^{around}: hook many must accept a call with (ctx|no arguments): missing a required"
+        UsageError, match=f"^{around}: hook many has .* receives (ctx|no arguments): missing a required"
     ):
         getattr(App("a"), around)(many)
 

@@ -222,7 +222,7 @@ def test_a_conflict_names_the_key_the_job_and_a_remedy():
 def test_a_redrive_needs_a_valid_choice_of_runs():
     with pytest.raises(UsageError, match="no dead runs selected"):
         redrive.dead_filter([])
-    with pytest.raises(UsageError, match="together"):
+    with pytest.raises(UsageError, match="cannot be combined"):
         redrive.dead_filter(["a@b"], queue="mail")
     with pytest.raises(UsageError, match="limit is 0"):
         redrive.dead_filter([], queue="mail", limit=0)
