@@ -378,7 +378,7 @@ def test_a_connection_to_another_database_gets_the_remedy(place, client, empty_s
             client.submit(send.call(), connection=other)
         with pytest.raises(UsageError, match=r"is to Postgres, but the store is sqlite.*ROTA_STORE"):
             dev.submit(send.call(), connection=other)
-    with closing(sqlite3.connect(":memory:")) as other, pytest.raises(UsageError, match="one to SQLite"):
+    with closing(sqlite3.connect(":memory:")) as other, pytest.raises(UsageError, match="is to SQLite"):
         client.submit(send.call(), connection=other)
 
 
