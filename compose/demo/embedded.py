@@ -112,7 +112,7 @@ class Embedded:
         load.start()
         while time.monotonic() < end:
             self._watch(self.random.uniform(1, 5))
-            name = self.random.choice([*self.faults])
+            name = self.random.choice([*self.faults]) if self.counted else "kill"  # each demo shows a kill
             self.faults[name]()
             self.counted[name] += 1
             self.progress.log(f"{name}: {self.value(DONE)} of {self.submitted} jobs have had their effect")
