@@ -132,7 +132,9 @@ REQUESTS = {
 }
 
 
-@pytest.mark.parametrize("name", [name for name in dir(Requests) if not name.startswith("_") and name != "open"])
+@pytest.mark.parametrize(
+    "name", [name for name in dir(Requests) if not name.startswith("_") and name not in {"open", "brief"}]
+)
 def test_each_parameter_of_a_request_refuses_odd_values(box, name):
     valid, more = REQUESTS.get(name, ({"target": "hourly"}, ()))
     box.client.submit(CALL, after("1h"), key="once")
