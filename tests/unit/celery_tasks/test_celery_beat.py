@@ -17,7 +17,7 @@ from celery.beat import BeatLazyFunc
 from celery.schedules import crontab, schedule
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
-from rota import UsageError, cron, every
+from rota import Limit, UsageError, cron, every
 from rota.cli import common
 from rota.cli.main import app as cli
 from rota.contrib.celery import adopt, beat, periodic_tasks
@@ -294,3 +294,11 @@ def test_doctor_lists_all_differences_of_an_app_that_rota_refuses(celery):
     assert (code, troubles(checks)) == (1, warnings | {("names", "failed"), ("broker_url", "failed")})
     assert [row["name"] for row in checks].count("schedule") == 2
     assert "secret" not in str(checks)
+
+
+def test_doctor_says_that_a_rota_limit_replaces_the_rate_limit(celery):
+    celery.task(name="shop.shared", shared=False, rate_limit="1/s")(troubles)
+    celery.task(name="shop.both", shared=False, rate_limit="1/s", rota_limit=Limit("bank", running=1))(troubles)
+    both, shared = (str(row) for row in rota("doctor")[1] if row["name"] == "rate_limit")
+    assert re.search("Rota ignores it.*: shop.both'", both)
+    assert re.search("applies to all workers together.*: shop.shared'", shared)

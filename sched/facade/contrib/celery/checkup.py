@@ -25,6 +25,7 @@ UNREADABLE = (
     "if you need these, use the serializer json without compression",
 )
 SHARED_RATE = ("it applies to all workers together, not to each", "multiply it by the number of workers")
+IGNORED_RATE = ("Rota ignores it, because the task also has a rota_limit", "give that limit a rate")
 _NO_URL = 'set it to "rota://" together with the transport'
 _KEEP_BEAT = "keep `celery beat`, and start workers with `celery worker`"
 
@@ -80,9 +81,10 @@ def _settings(celery: Any) -> Iterator[Check]:
 def _tasks(celery: Any) -> Iterator[Check]:
     found: defaultdict[tuple[str, str, str], list[str]] = defaultdict(list)
     for name, task in sorted(celery.tasks.items()):
+        rate = IGNORED_RATE if getattr(task, "rota_limit", None) else SHARED_RATE
         differing = {
             ("priority", *PRIORITY): task.priority is not None,
-            ("rate_limit", *SHARED_RATE): task.rate_limit and not celery.conf.worker_disable_rate_limits,
+            ("rate_limit", *rate): task.rate_limit and not celery.conf.worker_disable_rate_limits,
             ("serializer", *UNREADABLE): task.serializer != "json",
             ("compression", *UNREADABLE): getattr(task, "compression", None),
         }
