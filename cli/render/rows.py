@@ -224,7 +224,7 @@ def order_text(view: JobView) -> str:
 def _future(view: JobView, job: Row) -> Iterator[str]:
 
     named = f"{job['name']}, " if job["name"] else ""
-    start = "after other jobs" if awaited_text(job) else f"next at {job['next_run_at']}"
+    start = f"waits for {awaited}" if (awaited := awaited_text(job)) else f"next at {job['next_run_at']}"
     yield f"  {named}{job['handler']} on {job['queue']}, {start}, version {job['version']}"
     if view.needs:
         yield f"  {waits_text(view)} ({member_states(view.needs)})"
