@@ -84,10 +84,7 @@ class Returns:
     def load(self, stored: Any) -> Any:
         """Returns a stored result with the annotated type. One that does not fit the annotation stays as it is."""
         with suppress(UsageError):
-            if self._converter is None:
-                loaded = plain_json.load(self._schema or {}, stored, PATH)
-            else:
-                loaded = self._converter.load(stored, PATH)
+            loaded = self.load_exactly(stored)
             return stored if loses(stored, loaded) else loaded
         return stored
 
