@@ -10,6 +10,7 @@ from kombu.utils import json as kombu_json
 from rota.contrib.celery import beat
 from rota.contrib.celery.adoption import load
 from rota.contrib.celery.checkup import django_has
+from rota.contrib.celery.sending import instant
 from rota.sched.apps.app import App
 from rota.sched.base.errors import UsageError
 from rota.sched.model.celery_tasks import name_of
@@ -87,7 +88,7 @@ def _copy(celery: Any, row: Any, found: Found) -> Found:
 
 
 def _own(celery: Any, row: Any, found: Found, now: datetime) -> Found:
-    end = _aware(row.expires)
+    end = instant(row.expires)  # without USE_TZ, the tables have naive times, which Celery takes for UTC
     if not row.enabled:
         return found._replace(note="it is disabled")
     if (end and end <= now) or (row.one_off and row.total_run_count):
@@ -110,7 +111,7 @@ def _own(celery: Any, row: Any, found: Found, now: datetime) -> Found:
 
 def _times(celery: Any, row: Any, now: datetime) -> tuple[Schedule, datetime | None]:
     """The schedule of a task, and the time at which beat would run it next."""
-    start, last = _aware(row.start_time), _aware(row.last_run_at or row.date_changed) or now
+    start, last = instant(row.start_time), instant(row.last_run_at or row.date_changed) or now
     first: datetime | None
     if row.solar:
         raise UsageError("Rota has no solar schedules: use a crontab, and let that task send the work with an eta")
@@ -134,8 +135,3 @@ def _times(celery: Any, row: Any, now: datetime) -> tuple[Schedule, datetime | N
     # Use a schedule for the single run. Its name keeps a second import from storing it again, however far off the run
     # is. The idempotency key of a one-off job would expire after 7 days.
     return every("1d", start=first, max_runs=1), first
-
-
-def _aware(time: datetime | None) -> datetime | None:
-    """Without USE_TZ, the tables have naive times, which Celery takes for UTC."""
-    return time if time is None or time.tzinfo else time.replace(tzinfo=UTC)
