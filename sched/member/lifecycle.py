@@ -63,9 +63,8 @@ def stop_on_signals(echo: float = 1.0, *, drain: float | None = None, code: Call
 
     for number in STOP_SIGNALS:
         loop.add_signal_handler(number, on_signal, number)
-        if (
-            drain is not None
-        ):  # Python calls this handler even while the event loop is blocked. The loop still receives the signal.
+        if drain is not None:
+            # Python calls this handler even while the event loop is blocked. The loop still receives the signal.
             signal.signal(number, lambda *_: end_after(drain, code))
             signal.siginterrupt(number, False)
     return stop

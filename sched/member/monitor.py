@@ -118,9 +118,8 @@ def health(stats: Stats) -> dict[str, str]:
         found["/live"] = f"the event loop has been blocked for {stats.blocked:.0f} s: restart this process"
     stored = stats.to_json().get("degraded", ["lease"])
     problems = [each for each in stored if each in {"lease", "broker", "foreign_vhost", *STALLS}]
-    if problems := problems + [SILENT] * (
-        SILENT in watchdog.problems()
-    ):  # read directly, because a silent connection may block the heartbeat that would update `stats`
+    # Ask the watchdog directly, because a silent connection may block the heartbeat that would update `stats`.
+    if problems := problems + [SILENT] * (SILENT in watchdog.problems()):
         found["/ready"] = f"not ready: {', '.join(problems)} (see rota status)"
     return found
 

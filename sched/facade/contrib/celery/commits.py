@@ -128,10 +128,7 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
             sender.kept = (result if store_result or getattr(request, "chord", None) else None,)
             if sender.pending:
                 # The deferred messages include a chain's next steps, which a failed commit must not start.
-                later, sender.later = (
-                    sender.later,
-                    [],
-                )
+                later, sender.later = sender.later, []
                 commit(sender.ctx, later)
                 sender.resumes = True
         mark_as_done(task_id, result, request, store_result, **more)
