@@ -73,8 +73,5 @@ def corrected(  # noqa: PLR0913, PLR0917 - the state of the job
     new = after_set_back(schedule, tick, now, ran) if back else by_current_rules(schedule, tick, mark, now)
     if new == tick and back:
         return tick, due, mark
-    return (
-        new,
-        due if new == tick else due_time(schedule, job_id, new, new),
-        zone_mark(schedule, new) or zone_source().iana,
-    )
+    new_due = due if new == tick else due_time(schedule, job_id, new, new)
+    return new, new_due, zone_mark(schedule, new) or zone_source().iana

@@ -297,12 +297,10 @@ class _Errand:
             self._extend(0.0)
         if answer is Publish.RETURNED:
             self._sent = before or self._confirmed or session.doubtful
-            self._grace, self._obstacle = (
-                _GRACE,
-                (
-                    f"the exchange {exchange} is missing or not bound in {address.place}. Check the vhost and the namespace, or start "
-                    "a scheduler, which creates it"
-                ),
+            self._grace = _GRACE
+            self._obstacle = (
+                f"the exchange {exchange} is missing or not bound in {address.place}. Check the vhost and the namespace, or start "
+                "a scheduler, which creates it"
             )
             return None
         if isinstance(answer, Publish):

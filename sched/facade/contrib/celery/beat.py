@@ -228,10 +228,8 @@ def _destination(celery: Any, route: Mapping[str, Any]) -> tuple[str, dict[str, 
     if not (exchange and key) and getattr(queue.exchange, "type", "direct") == "direct":
         return queue.name, properties
     exchange = exchange or queue.exchange
-    exchange, key = (
-        getattr(exchange, "name", exchange),
-        key or queue.routing_key or celery.conf.task_default_routing_key,
-    )
+    exchange = getattr(exchange, "name", exchange)
+    key = key or queue.routing_key or celery.conf.task_default_routing_key
     with Connection(transport=Transport) as connection:
         queues = connection.default_channel._queues(celery, exchange, key)  # noqa: SLF001 - the rule for every other message
     if queues is None:
