@@ -68,13 +68,8 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     _check_choice(target, named, members=members)
     if target is not None:
         if members:
-            return _total(
-                (
-                    yield from cancelling_members(
-                        store, target, cancel, change.sender, dry_run=dry_run, borrowed=borrowed
-                    )
-                )
-            )
+            plan = cancelling_members(store, target, cancel, change.sender, dry_run=dry_run, borrowed=borrowed)
+            return _total((yield from plan))
         done: Cancelled = yield replace(cancel(target), dry=dry_run)
         return done
     if name := only_of_dead(which):
@@ -139,11 +134,9 @@ def _walk(  # noqa: PLR0913 - the fields of the request
             page: Page = yield store.find(kind, rest)
             rest = None if page.after is None else replace(rest, after=page.after)
             results = []
-            rows = (
-                (yield _waiters_first(store, page.rows, which))
-                if kind == "job" and not lacks(store, Needs)
-                else page.rows
-            )
+            rows = page.rows
+            if kind == "job" and not lacks(store, Needs):
+                rows = yield _waiters_first(store, rows, which)
             for row in [row for row in rows if _passes(row, which)]:
                 if row["id" if kind == "job" else "job_id"] in taken:  # the cancel of a job includes its runs
                     continue
