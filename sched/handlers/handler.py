@@ -131,12 +131,9 @@ class Handler(Generic[P, R]):
         This is the argument's default. None if it has no JSON default.
         """
         parameter = self._arguments.signature.parameters.get((self.limit and self.limit.key) or "")
-        if (
-            parameter is None
-            or parameter.name == "tenant"
-            or parameter.default is parameter.empty
-            or parameter.default is None
-        ):
+        if parameter is None or parameter.name == "tenant":
+            return None
+        if parameter.default is parameter.empty or parameter.default is None:
             return None
         with suppress(UsageError):
             return storable.as_text(storable.loads(json.dumps(as_json(parameter.default, parameter.name))))

@@ -273,11 +273,8 @@ def result_of(run: str, outcome: str, reason: Any, result: Any, *, failed_after_
         lost = ResultLost(f"run {run} has succeeded, but {reason}")
         lost.run, lost.reason = run, reason
         raise lost
-    remedy = (
-        f"; `rota explain {run}` says whether a redrive can run it again"
-        if outcome == "dead" and not failed_after_commit
-        else ""
-    )
+    redrivable = outcome == "dead" and not failed_after_commit
+    remedy = f"; `rota explain {run}` says whether a redrive can run it again" if redrivable else ""
     error = RunFailed(f"run {run} did not succeed, its outcome is {outcome}: {reason}{remedy}")
     error.run, error.outcome, error.reason = run, outcome, reason
     raise error

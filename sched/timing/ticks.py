@@ -101,10 +101,8 @@ def recomputed(schedule: Schedule, cursor: datetime, offset: timedelta | None, n
     its first tick after now, and so does any schedule whose old offset is unknown.
     """
     rule = _rule(schedule)
-    if (
-        offset == period(rule.tz, cursor).offset
-        and next_tick(schedule, cursor - timedelta.resolution, cursor) == cursor
-    ):
+    same_offset = offset == period(rule.tz, cursor).offset
+    if same_offset and next_tick(schedule, cursor - timedelta.resolution, cursor) == cursor:
         return cursor
     if offset is None or not rule.cron.fixed:
         return cursor if cursor <= now else next_tick(schedule, now, cursor) or cursor

@@ -292,10 +292,6 @@ def _numbers(rule: Mapping[str, Any]) -> str:
 
 def rate_text(rate: float) -> str:
     """Formats a rate: 2.0 is `2/s`, and 0.5 is `30/m`."""
-    whole = (
-        unit
-        for unit in "smh"
-        if rate * UNITS[unit] > 0.9 and abs(rate * UNITS[unit] - round(rate * UNITS[unit])) < 1e-6
-    )
-    unit = next(whole, "d")
+    starts = {unit: rate * UNITS[unit] for unit in "smh"}
+    unit = next((unit for unit, n in starts.items() if n > 0.9 and abs(n - round(n)) < 1e-6), "d")
     return f"{rate * UNITS[unit]:g}/{unit}"

@@ -177,12 +177,8 @@ def _same_run(task: Any, sender: Sender, arguments: Mapping[str, Any]) -> Sent |
             here = (sent.call.queue, sent.call.handler) == (sender.attempt.delivered.queue, sender.ctx.handler)
             counted = new.headers["retries"] == sender.request["retries"] + 1
             expires = sending.instant(new.headers.get("expires")) == sending.instant(sender.request.get("expires"))
-            own = [
-                name
-                for name in new.properties.keys() - messages.OF_THE_WIRE - new.headers.keys()
-                if new.properties[name]
-            ]
-            kept = all(old.properties.get(name) == new.properties[name] for name in own)
+            own = new.properties.keys() - messages.OF_THE_WIRE - new.headers.keys()
+            kept = all(old.properties.get(name) == new.properties[name] for name in own if new.properties[name])
             if here and counted and expires and kept and _essence(task, old) == _essence(task, new):
                 return sent
     return None
