@@ -16,7 +16,6 @@ import sqlite3
 import sys
 import time
 import traceback
-from collections.abc import Callable
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -40,7 +39,6 @@ from rota.sched.member.lifecycle import end_at_once, stop_on_signals
 from rota.sched.member.settings import Settings
 from rota.sched.model.celery_tasks import call_text, handler_text
 from rota.sched.store import open_store
-from rota.sched.store.protocol import Store
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:

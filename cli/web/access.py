@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import binascii
 import inspect
 import ipaddress
 import secrets
@@ -200,7 +199,7 @@ def _credentials(header: str) -> tuple[str, str]:
     kind, _, value = header.partition(" ")
     try:
         name, _, password = base64.b64decode(value if kind.lower() == "basic" else "").decode().partition(":")
-    except (binascii.Error, ValueError):
+    except ValueError:
         return "", ""
     return name, password
 
