@@ -12,6 +12,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Unreachable
+from rota.workers.runtime.forks import running_loop
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -83,7 +84,4 @@ class Line:
 
 def _blocks_loop(*, awaited: bool) -> bool:
     """Whether a wait would block an event loop, whose tasks could then never give their connections back."""
-    try:
-        return not awaited and asyncio.get_running_loop() is not None
-    except RuntimeError:
-        return False
+    return not awaited and running_loop() is not None
