@@ -203,9 +203,8 @@ class _Spool:
         if self._db.execute("insert or ignore into seen values (?, ?, ?, 1)", (digest, number, request)).rowcount:
             return number, request, 1
         self._db.execute("update seen set times = times + 1 where digest = ?", (digest,))
-        ((first, request, times),) = self._db.execute(
-            "select first, request, times from seen where digest = ?", [digest]
-        )
+        found = self._db.execute("select first, request, times from seen where digest = ?", [digest])
+        first, request, times = found.fetchone()
         return first, request, times
 
     def _flush(self) -> None:

@@ -14,6 +14,7 @@ from collections import deque
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
+from itertools import accumulate
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
@@ -152,12 +153,7 @@ def with_log(error: str | None, log: LogBuffer | ReadLog | None) -> str | None:
 
 def _fitting(sizes: Iterable[int], room: int) -> int:
     """Returns the number of lines that fit into `room` bytes. The first line always counts."""
-    count = 0
-    for size in sizes:
-        if (room := room - size) < 0 and count:
-            break
-        count += 1
-    return count
+    return sum(n == 0 or total <= room for n, total in enumerate(accumulate(sizes)))
 
 
 def _stored(line: Line) -> dict[str, Any]:
