@@ -115,7 +115,7 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
         except RotaError:
             pass  # the store's own checkup below reports the reason
         else:
-            queues = [row["name"] for row in status.queues]
+            queues = [row["name"] for row in status.queues if NAME.fullmatch(row["name"])]
             unneeded = [row["name"] for row in status.queues if row["ready"] == 0]
             in_use = status.broker if any(each["state"] == "live" for each in status.members) else None
             now = datetime.fromisoformat(status.now)
@@ -124,13 +124,7 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
             members = [clocks(status.members, offset), *_members(status)]
         broker, highest = asyncio.run(
             check_broker(
-                settings,
-                identity,
-                filter(NAME.fullmatch, queues),
-                take=take_broker,
-                in_use=in_use,
-                figures=figures,
-                unneeded=unneeded,
+                settings, identity, queues, take=take_broker, in_use=in_use, figures=figures, unneeded=unneeded
             )
         )
         try:
@@ -156,9 +150,8 @@ def _members(status: StatusView) -> Iterator[Check]:
     for m in status.members:
         if m["state"] == "silent":
             text = f"{m['kind']} {m['id']} on {m['host']} (pid {m['pid']}) sent its last heartbeat {duration_text(round(m['beat_s']))} ago"
-            yield Check(
-                "silent", "warning", text, "check whether its process is running, and start another if it is not"
-            )
+            remedy = "check whether its process is running, and start another if it is not"
+            yield Check("silent", "warning", text, remedy)
     for queue in status.queues:
         if queue["paused"]:
             why = f": {queue['paused_reason']}" if queue["paused_reason"] else ""
@@ -172,10 +165,9 @@ def _members(status: StatusView) -> Iterator[Check]:
         yield Check("paused jobs", "warning", text, "`rota jobs --state paused` lists them with the reasons")
     if status.overdue:
         names = ", ".join(each["name"] or each["job_id"] for each in status.overdue[:5])
-        text = f"{count_text(len(status.overdue), 'schedule is', 'schedules are')} overdue: {names}"
-        yield Check(
-            "overdue", "warning", f"{text}{', ...' if len(status.overdue) > 5 else ''}", "`rota explain NAME` says why"
-        )
+        more = ", ..." if len(status.overdue) > 5 else ""
+        text = f"{count_text(len(status.overdue), 'schedule is', 'schedules are')} overdue: {names}{more}"
+        yield Check("overdue", "warning", text, "`rota explain NAME` says why")
     for problem in status.degraded:
         if problem not in {"parked", "history_late", "handler_clash"}:  # other checks report these in detail
             yield Check(problem, "failed", *status.problem(problem))

@@ -108,9 +108,8 @@ async def _parked(link: Link, messages: int) -> str:
     for got in await _first(link, PARKED):
         reasons[parked.traced(got.exchange, got.routing_key, got.properties.headers)[1]] += 1
     first = f"of the first {reasons.total()}: " if reasons.total() < messages else ""
-    return f"{count_text(messages, 'message is', 'messages are')} parked: {first}" + "; ".join(
-        f"{n} because {why}" for why, n in reasons.most_common(3)
-    )
+    causes = "; ".join(f"{n} because {why}" for why, n in reasons.most_common(3))
+    return f"{count_text(messages, 'message is', 'messages are')} parked: {first}{causes}"
 
 
 async def _first(link: Link, queue: str) -> list[Got]:
