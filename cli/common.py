@@ -164,11 +164,8 @@ def command(
             context = copy_context()  # so that another command in this process does not inherit --json
             context.run(output.scripted.set, json)
             context.run(deprecation.outlet.set, cache(lambda text: output.complain(_as_typed(text, line))))
-            remedy = (
-                None
-                if values.get("dry_run")
-                else AFTER_CTRL_C.get(f"{group.info.name} {line.info_name}".removeprefix("rota "))
-            )
+            path = f"{group.info.name} {line.info_name}".removeprefix("rota ")
+            remedy = None if values.get("dry_run") else AFTER_CTRL_C.get(path)
             try:
                 with on_ctrl_c(remedy and f"{UNKNOWN}: {remedy}"):
                     context.run(with_client if "client" in own else function, **values)

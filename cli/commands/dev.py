@@ -176,9 +176,8 @@ async def _run_here(
 ) -> str | None:
     from rota.workers.service import Worker  # noqa: PLC0415
 
-    return await _run(
-        before, settings, app, Worker(settings, app, prepare), stop_on_signals(drain=settings.drain_timeout)
-    )
+    worker = Worker(settings, app, prepare)
+    return await _run(before, settings, app, worker, stop_on_signals(drain=settings.drain_timeout))
 
 
 async def _run_in_bridge(before: Mapping[str, float], scripted: bool, *members: Any) -> str | None:  # noqa: FBT001 - for a partial
@@ -324,10 +323,8 @@ async def _show(client: AsyncClient) -> None:
         new = sorted(ends.keys() - seen)
         seen = set(ends)
         for row in map(ends.__getitem__, new[:SHOWN]):
-            output.report(
-                {name: row.get(name) for name in ("job_id", "scheduled_for", "handler", "outcome", "reason")},
-                _line(row),
-            )
+            brief = {name: row.get(name) for name in ("job_id", "scheduled_for", "handler", "outcome", "reason")}
+            output.report(brief, _line(row))
         if len(new) > SHOWN:
             output.say("... and more: `rota runs` lists them")
         since = max([since, *(time for time, *_ in ends)])

@@ -219,11 +219,8 @@ def _check_fields(fields: list[str], rest: str, *, system: bool) -> None:
         return
     words = rest.split()
     more = next((n for n, word in enumerate(words) if not _FIELD.fullmatch(short_names(word))), len(words))
-    if (
-        len(fields) == 1
-        or not more
-        or (system and words[0].isalpha() and more == 1 and not _is_user("".join(words[1:2])))
-    ):
+    may_be_user = system and more == 1 and words[0].isalpha()
+    if len(fields) == 1 or not more or (may_be_user and not _is_user("".join(words[1:2]))):
         return
     raise UsageError(
         f"{' '.join([*fields, *words[:more]])!r} has {len(fields) + more} fields, but a crontab has five, without seconds or a "

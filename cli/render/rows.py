@@ -211,10 +211,8 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
 
 def order_text(view: JobView) -> str:
     """The order key of a job, and its place in the line. Empty if it has no order key."""
-    key = next(
-        (row["order_key"] for row in (view.job, *view.runs, *view.dead, *view.history) if row and row.get("order_key")),
-        "",
-    )
+    rows = (view.job, *view.runs, *view.dead, *view.history)
+    key = next((row["order_key"] for row in rows if row and row.get("order_key")), "")
     if not (order := view.order):
         return str(key)
     numbers = (f"{'~' * (order[side] > COUNTED)}{order[side]:,} {side}" for side in ("ahead", "behind"))
@@ -276,9 +274,8 @@ def log_line(line: Mapping[str, Any]) -> str:
     if "left_out" in line:
         return f"... {line['message']} ..."
     source = "" if line["logger"] in {"", "root"} else f"{line['logger']}: "
-    return f"{line['at'][11:23]} {line['level']:7} " + output.shown(source + line["message"]).replace(
-        "\n", "\n" + " " * 21
-    )
+    text = output.shown(source + line["message"]).replace("\n", "\n" + " " * 21)
+    return f"{line['at'][11:23]} {line['level']:7} {text}"
 
 
 def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:

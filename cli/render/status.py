@@ -102,13 +102,10 @@ def _totals(view: StatusView, rates: Rates | None) -> Iterable[Text]:
         total = rates.total()
         names = {"succeeded": "succeeded", "dead": "dead", "retries": "retry"}
         yield _line("rate", {name: f"{total.get(kind, 0.0):.1f}/s" for name, kind in names.items()})
-    yield _line(
-        "oldest", {"due": duration(view.lag["oldest_due_s"]), "running": duration(view.lag["oldest_running_s"])}
-    )
-    lags = {
-        name: [duration(view.lag[name][share]) for share in ("p50", "p99")] for name in ("schedule", "queue", "run")
-    }
-    yield _line("lag", {name: f"{median}, p99 {worst}" for name, (median, worst) in lags.items()})
+    lag = view.lag
+    yield _line("oldest", {"due": duration(lag["oldest_due_s"]), "running": duration(lag["oldest_running_s"])})
+    lags = {name: lag[name] for name in ("schedule", "queue", "run")}
+    yield _line("lag", {name: f"{duration(each['p50'])}, p99 {duration(each['p99'])}" for name, each in lags.items()})
 
 
 def _line(title: str, figures: Mapping[str, object]) -> Text:
@@ -126,17 +123,15 @@ def _troubles(view: StatusView, width: int) -> Iterable[Text]:
         text = f": {behind_text(each['behind'])} behind dead job {short(each['job_id'])}"
         yield Text(f"blocked {cut(each['order_key'], width - 8 - len(text))}{text}", "red")
     if (more := view.blocked_keys["count"] - SHOWN) > 0:
-        yield Text(
-            f"        and {more}{'+' * (more + SHOWN > COUNTED)} more order keys: see `rota status --json`", "red"
-        )
+        plus = "+" * (more + SHOWN > COUNTED)
+        yield Text(f"        and {more}{plus} more order keys: see `rota status --json`", "red")
     if death := view.last_death:
         reason = " ".join(death["reason"].split())
         text = f"{duration(death['age_s'])} ago   {short(death['job_id'])}   {death['handler']} on {death['queue']}: {reason}"
         yield Text.assemble(("died    ", "bold"), (cut(text, width - 8), "red" if death["age_s"] < 3600 else ""))
     for day in view.history.get("late", [])[:1]:
-        yield Text(
-            cut(f"late    {day['day']} since {day['since'][:16]}: {day['why'] or 'see rota doctor'}", width), "red"
-        )
+        why = day["why"] or "see rota doctor"
+        yield Text(cut(f"late    {day['day']} since {day['since'][:16]}: {why}", width), "red")
 
 
 def _members(view: StatusView, rates: Rates | None, width: int) -> list[Text]:

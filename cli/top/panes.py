@@ -63,9 +63,8 @@ def _both(title: str, width: int, text: Callable[[HandlerPeriod], str]) -> tuple
 
 
 def _remarks(row: Row) -> str:
-    return "; ".join(
-        filter(None, [changes_text(cast("HandlerFigures", row)), row["limit"] and f"limit {row['limit']}"])
-    )
+    limit = row["limit"] and f"limit {row['limit']}"
+    return "; ".join(filter(None, [changes_text(cast("HandlerFigures", row)), limit]))
 
 
 PANES = (
