@@ -249,9 +249,8 @@ class Guard:
         if self._access.identify:
             return _no(403, "log in to this site as a user who may open the console")
         ask = {"WWW-Authenticate": 'Basic realm="Rota", charset="UTF-8"'}
-        return _no(
-            401, "a password is missing or wrong", ask if self._access.password or self._access.read_password else {}
-        )
+        has_password = self._access.password or self._access.read_password
+        return _no(401, "a password is missing or wrong", ask if has_password else {})
 
 
 def _from_here(request: HTTPConnection) -> bool:

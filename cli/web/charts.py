@@ -50,11 +50,9 @@ def bars(values: Sequence[Bar], label: str, unit: Callable[[float], str] = _numb
             if value > 0:
                 height = max(value / top * HEIGHT, 0.6)  # one death among thousands of runs stays visible
                 drawn.append(_rect(kind, n * STEP + 1, STEP - 2, HEIGHT - height, height))
-    named = (
-        [values[round(n * (len(values) - 1) / 4)] for n in range(5)]
-        if len(values) >= 20
-        else [*values[:1], *values[1:][-1:]]
-    )
+    named = [*values[:1], *values[1:][-1:]]
+    if len(values) >= 20:
+        named = [values[round(n * (len(values) - 1) / 4)] for n in range(5)]
     return _PLOT.format(
         label=label,
         up=_spans([unit(top), unit(top / 2), "0"]),

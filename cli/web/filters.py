@@ -60,13 +60,10 @@ async def offers(desk: Desk, context: Mapping[str, Any]) -> dict[str, list[str]]
     known: dict[str, set[str]] = {
         "queue": {queue["name"] for queue in status.queues},
         "handler": set(await client.run(client.store.handlers())),
-        "tenant": {
-            each["name"].removeprefix("tenant:") for each in status.limits if each["name"].startswith("tenant:")
-        },
+        "tenant": set(await desk.shared(f"tenants of {kind}", lambda: client.run(client.store.tenants(kind, MOST)))),
     }
-    known["tenant"].update(
-        await desk.shared(f"tenants of {kind}", lambda: client.run(client.store.tenants(kind, MOST)))
-    )
+    limits = [each["name"] for each in status.limits]
+    known["tenant"].update(name.removeprefix("tenant:") for name in limits if name.startswith("tenant:"))
     for name, values in known.items():
         values.update(row[name] for row in context.get("rows", ()) if row.get(name))
     return {name: sorted(known.get(name, ()))[:MOST] for name in context["names"]}

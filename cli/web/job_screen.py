@@ -59,9 +59,8 @@ async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | No
     except (NotFound, Refused, UsageError):  # it has just ended, or the store cannot backfill
         return None
     stretches = [Stretch(list(same)) for why, same in groupby(found.gaps, lambda gap: gap.reason) if why != UNKNOWN]
-    known = [
-        Stretch(list(same)) for unknown, same in groupby(found.gaps, lambda gap: gap.reason == UNKNOWN) if not unknown
-    ]
+    by_record = groupby(found.gaps, lambda gap: gap.reason != UNKNOWN)
+    known = [Stretch(list(same)) for recorded, same in by_record if recorded]
     retimed = times_since(job["changes"])
     return {
         "since": max(rfc3339(start), retimed),
@@ -146,11 +145,8 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
         found.append(Moment(run["claimed_at"], _CLAIMED))
     if run["begun_at"]:
         where = f" on worker {owner}" if owner else ""
-        which = (
-            "the latest attempt"
-            if slept or not attempt or run.get("state") in {"waiting", "held", "retrying"}
-            else f"attempt {attempt}"
-        )
+        waits = run.get("state") in {"waiting", "held", "retrying"}
+        which = "the latest attempt" if slept or waits or not attempt else f"attempt {attempt}"
         found.append(Moment(run["begun_at"], f"{which} began{where}"))  # a snoozed attempt does not keep its number
     # The store reads its clock twice, so an error can have a later time than the end or retry that it causes.
     failed = ""

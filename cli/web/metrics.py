@@ -53,10 +53,9 @@ class Collector:
         ):
             yield _gauges(f"rota_queue_{name}", text, "queue", {queue["name"]: queue[name] or 0 for queue in queues})
         yield _gauges("rota_limit_held", "Runs that wait for a limit", "limit", held)
-        yield GaugeMetricFamily(
-            "rota_order_keys_blocked", "Order keys that a dead job blocks", view.blocked_keys["count"]
-        )
-        behind = {each["order_key"]: each["behind"] for each in view.blocked_keys["longest"]}
+        blocked = view.blocked_keys
+        yield GaugeMetricFamily("rota_order_keys_blocked", "Order keys that a dead job blocks", blocked["count"])
+        behind = {each["order_key"]: each["behind"] for each in blocked["longest"]}
         yield _gauges("rota_order_key_waiting", "Jobs behind the dead job of an order key", "order_key", behind)
 
 

@@ -69,9 +69,8 @@ async def schedules(desk: Desk, query: Query) -> Context:
 
 
 def _strip(latest: Sequence[RunRow]) -> Any:
-    counts = ", ".join(
-        f"{sum(run['state'] == each for run in latest)} {each}" for each in {run["state"] for run in latest}
-    )
+    states = [run["state"] for run in latest]
+    counts = ", ".join(f"{states.count(each)} {each}" for each in set(states))
     marks = [
         (run["state"], f"{plain(run['scheduled_for'])}: {run['state']} {run['reason'] or ''}".strip()) for run in latest
     ]
@@ -82,9 +81,8 @@ async def dead(desk: Desk, query: Query) -> Context:
     """Dead runs, grouped by their cause. Each row comes with the options that select its runs."""
     filters = filled(query, RUN_FILTERS)
     found = desk.client.causes(limit=limit_of(query), **keywords(filters))
-    latest = await desk.client.judged(
-        [run async for run in desk.client.dead(recent=True, limit=PORTION, **keywords(filters))]
-    )
+    recent = desk.client.dead(recent=True, limit=PORTION, **keywords(filters))
+    latest = await desk.client.judged([run async for run in recent])
     causes = [(row, runs_of(row, filters), _refusal(row, latest)) async for row in found]
     return {"causes": causes, "kind": "dead", "searched": RECENT, **searched("rota dead --causes", query, RUN_FILTERS)}
 
@@ -94,10 +92,8 @@ def _refusal(cause: Mapping[str, Any], latest: Sequence[Row]) -> str | None:
 
     None if one of them can be redriven, or if some are not in `latest`, the recent dead runs that were checked.
     """
-    refused = (
-        run for run in latest if run["refusal"] and all(run[name] == cause[name] for name in ("queue", "handler"))
-    )
-    whys = [run["refusal"] for run in refused if has_cause(run["reason"], cause["cause"])]
+    alike = (run for run in latest if all(run[name] == cause[name] for name in ("queue", "handler")))
+    whys = [run["refusal"] for run in alike if run["refusal"] and has_cause(run["reason"], cause["cause"])]
     return whys[0] if len(whys) >= cause["runs"] else None
 
 
