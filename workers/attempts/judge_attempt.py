@@ -83,16 +83,11 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
 
 
 def _sleep(attempt: Attempt) -> End:
-    wait = attempt.asleep[0]
-    what = (
-        f"waits for signal {' or '.join(map(repr, wait.signals))}"
-        if wait.signals
-        else f"sleeps in step {wait.step_name!r}"
-    )
+    wait, names = attempt.asleep[0], [each.step_name for each in attempt.asleep]
+    signals = " or ".join(map(repr, wait.signals or ()))
+    what = f"waits for signal {signals}" if signals else f"sleeps in step {wait.step_name!r}"
     note = entry(attempt.run.attempt, "Sleep", f"its handler {what}"[:_MESSAGE_LIMIT])
-    return attempt.end(
-        "snooze", error=note, redispatch=True, sleeps=json.dumps([each.step_name for each in attempt.asleep])
-    )
+    return attempt.end("snooze", error=note, redispatch=True, sleeps=json.dumps(names))
 
 
 def unsure(attempt: Attempt) -> Unreachable:

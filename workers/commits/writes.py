@@ -187,10 +187,9 @@ def _check_names(needed: Iterable[str], given: Collection[str], used: Collection
             raise UsageError(f"ctx.write has no value for :{name} in {quoted(text)}: add it to the parameters")
     for name in given:
         if name not in used:
+            in_quotes = f":{name}" in text
             remedy = (
-                "leave out the quotes, or concatenate the strings in SQL"
-                if f":{name}" in text
-                else "use it, or leave it out"
+                "leave out the quotes, or concatenate the strings in SQL" if in_quotes else "use it, or leave it out"
             )
             raise UsageError(f"ctx.write has no column or parameter {name!r} in {quoted(text)}: {remedy}")
 
@@ -198,11 +197,8 @@ def _check_names(needed: Iterable[str], given: Collection[str], used: Collection
 def _copy(value: Any, name: str) -> Any:
     if type(value) in _FIXED:
         return value
-    if (
-        size := least_size(
-            value if isinstance(value, memoryview) else getattr(value, "obj", value), FAR * MOST_BYTES, objects=False
-        )
-    ) > FAR * MOST_BYTES:
+    content = value if isinstance(value, memoryview) else getattr(value, "obj", value)
+    if (size := least_size(content, FAR * MOST_BYTES, objects=False)) > FAR * MOST_BYTES:
         check_limits(0, size)
     try:
         return bytes(value) if isinstance(value, memoryview) else copy.deepcopy(value)

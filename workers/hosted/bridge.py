@@ -104,9 +104,8 @@ def _app_of(spec: Spec) -> App:
     if spec.prepare is not None:
         spec.prepare()
     loaded = load_app(spec.settings.app).apps if spec.loads else [App(spec.app)]
-    apps = sorted(
-        (each for each in loaded if each.name == spec.app or not each.launch), key=lambda a: a.name != spec.app
-    )
+    apps = [each for each in loaded if each.name == spec.app or not each.launch]
+    apps.sort(key=lambda each: each.name != spec.app)
     apps[0].handlers |= {each.row.name: _Remote(each, apps[0]) for each in spec.handlers}
     apps[0].queues = {*parse_queues(spec.settings.queues)} - {q for each in apps[1:] for q in queues_of(each)}
     for each in apps:
@@ -294,10 +293,9 @@ class Bridge(Worker):
                     self._to_note.set()
 
     async def _note(self, batch: list[_Passed]) -> bool:
+        starts = [(each.attempt.run.key, each.attempt.run.attempt) for each in batch]
         try:
-            await self._end_link.run(
-                self._store.note_starts([(p.attempt.run.key, p.attempt.run.attempt) for p in batch])
-            )
+            await self._end_link.run(self._store.note_starts(starts))
         except RotaError as error:
             log.warning("cannot record that %s runs have started: %s", len(batch), error)
             return False

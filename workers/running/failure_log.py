@@ -57,9 +57,8 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
     if not log.isEnabledFor(logging.ERROR) or (attempt.handler.hosted and attempt.started):  # its host has logged it
         return
     if error is not None:
-        text = mask_text(
-            (traceback_of(error) if STACK in vars(error) else "".join(traceback.format_exception(error)))[-16_000:]
-        )
+        trace = traceback_of(error) if STACK in vars(error) else "".join(traceback.format_exception(error))
+        text = mask_text(trace[-16_000:])
     else:
         stored = json.loads(end.error or "{}")
         text = stored.get("traceback", "")
@@ -115,8 +114,6 @@ def release(error: BaseException | None) -> None:
         if (each := todo.pop()) is not None and id(each) not in seen:
             seen.add(id(each))
             BaseException.with_traceback(each, None)  # an assignment fails if the exception is a frozen dataclass
-            todo += [
-                each.__cause__,
-                each.__context__,
-                *(each.exceptions if isinstance(each, BaseExceptionGroup) else ()),
-            ]
+            todo += [each.__cause__, each.__context__]
+            if isinstance(each, BaseExceptionGroup):
+                todo += each.exceptions

@@ -203,9 +203,8 @@ class _Child:
         log_capture.only = None
         attempt.handler_ended(error)
         jitter = CHANCE.random()
-        end = end_alone(
-            self._pools, attempt, judge(attempt, value, error, jitter, time.monotonic() - attempt.began), jitter
-        )
+        end = judge(attempt, value, error, jitter, time.monotonic() - attempt.began)
+        end = end_alone(self._pools, attempt, end, jitter)
         attempt.report = None  # a thread that the handler left behind may still use the context
         release(error)
         facts = attempt.variables.copy().run(sentry_scopes.exported) if end.dies else None

@@ -100,9 +100,8 @@ class LastWords:
         call may be missing.
         """
         for text in reversed(_TITLE.findall(self.dump())):
-            frames = [FrameSummary(_plain(file), int(line), _plain(name)) for file, line, name in _FRAME.findall(text)][
-                ::-1
-            ]
+            places = reversed(_FRAME.findall(text))
+            frames = [FrameSummary(_plain(file), int(line), _plain(name)) for file, line, name in places]
             whole = not text.endswith("  ...\n") and not self.crashed()
             if (own := list(dropwhile(lambda frame: not calls_handler(frame), frames))) or not whole:
                 return own or frames

@@ -244,11 +244,9 @@ class Steps:
     def wait(self, name: str, signals: Sequence[str], duration: float | None, *, awaited: bool) -> Work[Step]:
         """Returns the wait if it has ended. Otherwise raises Suspend, which puts the run to sleep."""
         work = partial(self._wait, name, signals, duration, awaited=awaited)
-        step: Step = (
-            (yield self._among_branches(name, lambda ending: run_awaited(work(ending))))
-            if awaited
-            else (yield from work(None))
-        )
+        if not awaited:
+            return (yield from work(None))
+        step: Step = yield self._among_branches(name, lambda ending: run_awaited(work(ending)))
         return step
 
     def _wait(
@@ -387,9 +385,8 @@ class Steps:
                 f"wait_for({quoted(signal)}) has a default, which it would never return: give a timeout, too"
             )
         duration = None if timeout is None else seconds(timeout, "timeout")
-        step = yield from self.wait(
-            " or ".join(sorted(names)) if name is None else name, names, duration, awaited=awaited
-        )
+        name = " or ".join(sorted(names)) if name is None else name
+        step = yield from self.wait(name, names, duration, awaited=awaited)
         if step.signal_name is not None:
             value = loads(str(step.result))
             return (step.signal_name, value) if several else value

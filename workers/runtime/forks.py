@@ -82,9 +82,8 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
 
 def _end_on_return_to(loop: asyncio.AbstractEventLoop) -> None:
     """Ends this fork if it gets back into the worker's event loop, where it would read from the worker's connections."""
-    loop.call_soon(
-        end_fork, RuntimeError("a forked process cannot use the event loop of its worker: use multiprocessing")
-    )
+    error = RuntimeError("a forked process cannot use the event loop of its worker: use multiprocessing")
+    loop.call_soon(end_fork, error)
     if ready := getattr(loop, "_ready", None):
         ready.rotate()  # the callback has to come before those of the worker
 
