@@ -17,7 +17,6 @@ No process is a fork. Apps open connections and start threads on import, and eac
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 import logging
 import multiprocessing as mp
@@ -25,6 +24,7 @@ import os
 import signal
 import socket
 import time
+from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass
 from multiprocessing import resource_tracker
 from multiprocessing.connection import Connection
@@ -299,14 +299,10 @@ class _Child:
 
     def __init__(self, settings: Settings, prepare: Callable[[], None] | None, metrics: ProcessMetrics | None) -> None:
         self._connection, there = socket.socketpair()
-        with (
-            there,
-            metrics.add_child() if metrics else contextlib.nullcontext() as reports,
-            contextlib.ExitStack() as ours,
-        ):
+        with there, metrics.add_child() if metrics else nullcontext() as reports, ExitStack() as ours:
             ours.callback(self._connection.close)
-            self._words = ours.enter_context(contextlib.closing(LastWords(settings.attempt_log)))
-            self._pipes = ours.enter_context(contextlib.closing(Pipes(settings.attempt_log)))
+            self._words = ours.enter_context(closing(LastWords(settings.attempt_log)))
+            self._pipes = ours.enter_context(closing(Pipes(settings.attempt_log)))
             output = [Connection(os.dup(self._words.descriptor)), *self._pipes.theirs]
             self._process = mp.get_context("spawn").Process(
                 target=live, args=(settings, there, prepare, reports, output), name=PROCESS_NAME
@@ -382,7 +378,7 @@ class _Child:
 
     def leave(self) -> None:
         """Closes the connection, which makes the process end by itself."""
-        with contextlib.suppress(OSError):
+        with suppress(OSError):
             self._writer.write_eof()  # a fork of the worker may keep the socket open
         self._writer.close()
 
@@ -404,9 +400,9 @@ class _Child:
     async def _stop(self, seconds: float) -> int | None:
         by_itself = await until(self._over, seconds)
         self._process.kill()  # the process may not lead its session yet
-        with contextlib.suppress(ChildProcessError):
+        with suppress(ChildProcessError):
             self._look()  # raises if the id may belong to another process by now
-            with contextlib.suppress(OSError):  # the group is gone; macOS answers EPERM if it has only zombies
+            with suppress(OSError):  # the group is gone; macOS answers EPERM if it has only zombies
                 os.killpg(self._pid, signal.SIGKILL)
             await self._end_session()
         if not await until(lambda: self._process.exitcode is not None, _END_SECONDS):
@@ -446,7 +442,7 @@ class _Child:
         # macOS before Python 3.13 has to reap it. The id stays reserved for as long as the session has other processes.
         if self._process.exitcode is None:
             return False
-        with contextlib.suppress(ProcessLookupError):
+        with suppress(ProcessLookupError):
             os.getsid(self._pid)
             raise ChildProcessError
         return True
