@@ -162,15 +162,8 @@ def advance_all(  # noqa: PLR0913 - the state of the job
         schedule = replace(schedule, overlap="allow")
     plan = Advance((), (), cursor, due, missed)
     while plan.next is not None and plan.due is not None and plan.due <= now:
-        step = advance(
-            schedule,
-            job_id,
-            plan.next,
-            now,
-            live=live + len(plan.runs),
-            left=None if left is None else left - len(plan.runs),
-            missed=plan.missed,
-        )
+        remaining = None if left is None else left - len(plan.runs)
+        step = advance(schedule, job_id, plan.next, now, live=live + len(plan.runs), left=remaining, missed=plan.missed)
         plan = replace(step, runs=plan.runs + step.runs, skipped=plan.skipped + step.skipped)
     return plan
 

@@ -57,10 +57,8 @@ def declare_entry(app: App, celery: Any, name: str, entry: Mapping[str, Any]) ->
         # Add the header that the scheduler of django-celery-beat adds, and that django-celery-results stores.
         if "django_celery_beat" in sys.modules:
             options = entry.get("options") or {}
-            entry = {
-                **entry,
-                "options": options | {"headers": {"periodic_task_name": name, **options.get("headers", {})}},
-            }
+            headers = {"periodic_task_name": name, **options.get("headers", {})}
+            entry = {**entry, "options": options | {"headers": headers}}
         when, tick = times_of(celery, entry["schedule"], relative=bool(entry.get("relative"))), tick_of(celery, entry)
         app.schedule(own, tick.call, when, timeout=tick.timeout)
     return own

@@ -98,11 +98,8 @@ def _own(celery: Any, row: Any, found: Found, now: datetime) -> Found:
         return found._replace(note="it expires before its next run")
     options = {name: getattr(row, name) or None for name in ("queue", "exchange", "routing_key", "expire_seconds")}
     headers = {**kombu_json.loads(row.headers or "{}"), "periodic_task_name": row.name}
-    entry = {
-        "task": row.task,
-        "args": kombu_json.loads(row.args or "[]"),
-        "kwargs": kombu_json.loads(row.kwargs or "{}"),
-    }
+    args, kwargs = kombu_json.loads(row.args or "[]"), kombu_json.loads(row.kwargs or "{}")
+    entry = {"task": row.task, "args": args, "kwargs": kwargs}
     tick = beat.tick_of(celery, entry | {"options": options | {"headers": headers, "priority": row.priority}})
     # Beat sends nothing at the instant `expires`, but a schedule includes its end.
     when = replace(when, end=end and end - timedelta(milliseconds=1))
