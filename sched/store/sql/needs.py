@@ -22,7 +22,7 @@ from rota.sched.store.sql.changes import cancel_job
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
     from rota.sched.store.common.needs.waiters import Place
     from rota.sched.store.sql.base import Base
@@ -74,15 +74,8 @@ def _key(edge: Sequence[Any]) -> dict[str, Any]:
     return {f"its_{column.name}": value for column, value in zip(_KEY, edge, strict=False)}
 
 
-def _by_ids(statement: Callable[[list[str]], Any], ids: Iterable[str]) -> Steps[list[Any]]:
-    rows = []
-    for some in portions(ids):
-        rows += yield Query(statement(some))
-    return rows
-
-
 def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
-    rows = yield from _by_ids(lambda ids: sa.select(_e.waiter).where(_e.waiter.in_(ids), _e.place == 0), waiters)
+    rows = yield from in_portions(sa.select(_e.waiter).where(_e.waiter.in_(KEYS), _e.place == 0), waiters)
     return {waiter for (waiter,) in rows}
 
 
@@ -91,30 +84,26 @@ def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
 
     A schedule that has ended has no row in `job`, so it is recognized only by having several runs.
     """
-
-    def counts(some: list[str]) -> Any:
-        jobs = sa.select(_j.id, sa.case((_j.recurring, 2), else_=1)).where(_j.id.in_(some))
-        runs = sa.select(_r.job_id, sa.func.count()).where(_r.job_id.in_(some)).group_by(_r.job_id)
-        return sa.union_all(jobs, runs)
-
+    jobs = sa.select(_j.id, sa.case((_j.recurring, 2), else_=1)).where(_j.id.in_(KEYS))
+    counts = sa.select(_r.job_id, sa.func.count()).where(_r.job_id.in_(KEYS)).group_by(_r.job_id)
     found = Counter[str]()
-    for job_id, runs in (yield from _by_ids(counts, ids)):
+    for job_id, runs in (yield from in_portions(sa.union_all(jobs, counts), ids)):
         found[job_id] += runs
     return {job_id: "schedule" if found[job_id] else UNKNOWN for job_id in ids if found[job_id] != 1}
 
 
 def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
-    rows = yield from _by_ids(lambda ids: sa.select(*_KEY, _e.regardless, _e.own).where(_e.member.in_(ids)), members)
+    rows = yield from in_portions(sa.select(*_KEY, _e.regardless, _e.own).where(_e.member.in_(KEYS)), members)
     return [Edge(*row) for row in rows]
 
 
 def own_members(waiters: Sequence[str], most: int) -> Steps[list[str]]:  # noqa: ARG001 - it may read more
     own = sa.select(_e.member).where(_e.own, sa.func.coalesce(_e.outcome, "dead") == "dead")
-    return [member for (member,) in (yield from _by_ids(lambda ids: own.where(_e.waiter.in_(ids)), waiters))]
+    return [member for (member,) in (yield from in_portions(own.where(_e.waiter.in_(KEYS)), waiters))]
 
 
 def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
-    rows = yield from _by_ids(lambda some: sa.select(_r.job_id, _r.state).where(_r.job_id.in_(some)), ids)
+    rows = yield from in_portions(sa.select(_r.job_id, _r.state).where(_r.job_id.in_(KEYS)), ids)
     return {job_id for job_id, state in rows if state == "cancelled"}
 
 
@@ -123,7 +112,7 @@ def note_members_paused(waiter: str) -> Steps[None]:
 
 
 def paused_with_members(ids: Sequence[str]) -> Steps[set[str]]:
-    rows = yield from _by_ids(lambda some: sa.select(_j.id).where(_j.id.in_(some), _j.paused, _j.members_paused), ids)
+    rows = yield from in_portions(sa.select(_j.id).where(_j.id.in_(KEYS), _j.paused, _j.members_paused), ids)
     return {job_id for (job_id,) in rows}
 
 
@@ -138,7 +127,7 @@ def add_edges(store: Base, edges: Sequence[Edge]) -> Steps[None]:
 
 
 def waiting_for(members: Sequence[str]) -> Steps[list[str]]:
-    rows = yield from _by_ids(lambda ids: sa.select(_e.waiter, _e.outcome).where(_e.member.in_(ids)), members)
+    rows = yield from in_portions(sa.select(_e.waiter, _e.outcome).where(_e.member.in_(KEYS)), members)
     return list({waiter for waiter, outcome in rows if outcome is None})
 
 
@@ -168,20 +157,16 @@ def _open_edges(store: Base, rows: Sequence[Any]) -> Steps[list[OpenEdge]]:
 
 
 def lock_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
-    def jobs(some: list[str]) -> Any:
-        return sa.select(_j.id, _j.needs).where(_j.id.in_(some))
-
-    mine = dict((yield from _by_ids(lambda some: locking(jobs(some), t.job, skip_locked=True), ids)))
-    locked = dict((yield from _by_ids(jobs, set(ids) - mine.keys())))
+    jobs = sa.select(_j.id, _j.needs).where(_j.id.in_(KEYS))
+    mine = dict((yield from in_portions(locking(jobs, t.job, skip_locked=True), ids)))
+    locked = dict((yield from in_portions(jobs, set(ids) - mine.keys())))
     return {each: mine.get(each) is not None for each in ids if each not in locked}
 
 
 def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
-    def ends(ids: list[str]) -> Any:
-        worker = sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery()
-        return sa.select(_r.job_id, _r.state, _r.reason, _r.result, _r.goes_on, worker).where(_r.job_id.in_(ids))
-
-    found = {job_id: end for job_id, *end in (yield from _by_ids(ends, {edge.member for edge in edges}))}
+    worker = sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery()
+    ends = sa.select(_r.job_id, _r.state, _r.reason, _r.result, _r.goes_on, worker).where(_r.job_id.in_(KEYS))
+    found = {job_id: end for job_id, *end in (yield from in_portions(ends, {edge.member for edge in edges}))}
     notes, failures = [], []
     for edge in sorted(edges, key=itemgetter(0, 1, 2)):
         # A member that was dead a moment ago has no run if a redrive and a pause have made it a job again.
@@ -215,7 +200,7 @@ def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
 
 def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
     revived = sa.select(*_KEY).where(_e.outcome == "dead", _STATE != "dead")
-    if rows := (yield from _by_ids(lambda ids: revived.where(_e.waiter.in_(ids)), waiters)):
+    if rows := (yield from in_portions(revived.where(_e.waiter.in_(KEYS)), waiters)):
         yield Query(sa.update(t.need).where(_SAME), [{**_key(row), "outcome": None, "reason": None} for row in rows])
     return {row[0] for row in rows}
 
@@ -223,7 +208,7 @@ def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
 def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
     now, due = (yield from store.now()), []
     jobs = sa.select(_j.id, _j.scheduled_for, _j.order_key)
-    rows = yield from _by_ids(lambda ids: jobs.where(_j.id.in_(ids)), waiters)
+    rows = yield from in_portions(jobs.where(_j.id.in_(KEYS)), waiters)
     for job_id, tick, order_key in rows:
         due.append({"its_id": job_id, "needs": None, "next_run_at": BEHIND if order_key else max(tick, now)})
     yield from store.note_lines({row.order_key for row in rows if row.order_key})
