@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
-from rota.sched.store.conformance.testbed import House
 
 if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun, Dispatch
