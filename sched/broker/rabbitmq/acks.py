@@ -43,10 +43,7 @@ class AckWindow:
 
     def drop(self, tag: int) -> bool:
         """Removes a delivery that the caller nacks or rejects. Returns False if it is not open."""
-        if tag not in self._open:
-            return False
-        del self._open[tag]
-        return True
+        return self._open.pop(tag, None) is not None
 
     def flush(self) -> list[Ack]:
         """Returns the acks for the deliveries that were settled since the last flush. Send them in this order."""

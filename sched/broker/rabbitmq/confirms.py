@@ -85,5 +85,4 @@ class Confirms:
             if self._returned[key]:
                 self._returned -= Counter([key])
                 return Publish.RETURNED
-            del self._returned[key]
         return Publish.CONFIRMED
