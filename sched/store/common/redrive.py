@@ -102,7 +102,7 @@ def redrive(store: DeadStatements, which: DeadFilter, how: Redrive, write: Write
 
 def discard(store: DeadStatements, which: DeadFilter, write: Write) -> Steps[DeadResult]:
     """Discards one batch of dead runs with `write`, even if their tick is alive again."""
-    batch, _ = yield from _take(store, which, write, alive=True)
+    batch, _ = yield from _take(store, which, write, None)
     return batch
 
 
@@ -139,15 +139,10 @@ def _key(run: Row) -> RunKey:
 
 
 def _take(
-    store: DeadStatements,
-    which: DeadFilter,
-    write: Write,
-    how: Redrive | None = None,
-    *,
-    alive: bool = False,
+    store: DeadStatements, which: DeadFilter, write: Write, how: Redrive | None
 ) -> Steps[tuple[DeadResult, dict[RunKey, datetime]]]:
-    """Reads a batch, selects runs from it, and writes them."""
-    batch = DeadResult()
+    """Reads a batch, selects runs from it, and writes them. `how` is None for a discard."""
+    batch, alive = DeadResult(), how is None
     keys = yield from _resolved(store, which, batch)
     rows = (yield from store.named_dead(keys, which)) if which.keys else (yield from _next(store, which, batch))
     if len(few := up_to_few(rows, attrgetter("args"))) < len(rows):  # large arguments: leave the rest to a later batch
