@@ -341,18 +341,12 @@ class SqlStore(Base):
         return options
 
     def _create(self, create: Callable[..., T], options: dict[str, Any]) -> T:
+        """Raises UsageError if the engine needs a driver that is not installed."""
+        is_async = create is create_async_engine
         if self._url.query.get("mode") == "memory":  # SQLAlchemy's default pools for it take no size
-            options = {
-                "poolclass": sa.AsyncAdaptedQueuePool if create is create_async_engine else sa.QueuePool
-            } | options
-        with self._installed():
-            return create(self._address.for_driver(asyncio=create is create_async_engine), **options)
-
-    @contextmanager
-    def _installed(self) -> Iterator[None]:
-        """Raises UsageError if the block needs a driver that is not installed."""
+            options = {"poolclass": sa.AsyncAdaptedQueuePool if is_async else sa.QueuePool} | options
         try:
-            yield
+            return create(self._address.for_driver(asyncio=is_async), **options)
         except ModuleNotFoundError as error:
             if error.name in extras.modules("mysql"):
                 raise extras.missing("a store in MariaDB or MySQL", "mysql") from error

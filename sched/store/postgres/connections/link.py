@@ -123,10 +123,6 @@ def day_is_missing(error: BaseException | None) -> bool:
     return error.diag.table_name == "history" and error.diag.constraint_name is None
 
 
-def _missing_days() -> Steps[None]:
-    yield from make_days(-1, 2)
-
-
 class _Link:
     """The shared code of both links. The connection opens when needed, and closes if its state is in doubt."""
 
@@ -157,7 +153,7 @@ class _Link:
         for tries in range(1, _TRIES + 1):
             try:
                 if days_missing:
-                    yield from driving((yield from self._open(deadline)), _missing_days())
+                    yield from driving((yield from self._open(deadline)), make_days(-1, 2))
                 return (yield from self._once(txn, deadline))
             except (psycopg.Error, OSError) as error:
                 days_missing = day_is_missing(error)
