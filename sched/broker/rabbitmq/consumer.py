@@ -297,10 +297,8 @@ class Consumer(BrokerLink):
             self._tags[queue] = _Begun(channel, tag, terms)
             channel.consumers += 1
             await calls.call(calls.raw.basic_qos, prefetch_count=prefetch)
-            receive, arguments = (
-                self._receiver(channel, queue, on_message),
-                {"x-priority": priority} if priority else None,
-            )
+            receive = self._receiver(channel, queue, on_message)
+            arguments = {"x-priority": priority} if priority else None
             await calls.call(
                 calls.raw.basic_consume, queue=queue, on_message_callback=receive, consumer_tag=tag, arguments=arguments
             )

@@ -99,10 +99,8 @@ def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None
 
 def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
     """Cancels a job, and the jobs that were submitted only as its `needs`. No retry or redrive brings these back."""
-    parts, change = (
-        (yield from parts_of(store, known)) if not lacks(store, Needs) else [],
-        Cancel(*replacing(replacement)),
-    )
+    parts = (yield from parts_of(store, known)) if not lacks(store, Needs) else []
+    change = Cancel(*replacing(replacement))
     yield from store.cancel(known, None, change)
     for part in parts:
         done = yield from store.cancel(part, None, change)

@@ -209,10 +209,8 @@ def _blocked(store: Waiting, waiter: str, most: int) -> Steps[tuple[list[OpenEdg
     own, dead, todo, seen = list["OpenEdge"](), "", [waiter], {waiter}
     while todo:
         job = todo.pop()
-        edges, stuck = (
-            (yield from store.first_open([job], most)),
-            ("scheduled",) if job == waiter else ("scheduled", "dead"),
-        )
+        edges = yield from store.first_open([job], most)
+        stuck = ("scheduled",) if job == waiter else ("scheduled", "dead")
         if not edges or any(edge.state not in stuck or (edge.regardless and job != waiter) for edge in edges):
             return None
         own = own or edges
