@@ -178,9 +178,8 @@ def _first_match(policies: list[dict[str, Any]], queue: str) -> str | None:
     """The name of the policy with the highest priority that applies to a quorum queue."""
     for policy in sorted(policies, key=lambda each: -each.get("priority", 0)):
         with suppress(re.error):
-            if policy.get("apply-to", "all") in {"all", "queues", "quorum_queues"} and re.search(
-                policy["pattern"], queue
-            ):
+            for_queues = policy.get("apply-to", "all") in {"all", "queues", "quorum_queues"}
+            if for_queues and re.search(policy["pattern"], queue):
                 return str(policy["name"])
     return None
 

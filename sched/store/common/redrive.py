@@ -115,18 +115,11 @@ def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
     """
     ids, batch = sorted({run["job_id"] for run in runs}), DeadResult()
     live = {_key(run) for run in (yield from store.rows("run", Filter(jobs=ids, limit=None)))}
-    rows = [
-        DeadRow(
-            *key,
-            datetime.fromisoformat(run["died_at"]),
-            run["handler"],
-            True,
-            0,
-            key in live,
-            has_failed_after_commit(run["errors"]),
-        )
-        for key, run in zip(map(_key, runs), runs, strict=True)
-    ]
+    rows = []
+    for run in runs:
+        key, died_at = _key(run), datetime.fromisoformat(run["died_at"])
+        took_effect = has_failed_after_commit(run["errors"])
+        rows.append(DeadRow(*key, died_at, run["handler"], True, 0, key in live, took_effect))
     _choose(rows, DeadFilter(), batch, {}, (yield from store.replacements(ids)), alive=False)
     lost = yield from store.key_holders(ids)
     for key in batch.runs:

@@ -75,11 +75,8 @@ def write_handlers(store: Base, handlers: Sequence[HandlerRow], queues: Sequence
 
 def write_declarations_of(row: Announced) -> Steps[None]:
     mine = (t.handler.c.name == row.name, t.handler.c.app == row.app)
-    yield Query(
-        sa.update(t.handler)
-        .where(*mine)
-        .values(options=json.dumps(dict(row.options)), declarations=json.dumps(row.declarations))
-    )
+    options, declarations = json.dumps(dict(row.options)), json.dumps(row.declarations)
+    yield Query(sa.update(t.handler).where(*mine).values(options=options, declarations=declarations))
 
 
 def live_workers() -> Steps[list[int]]:

@@ -93,11 +93,8 @@ def give_key_back(store: Base, job_id: str) -> Steps[None]:
     yield Query(sa.delete(t.former_key).where(t.former_key.c.job_id == job_id))
     yield from _archive(key)
     yield Query(sa.delete(t.key).where(t.key.c.id == key))
-    yield Query(
-        sa.insert(t.key).values(
-            id=key, job_id=job_id, request=request, until=shifted((yield from store.now()), KEY_SECONDS)
-        )
-    )
+    until = shifted((yield from store.now()), KEY_SECONDS)
+    yield Query(sa.insert(t.key).values(id=key, job_id=job_id, request=request, until=until))
 
 
 def _archive(key: str) -> Steps[None]:

@@ -121,9 +121,8 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
         )
         spellings = dict.fromkeys((which.error, escaped(which.error)))
         where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
-    limit = (
-        which.limit if which.error is None and which.args is None and which.cause is None else None
-    )  # Python applies these filters, and then the limit
+    in_sql = which.error is None and which.args is None and which.cause is None
+    limit = which.limit if in_sql else None  # Python applies these filters, and then the limit
     keys = [c[name] for name in _PAGED[kind]]
     if which.page is not None:
         order, limit = [key.desc() for key in keys], which.page
@@ -200,11 +199,8 @@ def trends(store: Base, part: str, seconds: float) -> Steps[tuple[str, list[Mapp
 def status(store: Base) -> Steps[StatusView]:
     now, m, j, r = (yield from store.now()), t.member.c, t.job.c, t.run.c
     members = []
-    rows: list[Any] = yield Query(
-        sa.select(t.member)
-        .where(sa.or_(m.state == "live", m.ended_at >= min(now[:10], shifted(now, -3600))))
-        .order_by(m.id)
-    )
+    recent = sa.or_(m.state == "live", m.ended_at >= min(now[:10], shifted(now, -3600)))
+    rows: list[Any] = yield Query(sa.select(t.member).where(recent).order_by(m.id))
     for row in rows:
         beat_s = round(seconds_between(row.beat_at, now), 3)
         names = ("id", "kind", "host", "pid", "version", "lease_s", "started_at")

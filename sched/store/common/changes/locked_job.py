@@ -276,12 +276,8 @@ class LockedJob:
         assert isinstance(new, Schedule)  # a one-off job has nothing to settle
         ticks = TickPlan(self.row.now)
         ticks.take(self.id, plan.settled, new)
-        if (
-            plan.settled.runs
-            and self.place.live
-            and isinstance(self.old.when, Schedule)
-            and self.old.when.overlap == "cancel_other"
-        ):
+        cancels = isinstance(self.old.when, Schedule) and self.old.when.overlap == "cancel_other"
+        if cancels and plan.settled.runs and self.place.live:
             ticks.replaced.append((self.id, plan.settled.runs[0].at))
         yield from self.store.settle_ticks(self.id, ticks, dict(zip(plan.settled.fire, plan.ready, strict=True)))
 

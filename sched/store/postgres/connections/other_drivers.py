@@ -137,9 +137,8 @@ class AsyncpgRows(_Text):
 
     @property
     def database(self) -> str | None:
-        return getattr(
-            getattr(self._connection, "_params", None), "database", None
-        )  # asyncpg has no public name for it
+        params = getattr(self._connection, "_params", None)  # asyncpg has no public name for it
+        return getattr(params, "database", None)
 
     async def execute(self, sql: str, params: Any = None) -> Self:
         filled = self._filled(sql, params)

@@ -62,7 +62,5 @@ def _is_outage(error: psycopg.Error) -> bool:
     """
     if not error.sqlstate:
         return str(error) != _CLOSED
-    return error.sqlstate in _OF_THE_SERVER or (error.diag.severity_nonlocalized or error.diag.severity) in {
-        "FATAL",
-        "PANIC",
-    }
+    severity = error.diag.severity_nonlocalized or error.diag.severity
+    return error.sqlstate in _OF_THE_SERVER or severity in {"FATAL", "PANIC"}

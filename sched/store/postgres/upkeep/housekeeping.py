@@ -99,9 +99,8 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
     if since < -STEP_SECONDS:
         lines += await follow_clock(link, -since)
     if not 0 <= since < RECENT_SECONDS:
-        lines += (
-            await link.run(transaction()(find_overdue)(store)) if expecting else []
-        )  # before old successes are dropped
+        if expecting:  # before old successes are dropped
+            lines += await link.run(transaction()(find_overdue)(store))
         lines += await drop_queues(link, drop)
         lines += await drop_history(store, link, keep)
         lines += await link.run(drop_excess())
