@@ -22,8 +22,8 @@ __all__ = [
     "test_a_store_of_the_first_version_gets_its_missing_table",
     "test_doctor_and_members_ask_for_a_missing_migration",
     "test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked",
-    "test_housekeeping_works_before_the_migration_of_mailboxes",
     "test_many_hosts_can_migrate_at_once",
+    "test_members_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version",
     "test_only_a_store_without_rights_gets_the_default_one",
     "test_the_schema_of_a_later_release_stays_as_it_is",
 ]
@@ -135,11 +135,14 @@ def test_a_store_of_the_first_version_gets_its_missing_table(new_url):
         assert rows(house.store)["rota_expected"] == []
 
 
-def test_housekeeping_works_before_the_migration_of_mailboxes(new_url):
+def test_members_refuse_a_store_that_lacks_a_migration_of_the_same_schema_version(new_url):
     with opened(new_url()) as house:
         execute(house.store, "update rota_migration set version_num = '0007'", "drop table rota_mailbox_lease")
-        house.keep_house()
+        with pytest.raises(NotMigrated, match=f"lacks migration {migrate.LATEST}.*rota migrate"):
+            house.run(house.store.identity())
         house.store.migrate()
+        assert house.run(house.store.identity())
+        house.keep_house()
         house.run(house.store.keep_mailbox("a", [], 60))
 
 
@@ -148,6 +151,7 @@ def test_the_schema_of_a_later_release_stays_as_it_is(new_url):
         execute(house.store, "update rota_migration set version_num = '0999'")
         house.store.migrate()
         assert rows(house.store)["rota_migration"] == [("0999",)]
+        assert house.run(house.store.identity())
 
 
 @pytest.mark.parametrize("released", [False, True])

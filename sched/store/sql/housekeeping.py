@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text, shifted
-from rota.sched.base.errors import NotMigrated
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.sql import mailboxes, steps
@@ -46,9 +44,8 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
     while gone_now := await link.run(_forget(store, keep, before)):
         ended += gone_now
     await forget_edges(store, link)
-    with suppress(NotMigrated):  # the store may still lack these tables (migrations 0008 and 0009)
-        while await link.run(mailboxes.forget(store)) or await link.run(steps.forget(store, keep)):
-            pass
+    while await link.run(mailboxes.forget(store)) or await link.run(steps.forget(store, keep)):
+        pass
     return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
 
 

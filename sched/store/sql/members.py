@@ -9,6 +9,7 @@ import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated
 from rota.sched.store.common.limits.declarations import settle_limits, unsettled
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.migrate import LATEST
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -75,4 +76,7 @@ def identity() -> Steps[str]:
     ((identity, version),) = yield Query(sa.select(t.store.c.id, t.store.c.version))
     if remedy := t.remedy_for(version):
         raise NotMigrated(f"the store has schema {version}, and this version of Rota needs {t.VERSION}; {remedy}")
+    ((done,),) = yield Query(sa.select(sa.func.coalesce(sa.func.max(t.migration.c.version_num), "")))
+    if done < LATEST:
+        raise NotMigrated(f"the store lacks migration {LATEST}, which this version of Rota needs; run `rota migrate`")
     return str(identity)
