@@ -74,4 +74,4 @@ def address_of(place: socket.socket) -> str:
     """The address of the console for a browser."""
     host, port = place.getsockname()[:2]
     name = "localhost" if host in {"127.0.0.1", "::1"} else socket.getfqdn() if host in {"0.0.0.0", "::"} else host  # noqa: S104
-    return f"http://{name}:{port}/"
+    return f"http://[{name}]:{port}/" if ":" in name else f"http://{name}:{port}/"

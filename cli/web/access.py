@@ -259,7 +259,7 @@ def _from_here(request: HTTPConnection) -> bool:
     if site is not None:
         return site in {"same-origin", "none"}
     hosts = (request.headers.get("Host"), request.headers.get("X-Forwarded-Host"))  # other sites can set neither
-    return origin is None or urlsplit(origin).netloc in filter(None, hosts)
+    return origin is None or origin.partition("://")[2].rstrip("/") in filter(None, hosts)
 
 
 def _no(status: int, why: str, headers: dict[str, str] | None = None) -> PlainTextResponse:

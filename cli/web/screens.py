@@ -70,7 +70,7 @@ async def schedules(desk: Desk, query: Query) -> Context:
 
 def _strip(latest: Sequence[RunRow]) -> Any:
     states = [run["state"] for run in latest]
-    counts = ", ".join(f"{states.count(each)} {each}" for each in set(states))
+    counts = ", ".join(f"{states.count(each)} {each}" for each in sorted(set(states)))
     marks = [
         (run["state"], f"{plain(run['scheduled_for'])}: {run['state']} {run['reason'] or ''}".strip()) for run in latest
     ]

@@ -224,12 +224,10 @@ async def _form(request: Request) -> dict[str, str]:
 
 def _local(address: str) -> str:
     """Returns the address if it belongs to this console, and otherwise `/`. This prevents redirects to other sites."""
-    parts = urlsplit(address)
-    safe = (
-        address.startswith("/") and not address.startswith(("//", "/\\")) and not parts.netloc and address.isprintable()
-    )
-    steps = unquote(parts.path).replace("\\", "/").split("/")
-    return address if safe and ".." not in steps else "/"  # `..` would leave the prefix
+    if not address.startswith("/") or address.startswith(("//", "/\\")) or not address.isprintable():
+        return "/"
+    steps = unquote(urlsplit(address).path).replace("\\", "/").split("/")
+    return "/" if ".." in steps else address  # `..` would leave the prefix
 
 
 # The process.

@@ -280,6 +280,7 @@ def test_readers_strangers_and_other_sites_change_nothing(fleet, browser):
             assert console.send(path, form)[0] == 401
         for site in (
             {"Origin": "https://evil.example"},
+            {"Origin": "http://["},
             {"Sec_Fetch_Site": "cross-site"},
             {"Sec_Fetch_Site": "same-site"},
         ):
@@ -290,6 +291,8 @@ def test_readers_strangers_and_other_sites_change_nothing(fleet, browser):
         assert fleet.value("select paused_by like 'ann@%%' from rota.job")
         assert console.send("/do", {**form, "back": "//evil.example", "token": "u"}, **login("operator's"))[0] == 303
         assert last_redirect() == "/?done=u"
+        assert console.send("/do", {**form, "back": "//[", "token": "v"}, **login("operator's"))[0] == 303
+        assert last_redirect() == "/?done=v"
         assert "default-src 'none'" in console.headers["Content-Security-Policy"]
     proxy = {"ROTA_WEB_USER_HEADER": "X-User", "ROTA_WEB_OPERATORS": "ann"}
     with console_of(fleet, **proxy) as console:

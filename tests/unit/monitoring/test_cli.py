@@ -11,6 +11,7 @@ import pytest
 from rich.text import Text
 from rota.cli.commands.preview import answer
 from rota.cli.commands.redrive import _Report
+from rota.cli.commands.web import address_of
 from rota.cli.logs import JsonFormatter, LineFormatter
 from rota.cli.main import app
 from rota.cli.render import output
@@ -248,3 +249,8 @@ def test_a_redrive_that_fails_at_once_is_not_reported_as_interrupted(capsys):
 def test_counts_are_followed_by_a_singular_or_plural():
     assert [count_text(n, "run") for n in (0, 1, 2)] == ["0 runs", "1 run", "2 runs"]
     assert [count_text(n, "job is", "jobs are") for n in (1, 2)] == ["1 job is", "2 jobs are"]
+
+
+@pytest.mark.parametrize(("host", "shown"), [("::1", "localhost"), ("2001:db8::1", "[2001:db8::1]")])
+def test_the_address_of_the_console_is_valid_for_ipv6(host, shown):
+    assert address_of(SimpleNamespace(getsockname=lambda: (host, 7682, 0, 0))) == f"http://{shown}:7682/"
