@@ -98,7 +98,8 @@ def rota_command(
     reader.join(_POLL)  # a background process may keep the pipe open for a long time
     text = bytes(kept).decode(errors="replace")[-KEPT:].replace("\0", "\ufffd")
     if status != 0:
-        how = f"signal {signal.Signals(-status).name}" if status < 0 else f"exit status {status}"
+        names = {each.value: each.name for each in signal.Signals}  # most real-time signals have no name
+        how = f"signal {names.get(-status, -status)}" if status < 0 else f"exit status {status}"
         raise RuntimeError(f"{how} of {command!r:.200}: {text[-1_700:]}")  # a stored message has at most 2,000
     return {"exit": 0, "output": text}
 

@@ -51,6 +51,12 @@ def test_a_nonzero_exit_status_is_an_error_with_the_end_of_the_output():
         rota_command(context(), "echo why; exit 3")
 
 
+@pytest.mark.parametrize(("number", "name"), [(9, "SIGKILL"), (40, "40")])
+def test_the_error_of_a_killed_command_names_the_signal(number, name):
+    with pytest.raises(RuntimeError, match=f"signal {name} of .*: why"):
+        rota_command(context(), f"echo why; kill -{number} $$")
+
+
 def test_the_stored_message_of_a_long_output_has_its_last_line():
     with pytest.raises(RuntimeError) as raised:
         rota_command(context(), f"seq 5000; echo the cause; exit 1 # {'x' * 300}")
