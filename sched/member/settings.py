@@ -255,10 +255,10 @@ def _queues(value: str | tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _with_password(url: str, password: str) -> str:
-    """Adds the password to a URL that names only a user."""
+    """Adds the password to a URL that names only a user, or to each such URL of a list."""
     if not password:
         return url
-    return re.sub(r"^(\w+://[^:/@]+)@", rf"\1:{quote(password, safe='', errors='replace')}@", url)
+    return re.sub(r"((?:^|[;,])\w+://[^:/@]+)@", rf"\1:{quote(password, safe='', errors='replace')}@", url)
 
 
 def _level(value: object) -> str:

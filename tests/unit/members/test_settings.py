@@ -76,9 +76,10 @@ def test_passwords_are_masked_in_printed_settings():
     assert Settings().to_json()["store"] is None
 
 
-def test_the_password_of_the_broker_needs_no_escaping_in_its_own_variable():
+@pytest.mark.parametrize("url", ["amqp://rota@h/", "amqp://rota@a,b/", "amqp://rota@a/;amqp://rota@b/"])
+def test_the_password_of_the_broker_needs_no_escaping_in_its_own_variable(url):
     password = r"s3cret @/:%41#?\1 é"
-    found = Settings.from_env({"ROTA_BROKER": "amqp://rota@h/", "ROTA_BROKER_PASSWORD": password})
+    found = Settings.from_env({"ROTA_BROKER": url, "ROTA_BROKER_PASSWORD": password})
     assert parse_broker(found.broker).password == password
     assert "s3cret" not in f"{found} {found.to_json()}"
 
