@@ -176,6 +176,16 @@ A sleeping run is stored as `retrying`, with `claimed_at` equal to `retry_at`.
 HELD = "timestamptz '9999-12-31 00:00+00'"
 """The `ready_at` of a held run. That column says when a scheduler publishes the run, and this time never comes."""
 
+IS_HELD = f"""r.ready_at = {HELD}
+    and (r.ready_at = {HELD} or (select count(*) from generate_series(1, 1000000) where r.limits is null) < 0)"""
+"""Whether run `r` is held, in a form that makes the planner use the index run_held.
+
+The index run_ready also has all held runs, but not in the order of their gates. If the statistics are from a time
+without held runs, both indexes look equally cheap, and each lookup may then read all held runs. The second line
+changes no result, and its subquery never runs. The planner drops the line for run_held, whose condition implies it, and
+counts its high cost against every other index.
+"""
+
 BEHIND = f"timestamptz '{order.BEHIND}'"
 """A time that never comes, for jobs and runs that wait behind earlier jobs with the same order key.
 

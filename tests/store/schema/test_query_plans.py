@@ -14,7 +14,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.limits import SetLimit
 from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.fragments import HELD, array
-from rota.sched.store.postgres.jobs import admission, begin_and_end, pacing
+from rota.sched.store.postgres.jobs import admission, begin_and_end, limits, pacing
 from rota.sched.store.postgres.jobs.claim import CLAIM, POLL, READY
 from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
@@ -263,14 +263,14 @@ def test_the_backlog_of_a_capped_queue_does_not_slow_down_other_queues(house):
 def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
     member = house.join()
     house.run(house.store.limits(SetLimit("queue:mail", running=1)))
-    limits = '["mail", ["queue:mail", ""]]'
+    gates = '["mail", ["queue:mail", ""]]'
 
     def costs(first, last):
-        house.sql(HOLD, limits, first, last)
+        house.sql(HOLD, gates, first, last)
         house.sql("analyze rota.run")
         lanes = Plan(house, _alone(admission.GROUPS, {"most": 500, "after": ""}))
         admit = Plan(
-            house, _alone(admission.ADMIT, {"member": member, "groups": [limits], "numbers": [10], "paced": []})
+            house, _alone(admission.ADMIT, {"member": member, "groups": [gates], "numbers": [10], "paced": []})
         )
         assert admit.root["Actual Rows"] == 10
         for plan in (lanes, admit):
@@ -279,6 +279,29 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
 
     few, many = costs(1, 1_000), costs(-160_000, -60_000)  # a rollback has left its mark on the first runs
     assert all(b <= 1.3 * a + 10 for a, b in zip(few, many, strict=True)), (few, many)
+
+
+@pytest.mark.parametrize("left", [0, 1])
+def test_statistics_without_held_runs_do_not_slow_down_their_start(house, left):
+    """Without IS_HELD (sched/store/postgres/fragments.py), the lookup of each group reads all held runs from the index run_ready."""
+    groups = [f'["mail", ["customers", "{n}"]]' for n in range(10)]
+    house.sql(RUNS, 300)
+    house.sql("delete from rota.run where dispatch > %s", left)
+    house.sql("analyze rota.run")
+    for each in groups:
+        house.sql(HOLD, each, 1, 50)
+    take = {"member": house.join(), "groups": groups, "numbers": [1] * len(groups), "paced": []}
+    statements = {
+        admission.GROUPS: {"most": 2},
+        admission.BETWEEN: {"low": "", "high": "]", "most": 5},
+        admission.GROUPS_IN: {"gates": groups, "most": 2},
+        admission.AHEAD: {"limits": groups[0], "due_at": "infinity", "most": 2},
+        admission.ADMIT: take,
+        admission.PROBE: take,
+        limits.OUTDATED: take,
+    }
+    for sql, params in statements.items():
+        assert Plan(house, _alone(sql, params)).indexes("run") - {"run_pkey"} == {"run_held"}, sql
 
 
 def test_outdated_statistics_do_not_stall_sweeps(house):

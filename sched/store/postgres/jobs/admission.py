@@ -27,6 +27,7 @@ from rota.sched.store.postgres.fragments import (
     FREE,
     HELD,
     IDLE,
+    IS_HELD,
     LIVE_MEMBER,
     NO_OWN_RUN,
     SAME_RUN,
@@ -58,7 +59,7 @@ group by 1, 2
 _COUNTED = f"""
 select g.limits, x.held, {tick("x.since")} from g cross join lateral (
   select count(*)::int as held, min(due_at) as since from (
-    select due_at from rota.run r where r.ready_at = {HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
+    select due_at from rota.run r where {IS_HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
 where x.held > 0
 """
 
@@ -68,7 +69,7 @@ def _first_group(condition: str) -> str:
 
     With `min()`, the planner was seen to read all held runs.
     """
-    return f"(select r.limits from rota.run r where r.ready_at = {HELD} and {condition} order by r.limits limit 1)"
+    return f"(select r.limits from rota.run r where {IS_HELD} and {condition} order by r.limits limit 1)"
 
 
 # This reads one index entry for each group, and then up to `most` of its runs.
@@ -109,7 +110,7 @@ update rota.limits l set state = x.state from jsonb_each(%(states)s) x(name, sta
 
 AHEAD = f"""
 select count(*) from (
-  select from rota.run where ready_at = {HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
+  select from rota.run r where {IS_HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
 """
 
 # Locks jobs whose runs must not overlap, before one of their held runs starts. Returns the jobs that it could lock, and
@@ -146,7 +147,7 @@ next as materialized (
     coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
   from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
     select ctid as place, job_id as id, scheduled_for as tick, queue, handler, tenant, args, predecessor, limits from rota.run r
-    where r.ready_at = {HELD} and r.limits = g.limits and {FREE}
+    where {IS_HELD} and r.limits = g.limits and {FREE}
     order by {order} limit g.n) r
   left join lateral (select j.paused, {ALONE} as alone from rota.job j where j.id = r.id offset 0) j on true
 ),

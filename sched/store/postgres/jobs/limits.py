@@ -15,6 +15,7 @@ from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     HELD,
+    IS_HELD,
     SAME_RUN,
     WAKE_CHANNEL,
     alone,
@@ -108,7 +109,7 @@ _FIRST = ("00000000-0000-0000-0000-000000000000", "-infinity")
 
 OUTDATED = f"""
 select distinct x.limits from unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-  select {_RUN} from rota.run r where r.ready_at = {HELD} and r.limits = g.limits order by r.due_at limit g.n) x
+  select {_RUN} from rota.run r where {IS_HELD} and r.limits = g.limits order by r.due_at limit g.n) x
 where {_OUTDATED}
 """
 
