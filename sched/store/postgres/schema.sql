@@ -685,7 +685,8 @@ create table rota.order_place (             -- one row for each job with an orde
   release_on_dead boolean not null,         -- the job leaves its line if it dies
   died boolean not null default false       -- the job is dead, and blocks its line
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
-create index order_place_line on rota.order_place (order_key, position, job_id);
+-- With a plain `job_id`, the planner may read this whole index to find the place of one job.
+create index order_place_line on rota.order_place (order_key, position, uuid_send(job_id));
 create index order_place_died on rota.order_place (order_key) where died;
 
 create table rota.order_note (              -- order keys whose line has changed; a scheduler makes their first jobs due
@@ -1128,7 +1129,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0505');
+insert into rota.migration values ('0506');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -14,7 +14,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.limits import SetLimit
 from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.fragments import HELD, array
-from rota.sched.store.postgres.jobs import admission, begin_and_end, limits, pacing
+from rota.sched.store.postgres.jobs import admission, begin_and_end, limits, needs, order, pacing
 from rota.sched.store.postgres.jobs.claim import CLAIM, POLL, READY
 from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
@@ -302,6 +302,40 @@ def test_statistics_without_held_runs_do_not_slow_down_their_start(house, left):
     }
     for sql, params in statements.items():
         assert Plan(house, _alone(sql, params)).indexes("run") - {"run_pkey"} == {"run_held"}, sql
+
+
+PLACES = "insert into rota.order_place select gen_random_uuid(), n %% 10, n, false from generate_series(1, %s) n"
+EDGES = """
+insert into rota.need (waiter, place, member, regardless, own) select gen_random_uuid(), 0, gen_random_uuid(), false, false
+from generate_series(1, %s)
+"""
+
+
+def _fill_after_analyze(house, table, insert):
+    """Gives a table 2,000 rows, and the statistics of an empty one."""
+    house.sql(insert, 300)
+    house.sql(f"delete from rota.{table}")
+    house.sql(f"analyze rota.{table}")
+    house.sql(insert, 2_000)
+
+
+def test_statistics_without_order_keys_do_not_slow_down_the_end_of_a_job(house, store_url):
+    _fill_after_analyze(house, "order_place", PLACES)
+    with psycopg.connect(store_url, options="-c plan_cache_mode=force_generic_plan") as connection:
+        left = connection.execute(
+            "select rota.leave_line(%s, false)", house.sql("select job_id from rota.order_place")[0]
+        )
+        scans = connection.execute("select pg_stat_get_xact_numscans('rota.order_place_line'::regclass)")
+        assert (left.fetchone(), scans.fetchone()) == ((True,), (0,))
+    house.sql("insert into rota.order_line values ('3', 0)")
+    first = Plan(house, _alone(order.FIRST_JOBS, [["3"]]))
+    assert [n["Actual Rows"] for n in first.nodes() if n.get("Relation Name") == "order_place"] == [1]
+
+
+def test_statistics_without_batches_do_not_slow_down_the_search_for_waiters(house):
+    _fill_after_analyze(house, "need", EDGES)
+    for sql in (needs.EDGES_TO, needs.WAITING_FOR):
+        assert Plan(house, _alone(sql, {"ids": array([new_job_id()])})).indexes("need") == {"need_member"}
 
 
 def test_outdated_statistics_do_not_stall_sweeps(house):

@@ -32,7 +32,7 @@ NOTES = 1000
 _PLACE = "p.job_id::text, p.order_key, p.position, p.release_on_dead, p.died"
 _WAKE = f"rota.notify_at_commit({late('clock_timestamp()', 'true')})"
 _ITS_PLACE = "p.job_id >= x.id and p.job_id <= x.id"
-_FIRST = "select * from rota.order_place p where p.order_key = l.order_key order by p.position, p.job_id limit 1"
+_FIRST = "select * from rota.order_place p where p.order_key = l.order_key order by position, uuid_send(job_id) limit 1"
 
 LOCK_LINES = """
 insert into rota.order_line as l (order_key, last) select * from unnest(%s::text[], %s::bigint[]) x(order_key, last)
