@@ -460,6 +460,21 @@ def test_retries_are_attempts_of_one_run_and_other_errors_get_none(celery, start
     assert outcomes(box.advance("10m")) == ["retry"] * 3 + ["dead"]
 
 
+def test_revoke_finds_a_retry_after_the_key_of_the_first_job_has_expired(celery, start):
+    @celery.task(bind=True, shared=False)
+    def remind(self, n):
+        celery.calls.append(n)
+        raise self.retry(args=[n + 1], countdown=30 * 86_400)
+
+    box = start()
+    result = remind.delay(0)
+    box.advance("20d")
+    result.revoke()
+    assert not [job for job in box.client.jobs() if job["args"].get("n") == 1]
+    box.advance("20d")
+    assert (result.state, celery.calls) == ("REVOKED", [0])
+
+
 def test_a_retry_with_other_arguments_is_a_new_job_that_revoke_finds(celery, start):
     @celery.task(bind=True, shared=False)
     def count(self, n):

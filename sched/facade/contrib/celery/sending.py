@@ -322,7 +322,9 @@ def revoke(task_id: str, *, terminate: bool) -> None:
         try:
             done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
         except NotFound:
-            break
+            if found:
+                break
+            continue  # the key of an ended job expires, while a retry with a later key may still wait
         # If the task is running, its worker reports the revoke instead.
         if view and row and (done.job or done.runs) and not (done.asked or done.running):
             report_cancelled(view.id, row, "revoked")
