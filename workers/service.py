@@ -67,6 +67,7 @@ from rota.workers.undo_losses import undo_losses
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
+    from http.server import ThreadingHTTPServer
 
     from rota.sched.apps.app import App
     from rota.sched.member.heartbeat import Trust
@@ -188,6 +189,7 @@ class Worker:
         self._begin_link, self._end_link = links.link("worker begin"), links.link("worker finish")
         self._pools = Pools(self._store, settings.concurrency)
         self._stats = Stats()
+        self._port: ThreadingHTTPServer | None = None
         self._metrics = self._open_metrics() if settings.metrics else None
         self._isolated = Isolated(settings, prepare, self._metrics)
         broker = open_broker(
@@ -221,7 +223,7 @@ class Worker:
         if self._parent is not None and self._parent.metrics is not None:
             metrics.report_to(self._parent.metrics)
         else:
-            monitor.open_port(self._settings.metrics, metrics, partial(monitor.health, self._stats))
+            self._port = monitor.open_port(self._settings.metrics, metrics, partial(monitor.health, self._stats))
         return metrics
 
     async def run(self, stop: asyncio.Event) -> int:

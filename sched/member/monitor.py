@@ -14,6 +14,7 @@ import logging
 import socket
 import threading
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any
@@ -164,6 +165,14 @@ def open_port(address: str, collector: Any, problems: Callable[[], Mapping[str, 
     log.info("%s at http://%s:%s/", what, *server.server_address[:2])
     threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()
     return server
+
+
+def close_port(server: ThreadingHTTPServer) -> None:
+    """Stops a server of `open_port`, and frees its port."""
+    with suppress(OSError):  # on Linux, this wakes the server's thread, which otherwise stops after up to half a second
+        server.socket.shutdown(socket.SHUT_RDWR)
+    server.shutdown()
+    server.server_close()
 
 
 def host_and_port(address: str, variable: str = "ROTA_METRICS", lowest: int = 1) -> tuple[str, int]:

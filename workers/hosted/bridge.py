@@ -28,6 +28,7 @@ from rota.sched.base.weights import parse_queues
 from rota.sched.client import default
 from rota.sched.handlers.handler import Handler
 from rota.sched.member.lifecycle import STOP_SIGNALS, end_after, end_at_once, hide_environment, tolerant
+from rota.sched.member.monitor import close_port
 from rota.sched.store.transaction import transaction
 from rota.workers.hosted.line import Order, close_in_forks, decode, encode
 from rota.workers.running.isolated import Isolated
@@ -277,6 +278,12 @@ class Bridge(Worker):
             if not passed.attempt.started:
                 self.send("kill", number)
                 passed.ended.set()
+
+    def _on_replaced(self) -> None:
+        """Leaves the port for metrics and health checks to the next bridge, which is just starting."""
+        if self._port is not None:
+            close_port(self._port)
+            self._port = None
 
     def _on_drain(self) -> None:
         self._stop.set()

@@ -8,17 +8,19 @@ import subprocess
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
+from urllib.request import urlopen
 
 import pytest
 from celery import chord
 from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
 from rota import Call, Client
 from rota.sched.client import default
+from servers import process
 
 from tests.conftest import BOUND
 from tests.forks import PYTHON
 from tests.integration.celery_tasks import celery_app as shop
-from tests.integration.conftest import fleet_on
+from tests.integration.conftest import alive, fleet_on
 
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 
@@ -167,6 +169,19 @@ def check_events(project):
             if len(own := [event["type"] for event in seen if event.get("uuid") == sent[0].id]) == 3:
                 break
     assert own == ["task-received", "task-started", "task-succeeded"]
+
+
+def test_the_port_for_health_checks_stays_the_same_when_a_new_bridge_takes_over(project):
+    project.fleet.env["ROTA_METRICS"] = address = f"127.0.0.1:{process.free_port()}"
+    project.start("celery")
+    running = project.hanging()
+    (old,) = project.bridges()
+    project.celery.control.add_consumer("added", reply=True, timeout=BOUND, limit=1)
+    project.fleet.until("a second bridge", lambda: len(project.bridges()) == 2)
+    (project.folder / running.id).touch()
+    project.fleet.until("the end of the first bridge", lambda: not alive(old))
+    with urlopen(f"http://{address}/live", timeout=BOUND) as response:
+        assert response.read() == b"ok\n"
 
 
 def test_rota_worker_serves_handlers_too_and_stops_at_its_drain_timeout(project):

@@ -209,6 +209,8 @@ class Intake:
         # The solo pool cannot give back a waiting task while it runs another.
         solo = self._pool.__module__.endswith(".solo")
         more = (launch.loads, launch.prepare, launch.main) if launch else ()
+        for old in self._bridges.values():
+            old.send("replaced")
         bridge = host.BridgeProcess(Spec(settings, self._app.name, host.describe(self._app), not solo, *more))
         self._bridges[bridge.socket] = bridge
         self._bridges_started += 1
