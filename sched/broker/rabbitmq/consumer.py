@@ -241,9 +241,8 @@ class Consumer(BrokerLink):
         if not channels:
             raise Unreachable("the connection to the broker is down")
         emptiest = min(channels, key=lambda channel: channel.consumers)
-        scarce = (
-            self._few_channels or len(channels) + 2 >= wire.params.channel_max
-        )  # leaves one channel for declaring queues, and one spare
+        # This leaves one channel for declaring queues, and one spare.
+        scarce = self._few_channels or len(channels) + 2 >= wire.params.channel_max
         if emptiest.consumers < (self._per_channel or (math.inf if scarce else PER_CHANNEL)):
             return emptiest
         channels.append(await self._new_channel(wire, len(channels)))

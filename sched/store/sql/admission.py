@@ -63,9 +63,8 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
     under_way = _r.state.in_(states_that(is_under_way))
     busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way))
     taken = {job_id for (job_id,) in (yield Query(busy))}
-    if replaced := (
-        yield from replacements(taken)
-    ):  # their attempts may have ended before the replacement was committed
+    # The attempt of a replaced job may have ended before the replacement was committed.
+    if replaced := (yield from replacements(taken)):
         runs = yield from store.lock_free_runs(_r.job_id.in_(replaced), _r.state.in_(states_that(is_pending)))
         yield from store.write((yield from without_stopped(runs, (yield from store.now()))).values())
     # These schedules are about to get their next regular run, which goes before the runs that a backfill has added.

@@ -47,9 +47,8 @@ def _authorizer(connection: sa.Connection) -> Iterator[None]:
     changed = []
 
     def decide(action: int, _: object, value: object, schema: object, *__: object) -> int:
-        temporary = (
-            schema == "temp" and action == sqlite3.SQLITE_INSERT
-        )  # each new temporary object adds a row to the catalog of `temp`
+        # Each new temporary object adds a row to the catalog of `temp`.
+        temporary = schema == "temp" and action == sqlite3.SQLITE_INSERT
         if temporary or action == sqlite3.SQLITE_ATTACH or (action == sqlite3.SQLITE_PRAGMA and value is not None):
             changed.append(action)
         allowed = action != sqlite3.SQLITE_TRANSACTION and driver.in_transaction

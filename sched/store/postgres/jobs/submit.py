@@ -329,9 +329,8 @@ def _store(
 ) -> Steps[dict[str, JobRef | Refused]]:
     """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
-    parts["recurring"] |= any(
-        job.policy.needs or job.order_key for job in jobs
-    )  # these also need the column `due`, as schedules do
+    # Jobs that wait for others also need the column `due`, as schedules do.
+    parts["recurring"] |= any(job.policy.needs or job.order_key for job in jobs)
     text = submit_text(**parts, new_queues=new_queues, always_wake=always_wake)
     rows = yield Query(text, _arrays(jobs, _given(**parts), now))
     answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id in _ids(rows)}
