@@ -180,11 +180,8 @@ def check(*coming: str) -> None:
     """
     for part in PARTS:
         imported = _loaded(part.module)
-        if (
-            part.when is None
-            or (part, imported) in _passed
-            or not all(each in coming or _loaded(each) for each in part.when)
-        ):
+        needed = part.when is not None and all(each in coming or _loaded(each) for each in part.when)
+        if not needed or (part, imported) in _passed:
             continue
         if (imported or not _seems_there(part)) and (names := changed(part)):
             raise UsageError(_refusal(part, names))

@@ -121,11 +121,7 @@ class Converter:
         whole: Any = [json.loads(json.dumps(as_json(value, path)))]
         while (found := fault({"items": self._accepted}, whole)) is not None and _wants_decimal(found):
             _part(whole, found.steps[:-1])[found.steps[-1]] = str(found.value)
-        if (
-            found is not None
-            and found.keyword in _OWN_JSON
-            and hasattr(_part(value, found.steps[1:]), "model_fields_set")
-        ):
+        if found and found.keyword in _OWN_JSON and hasattr(_part(value, found.steps[1:]), "model_fields_set"):
             wrong = found._replace(steps=found.steps[1:]).text(path).rpartition(": ")[0]
             raise UsageError(f"{wrong} in its JSON: {_OWN_JSON[found.keyword]}")
         return whole[0]
