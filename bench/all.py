@@ -1,8 +1,8 @@
 """Run all benchmarks, one after another. `make bench` runs this script.
 
-    make bench                    short sizes, about half an hour on two cores
+    make bench                    short sizes, about an hour on two cores
     make bench BENCH=--quick      tiny sizes, to check that everything works
-    make bench BENCH=--full       full sizes, about 90 minutes
+    make bench BENCH=--full       full sizes, which take much longer
 
 If a benchmark fails or takes too long, the others still run, and the exit status is 1.
 """
