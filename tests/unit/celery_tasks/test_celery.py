@@ -475,6 +475,21 @@ def test_revoke_finds_a_retry_after_the_key_of_the_first_job_has_expired(celery,
     assert (result.state, celery.calls) == ("REVOKED", [0])
 
 
+def test_revoke_finds_all_tasks_with_an_id_after_the_key_of_one_between_them_has_expired(celery, start):
+    @celery.task(shared=False)
+    def remind(n):
+        celery.calls.append(n)
+
+    box = start()
+    for n, days in enumerate([30, 1, 30]):
+        result = remind.apply_async([n], task_id="same", countdown=days * 86_400)
+    box.advance("20d")
+    result.revoke()
+    assert not [job for job in box.client.jobs() if "n" in job["args"]]
+    box.advance("20d")
+    assert celery.calls == [1]
+
+
 def test_a_retry_with_other_arguments_is_a_new_job_that_revoke_finds(celery, start):
     @celery.task(bind=True, shared=False)
     def count(self, n):

@@ -271,7 +271,7 @@ def keys_of(task_id: str) -> Iterator[str]:
 
 
 def _rows(task_id: str) -> Iterator[Mapping[str, Any]]:
-    """The jobs and runs that have the keys of a task."""
+    """The jobs and runs that have the keys of a task, up to the first key that is not in use."""
     client = default.clients_of(None).blocking
     with suppress(NotFound):  # no job has this key, or only an uncommitted job of the caller
         for key in keys_of(task_id):
@@ -322,9 +322,7 @@ def revoke(task_id: str, *, terminate: bool) -> None:
         try:
             done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
         except NotFound:
-            if found:
-                break
-            continue  # the key of an ended job expires, while a retry with a later key may still wait
+            continue  # the key of an ended job expires, while a job with a later key may still wait
         # If the task is running, its worker reports the revoke instead.
         if view and row and (done.job or done.runs) and not (done.asked or done.running):
             report_cancelled(view.id, row, "revoked")
