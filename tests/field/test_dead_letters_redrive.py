@@ -18,11 +18,21 @@ from tests.conftest import BOUND
 from tests.integration.conftest import ROTA
 from tests.schedule import repeat
 
-REDRIVING = "select count(*) from pg_stat_activity where datname = current_database() and application_name = 'rota client' and state = 'active'"
-# Slows a portion down to half a second, so that a redrive can be killed in the middle.
+CLIENTS = "from pg_stat_activity where datname = current_database() and application_name = 'rota client'"
+REDRIVING = f"select count(*) {CLIENTS} and state = 'active'"
+# Counts the sessions of clients, and ends those that wait for the test's lock.
+LINGERING = f"select count(*), count(pg_terminate_backend(pid)) filter (where wait_event = 'advisory') {CLIENTS}"
+# Slows a portion down to half a second, so that a redrive can be killed in the middle. The last portion also waits for
+# a lock that the test holds, so that the redrives cannot finish first, however late the test kills them.
 SLOW = """
-create function rota.slow() returns trigger language plpgsql as 'begin perform pg_sleep(0.001); return old; end';
+create table rota.last as select job_id from rota.dead order by died_at desc, job_id desc limit 1;
+create function rota.slow() returns trigger language plpgsql as $$ begin
+  perform pg_sleep(0.001);
+  perform pg_advisory_xact_lock(7) from rota.last where job_id = old.job_id;
+  return old;
+end $$;
 create trigger slow before delete on rota.dead for each row execute function rota.slow();
+select pg_advisory_lock(7);
 """
 
 
@@ -64,10 +74,10 @@ def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothi
             killed += process.poll() is None
             process.kill()
             process.wait()
-        field.until("their statements to end", lambda: not field.value(REDRIVING))
-        if not dead(field):
-            break  # they were killed after their commits, and nothing is left to redrive
+        field.until("their sessions to end", lambda: not field.value(LINGERING))
+    field.db.execute("select pg_advisory_unlock(7)")
     left = dead(field)
+    assert left
     last = {name: start_redrive(field, name) for name in "ab"}
     done = [counts(field, name, process) for name, process in last.items()]
     # Each of the two skips the runs that the other one is taking, and reports it.
@@ -77,7 +87,6 @@ def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothi
     assert field.value("select count(*) from field_effect") == number
     assert field.value("select count(distinct key) from field_effect") == number
     assert field.value("select count(*) from rota.history where jsonb_array_length(lineage) = 1") == number
-    assert killed >= 4
 
 
 def test_dlq_08_redrives_of_a_poisoned_run_are_counted_and_can_be_limited(field):
