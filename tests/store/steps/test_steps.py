@@ -115,6 +115,23 @@ def test_a_run_takes_each_step_once_through_a_wait_and_a_sleep(shop):
 
 
 @on_every_store
+def test_a_signal_in_the_transaction_of_a_handler_commits_with_its_writes(shop):
+    def approves(ctx: Context):
+        with ctx.transaction() as connection:
+            connection.execute(sa.text(INSERT), {"id": ctx.attempt})
+            shop.client.signal(waiting, "go", ctx.attempt, connection=connection)
+            if ctx.attempt == 1:
+                raise OSError
+
+    waiting = shop.submit(waits)
+    shop.submit(approves, handler={"retry": Retry(attempts=2)})
+    assert sorted(shop.run()) == ["retry", "sleep"]
+    assert not shop.client.get(waiting).signals
+    assert (shop.run(DAY), shop.run()) == (["succeeded"], ["succeeded"])
+    assert (shop.client.wait(waiting, 0), shop.place.charges()) == (2, [2])
+
+
+@on_every_store
 def test_signals_can_come_early_twice_and_in_a_transaction_and_each_is_taken_once(shop):
     def collects(ctx: Context):
         return [ctx.wait_for(["a", "b"], name=f"wait {n}") for n in range(3)]
