@@ -7,6 +7,9 @@ No byte and no close reaches the client of a silent connection, but new connecti
 - Every run has ended that was in flight, on any member, between the fault and the last close.
 - Jobs that were submitted after the fault have their effects.
 
+The first two have to be true after `RESUME` seconds. How long the runs need also depends on the backlog and on the machine's load. So
+they are overdue when `RESUME` seconds have passed in which none of them has ended. A run that is stuck always leads to that.
+
 A member may use an idle connection much later. It then has `RESUME` seconds from that moment to close the connection.
 If a silence is overdue, the run has failed. The proxy then resets the connections, so that the run can end and account for its jobs.
 """
@@ -127,20 +130,21 @@ class Silences:
         jobs = (Job(key, "effect", QUEUES[n % len(QUEUES)], {"key": key}) for n, key in enumerate(keys))
         self._submit(Batch(0.0, "api", tuple(jobs)))
 
-        def missing() -> str:
+        fewest = None
+        while not self._world.stopping.wait(0.1):
             if silenced.waiting:
                 runs.update(rows(IN_FLIGHT, SHORT))
-                return "the member has not closed a connection that it uses"
-            if member.process.poll() is None and not rows(BEATEN, member.pid, at)[0][0]:
-                return "the member has stored no heartbeat"
-            if live := rows(LIVE, [job for job, _ in runs], [tick for _, tick in runs])[0][0]:
-                return f"{live} runs that were in flight have not ended"
-            if (effects := rows(EFFECTS, keys)[0][0]) < PROBES:
-                return f"{PROBES - effects} new jobs have no effect"
-            return ""
-
-        while not self._world.stopping.wait(0.1):
-            reason = missing()
+                reason = "the member has not closed a connection that it uses"
+            elif member.process.poll() is None and not rows(BEATEN, member.pid, at)[0][0]:
+                reason = "the member has stored no heartbeat"
+            else:
+                ((live,),) = rows(LIVE, [job for job, _ in runs], [tick for _, tick in runs])
+                new = PROBES - rows(EFFECTS, keys)[0][0]
+                if fewest is not None and live + new < fewest:
+                    deadline = time.monotonic() + RESUME
+                fewest = live + new if fewest is None else min(fewest, live + new)
+                reason = f"{live} runs that were in flight have not ended, and {new} new jobs have no effect"
+                reason = reason if live or new else ""
             if time.monotonic() > deadline:
                 self._give_up(silenced, reason or "work had not been seen to resume")
             if silenced.missing or not reason:
