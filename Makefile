@@ -71,7 +71,7 @@ help: ## list these targets
 ##@ Test more thoroughly
 
 test-all: $(if $(TESTS),,programs) setup ## run the test suite, and the tests that repeat its checks with more seeds, stores and combinations
-	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) --repeats=too $(TESTS)
+	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) --tiers=core,rest,repeat $(TESTS)
 
 test-upgrade: setup ## run the previous release's integration tests on this schema, with schedulers and workers of both releases
 	@$(VENV)/python tests/previous.py .rota/previous

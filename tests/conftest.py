@@ -62,9 +62,8 @@ settings.register_profile(
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--quick", action="store_true", help="only the tests that need no server and are not marked `slow`"
+        "--tiers", type=schedule.tiers, default="core,rest", help=f"some of {','.join(schedule.TIERS)} (%(default)s)"
     )
-    parser.addoption("--repeats", choices=("no", "too", "only"), default="no", help="run the tests marked `repeat`")
     parser.addoption("--time-report", action="store_true", help="end with where the time went")
 
 
@@ -140,10 +139,8 @@ def missing(error: Exception) -> None:
 
 
 @pytest.fixture(scope="session")
-def services(pytestconfig: pytest.Config) -> Iterator[Urls]:
+def services() -> Iterator[Urls]:
     """The URLs of the servers. Servers that are not running yet are started, and stopped at the end."""
-    if pytestconfig.getoption("quick"):
-        pytest.fail("this test needs a server: mark it `slow`", pytrace=False)
     with contextlib.ExitStack() as stack:
         try:
             urls = stack.enter_context(Services(ROOT).use(fsync=False))

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from argparse import ArgumentTypeError
+
 import pytest
 from xdist.scheduler import LoadGroupScheduling
 
+TIERS = ("core", "rest", "repeat")
+"""`make test` runs the first tier, `make test-rest` the second, and `make test-all` all three."""
+UNIT = "tests/unit/"
 FIRST = (
     "tests/integration/console/test_console",
     "tests/integration/project/test_doc_pages",
@@ -31,15 +36,29 @@ class ByFile(LoadGroupScheduling):
         return nodeid.partition("::")[0] if scope == nodeid else scope
 
 
+def tiers(text: str) -> set[str]:
+    """Reads the value of `--tiers`."""
+    if unknown := set(text.split(",")) - set(TIERS):
+        raise ArgumentTypeError(f"there is no tier {min(unknown)!r}: use some of {','.join(TIERS)}")
+    return set(text.split(","))
+
+
+def tier_of(item: pytest.Item) -> str:
+    """The one tier of a test. A test that nobody has marked is in `core` or in `rest`, so CI runs it."""
+    if item.get_closest_marker("repeat"):
+        return "repeat"
+    if mark := item.get_closest_marker("core"):
+        given = item.callspec.params if hasattr(item, "callspec") else {}
+        return "core" if all(given.get(name, value) == value for name, value in mark.kwargs.items()) else "rest"
+    return "core" if item.nodeid.startswith(UNIT) else "rest"
+
+
 def select(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leaves out the tests that this run is not for, and sorts the others."""
-    repeats, quick = config.getoption("repeats"), config.getoption("quick")
 
     def wanted(item: pytest.Item) -> bool:
         named = item.nodeid.endswith("]") and item.nodeid in config.args  # as a mutation names its seed
-        if repeats != "too" and not named and bool(item.get_closest_marker("repeat")) != (repeats == "only"):
-            return False
-        return is_quick(item) or not quick
+        return named or tier_of(item) in config.getoption("tiers")
 
     config.hook.pytest_deselected(items=[item for item in items if not wanted(item)])
     items[:] = filter(wanted, items)
@@ -48,11 +67,6 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.xdist_group("node"))
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: [*map(item.nodeid.startswith, FIRST), True].index(True))
-
-
-def is_quick(item: pytest.Item) -> bool:
-    servers = {"services", "make_postgres", "mariadb_server"}
-    return not (servers & {*item.fixturenames} or item.get_closest_marker("slow"))
 
 
 def repeat(*values: object, **options: object) -> object:

@@ -4,8 +4,6 @@ import pytest
 from rota.sched.broker import open_broker
 from rota.sched.broker.conformance import *  # noqa: F403
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(params=["local", "rabbitmq", "store"])
 def broker(request):

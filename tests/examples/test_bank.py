@@ -10,7 +10,7 @@ import pytest
 
 from tests.schedule import repeat
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("examples")]
+pytestmark = pytest.mark.xdist_group("examples")
 
 CRASH = '''
 """The worker kills itself once, after it has credited the account: before the commit, or right after it."""

@@ -10,7 +10,7 @@ import pytest
 from tests.schedule import repeat
 from tests.waiting import BOUND
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("examples"), pytest.mark.empty_vhost]
+pytestmark = [pytest.mark.xdist_group("examples"), pytest.mark.empty_vhost]
 APP = "tickets.background:app"
 
 

@@ -7,7 +7,7 @@
         project.until(lambda: ...)
 
 The wheel is built once for each test process, without the network. Its environment finds all other packages in that of the tests.
-Give the tests `pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("examples")]`, so that one process runs them all.
+Give the tests `pytestmark = pytest.mark.xdist_group("examples")`, so that one process runs them all.
 """
 
 from __future__ import annotations

@@ -56,7 +56,6 @@ def findings(client, played, read_rows):
     return "\n".join(sorted(found, key=len))
 
 
-@pytest.mark.slow
 @seeds
 def test_the_sandbox_follows_the_rule(seed, tmp_path):
     dice, played = random.Random(seed), []

@@ -12,7 +12,7 @@ from rota.sched.store.conformance.sql import SqlTestbed
 
 from tests.sql_servers import engine_of
 
-POSTGRES, MARIADB = (pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "mariadb"))
+POSTGRES, MARIADB = "postgres", "mariadb"
 
 
 def on(*stores):

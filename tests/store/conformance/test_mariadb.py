@@ -20,8 +20,6 @@ from tests.store.sql import (  # noqa: F401
 )
 from tests.store.sql_migrations import *  # noqa: F403
 
-pytestmark = pytest.mark.slow
-
 LATIN = "character set latin1"
 """The default of many servers, which lacks characters and ignores their case."""
 

@@ -104,7 +104,6 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.__name__)
-@pytest.mark.slow
 def test_a_store_with_a_fault_fails_the_test_that_names_it(fault, tmp_path):
     test = getattr(conformance, FAULTS[fault])
     for kind in (SqlStore, fault):

@@ -25,8 +25,6 @@ from tests.store.sql import (  # noqa: F401
 from tests.store.sql_migrations import *  # noqa: F403
 from tests.store.sql_migrations import rows
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.repeat
 def test_every_tick_ends_exactly_once(new_house):

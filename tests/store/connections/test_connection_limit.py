@@ -32,8 +32,6 @@ from tests.store.stores import MARIADB, POSTGRES, on, on_servers
 from tests.store.writes.test_writes import INSERT, Worker, send
 from tests.waiting import until, until_async
 
-pytestmark = pytest.mark.slow
-
 LIMIT = 2
 OPEN = "select application_name from pg_stat_activity where datname = current_database() and application_name ~ '^rota {}' order by 1"
 

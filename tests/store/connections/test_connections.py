@@ -29,7 +29,7 @@ from tests.conftest import BOUND
 from tests.field.relay import Relay
 from tests.sql_servers import engine_of
 
-SERVERS = [pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "mariadb")]
+SERVERS = ["postgres", "mariadb"]
 on_servers = pytest.mark.parametrize("url", SERVERS, indirect=True)
 on_every_store = pytest.mark.parametrize("url", [*SERVERS, "sqlite"], indirect=True)
 
@@ -236,7 +236,6 @@ assert [os.wait()[1], os.wait()[1]] == [0, 0]
 
 
 @on_every_store
-@pytest.mark.slow
 @pytest.mark.parametrize("state", ["open", "closed", "busy", "async"])
 def test_each_job_of_a_parent_and_its_forked_children_is_stored(url, state):
     quiet = "import warnings; warnings.simplefilter('ignore', DeprecationWarning)"
@@ -248,7 +247,6 @@ def test_each_job_of_a_parent_and_its_forked_children_is_stored(url, state):
     assert set(done.stdout.split()) <= stored
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("url", ["mariadb"], indirect=True)
 def test_a_child_neither_closes_nor_uses_the_connection_of_its_parent(url):
     code = """

@@ -18,8 +18,6 @@ from tests.conftest import own
 from tests.sql_servers import database_on, engine_of
 from tests.store.sql import execute
 
-pytestmark = pytest.mark.slow
-
 CIPHER = sa.text("show session status like 'Ssl_cipher'")
 
 

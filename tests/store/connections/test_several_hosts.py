@@ -160,7 +160,6 @@ def test_if_no_host_answers_the_error_names_each(store_url):
     assert "hunter2" not in str(failed.value)
 
 
-@pytest.mark.slow
 def test_a_server_that_becomes_read_only_is_left_without_an_error(pair):
     old, new, store = pair
     with closing(store.link("test")) as link:
@@ -170,7 +169,6 @@ def test_a_server_that_becomes_read_only_is_left_without_an_error(pair):
 
 
 @pytest.mark.parametrize("fault", [Postgres.freeze, lose_standby], ids=["silent", "deposed"])
-@pytest.mark.slow
 def test_a_handlers_transaction_and_the_idle_connections_leave_a_former_primary(pair, fault):
     old, new, _ = pair
     store = open_store(behind(new.url, port(old), options="?connect_timeout=3"))
@@ -189,7 +187,6 @@ def test_a_handlers_transaction_and_the_idle_connections_leave_a_former_primary(
     engine.dispose()
 
 
-@pytest.mark.slow
 async def test_the_listener_follows_the_other_connections(pair):
     old, new, store = pair
     listener, link = asyncio.create_task(store.listen(lambda: None, lambda _: None)), store.async_link("test")
@@ -204,7 +201,6 @@ async def test_the_listener_follows_the_other_connections(pair):
     await link.close()
 
 
-@pytest.mark.slow
 def test_a_job_that_only_the_new_primary_has_is_found(pair):
     old, new, _ = pair
     for server in (old, new):
@@ -215,14 +211,12 @@ def test_a_job_that_only_the_new_primary_has_is_found(pair):
     assert rows(new.url, "select count(*) from rota.job") == [(0,)]
 
 
-@pytest.mark.slow
 def test_a_slow_statement_stays_on_the_newest_primary(pair):
     old, new, _ = pair
     with closing(open_store(behind(old.url, port(new), options=PATIENT)).link("test")) as link:
         assert link.run(ask(f"{PORT} from pg_sleep(2)")) == port(new)
 
 
-@pytest.mark.slow
 def test_a_commit_that_someone_cancels_still_waits_for_the_standby(pair):
     old, _, _ = pair
     lose_standby(old)
@@ -236,7 +230,6 @@ def test_a_commit_that_someone_cancels_still_waits_for_the_standby(pair):
         assert written.result(BOUND) == port(old)
 
 
-@pytest.mark.slow
 async def test_a_cancelled_task_does_not_cancel_its_commit(pair):
     """Others would see the rows, and a repeated submit would be acknowledged, although no standby has them."""
     old, _, _ = pair

@@ -22,8 +22,6 @@ from tests.store.stores import MARIADB, POSTGRES, on
 from tests.store.writes.test_writes import ADD, INSERT, Worker
 from tests.waiting import until, until_async
 
-pytestmark = pytest.mark.slow
-
 on_each_way = pytest.mark.parametrize(
     ("place", "pooler"), [("postgres", False), ("postgres", True), ("mariadb", False)], indirect=["place"]
 )

@@ -199,7 +199,6 @@ def top(client, which, *keys):
 
 @on(POSTGRES, repeat("mariadb"), "sqlite")  # test_filters_in_stores.py has each filter on each store
 @pytest.mark.parametrize("name", RUN_FILTERS)
-@pytest.mark.slow
 def test_a_filter_selects_the_same_everywhere(place, client, name, tmp_path):
     sides = Sides(place.house)
     for kind in (kind for kind, names in FILTERS.items() if name in names):

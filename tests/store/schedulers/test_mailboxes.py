@@ -159,12 +159,10 @@ def test_a_locked_run_keeps_its_note_and_does_not_hold_it_up(place, mail):
     assert mail.has_started(key, 1)
 
 
-@pytest.mark.slow
 def test_a_worker_can_use_all_of_it_behind_a_pooler(store_url, make_pgbouncer):
     use_all(make_pgbouncer(store=store_url).url)
 
 
-@pytest.mark.slow
 def test_only_the_role_of_the_workers_may_send_mail(store_url):
     use_all(trust.as_role("worker", store_url))
     with closing(open_store(trust.as_role("client", store_url))) as store, closing(store.link("test")) as link:

@@ -127,10 +127,7 @@ DRIVERS = {
 
 
 def on_drivers(*names):
-    cases = [
-        pytest.param(DRIVERS[name][0], name, id=name, marks=() if "sqlite" in name else pytest.mark.slow)
-        for name in names or DRIVERS
-    ]
+    cases = [pytest.param(DRIVERS[name][0], name, id=name) for name in names or DRIVERS]
     return pytest.mark.parametrize(("place", "driver"), cases, indirect=["place"])
 
 
@@ -402,7 +399,6 @@ def test_an_sqlite_transaction_that_has_read_an_old_state_gets_the_remedy(place,
         assert connection.in_transaction
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("driver", ["asyncpg", "psycopg"])
 async def test_a_listener_of_an_async_session_submits_in_its_transaction(store_url, driver):
     engine = create_async_engine(store_url.replace("postgresql:", f"postgresql+{driver}:"))

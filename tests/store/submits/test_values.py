@@ -49,9 +49,9 @@ class Stack:
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param("postgres", marks=pytest.mark.slow),
-        pytest.param("mariadb", marks=pytest.mark.slow),
-        pytest.param("sqlite", marks=pytest.mark.slow),  # the sandbox has the same store
+        "postgres",
+        "mariadb",
+        "sqlite",  # the sandbox has the same store
         "sandbox",
     ],
 )

@@ -16,7 +16,7 @@ from rota.sched.timing.schedule import Once, Schedule
 from tests.store.conftest import PostgresTestbed
 
 
-@pytest.fixture(params=[pytest.param("postgres", marks=pytest.mark.slow), "sqlite"])
+@pytest.fixture(params=["postgres", "sqlite"])
 def house(request, tmp_path):
     if request.param == "postgres":
         bed = PostgresTestbed(request.getfixturevalue("store_url"))

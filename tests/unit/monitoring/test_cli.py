@@ -68,7 +68,6 @@ def test_an_unreachable_store_exits_3_without_its_password():
 
 
 @pytest.mark.parametrize("words", [["jobs", "--store"], ["doctor", "--broker"], ["config", "--store"], ["worker"]])
-@pytest.mark.slow
 def test_no_traceback_shows_an_unescaped_password(words):
     url = "postgresql://u:hush@hush/hush@127.0.0.1:1/x"
     environment = {**os.environ, **ENV, "ROTA_DEBUG": "1", "ROTA_STORE": url, "ROTA_BROKER": url}

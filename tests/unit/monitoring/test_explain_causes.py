@@ -125,7 +125,6 @@ def test_a_run_that_an_old_worker_has_deferred_needs_newer_code(box, held):
 
 @pytest.mark.parametrize("when", [cron("0 2 * * *"), every("1d", start="2030-01-01T02:00:00Z")], ids=["cron", "every"])
 @pytest.mark.parametrize("edited", [False, True])
-@pytest.mark.slow
 def test_each_tick_of_a_skipped_series_is_known(box, when, edited):
     client = box.client
     client.submit(report.call(), when, name="nightly")

@@ -74,7 +74,6 @@ def test_it(shared, number): ...
 """
 
 
-@pytest.mark.slow
 def test_a_file_runs_in_one_process_without_its_repeats_and_the_run_reports_its_time(tmp_path):
     (tmp_path / "part").mkdir()
     (tmp_path / "part/test_file.py").write_text(TESTS)

@@ -31,7 +31,6 @@ HEAVY = {
         ("rota.sched.scheduler.service", set()),
     ],
 )
-@pytest.mark.slow
 def test_a_process_imports_only_the_packages_that_it_needs(module, needed):
     code = f"import sys, {module}; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-P", "-c", code], capture_output=True, text=True, check=True)

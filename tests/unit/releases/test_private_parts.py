@@ -144,7 +144,6 @@ def inherited(node, foreign):
             yield from (each for each in names if is_private(each) and has(kind, each))
 
 
-@pytest.mark.slow
 def test_the_table_has_every_private_part_that_the_source_uses():
     known = LISTED | DOCUMENTED | OWN | {part.module for part in PARTS}
     found = {(file, name) for file, source in sources().items() for name in private_uses(source) if name not in known}
@@ -240,7 +239,6 @@ def test_a_start_without_a_part_is_refused(monkeypatch, place, name, start):
         start()
 
 
-@pytest.mark.slow
 def test_the_check_of_a_worker_imports_nothing():
     program = """
 import sys, rota.workers.service, rota.sched.store.postgres.store

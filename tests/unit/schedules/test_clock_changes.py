@@ -68,7 +68,6 @@ def an_expression(rng):
     return expression
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 def test_ticks_around_clock_changes_equal_those_of_the_slow_implementation(part):
     rng = random.Random(f"{SEED} {part}")
@@ -165,7 +164,6 @@ def slow_next(expression, tz, after):
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-@pytest.mark.slow
 def test_ticks_months_ahead_equal_those_of_the_slow_implementation(part):
     """From any instant, across any clock changes in between."""
     rng = random.Random(f"{SEED} ahead {part}")
