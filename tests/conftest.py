@@ -38,6 +38,7 @@ from servers.rabbitmq4 import RabbitMQ4
 from servers.services import Urls
 
 from tests import schedule, trust
+from tests.quick_sqlite import _quick_sqlite  # noqa: F401 - a fixture
 from tests.sql_servers import database_on, one_default_tls_context
 from tests.time_report import TimeReport
 from tests.vhosts import Vhosts
