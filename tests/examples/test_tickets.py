@@ -8,6 +8,7 @@ import httpx2
 import pytest
 
 from tests.schedule import repeat
+from tests.typecheck import mypy
 from tests.waiting import BOUND
 
 pytestmark = [pytest.mark.xdist_group("examples"), pytest.mark.empty_vhost]
@@ -19,7 +20,9 @@ def test_its_own_tests_pass(example):
 
 
 def test_mypy_strict_passes(example):
-    example("tickets").run("python", "-m", "mypy", "--strict", "tickets", "tests")
+    project = example("tickets")
+    done = mypy("tickets", "tests", cwd=project.folder, python=project.programs / "python")
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("stack", ["dev-sqlite", repeat("dev-postgres"), "servers"])
