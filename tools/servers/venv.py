@@ -16,6 +16,11 @@ OLDEST = (3, 11)
 LOCK = "requirements-dev.txt"
 OWN_EXTRAS = ("test", "lint", "docs", "dev")
 """The extras that only Rota's developers install."""
+MUCH_USED = """
+alembic.command celery.app.task django.test fastapi hypothesis pika psycopg pytest rich.table selenium.webdriver
+sqlalchemy.dialects.postgresql sqlalchemy.dialects.sqlite sqlalchemy.ext.asyncio typer uvicorn xdist
+"""
+"""Modules that `ensure` compiles with all that they import. Otherwise each of the parallel test processes would do so."""
 
 
 def check_python() -> None:
@@ -31,8 +36,11 @@ def ensure(root: Path) -> None:
     folder, wanted = Path(root).absolute() / ".venv", _wanted(root)
     if _up_to_date(folder, wanted):
         return
-    _install("Rota's tools", folder, "-r", str(Path(root) / LOCK))
+    if not _install_with_uv(folder, folder.parent):
+        _install("Rota's tools", folder, "-r", str(Path(root) / LOCK))
     _install_rota(folder, root, wanted)
+    # uv writes no bytecode, and compiling all packages takes four times as long as this. -I overrides PYTHONDONTWRITEBYTECODE.
+    subprocess.run([folder / "bin" / "python", "-I", "-c", f"import {','.join(MUCH_USED.split())}"], check=False)
 
 
 def ensure_demo(root: Path) -> Path:
@@ -63,7 +71,7 @@ def runtime_lock(root: Path) -> str:
 
     settings = tomllib.loads((root / "pyproject.toml").read_text(encoding="utf-8"))
     needed = {_name(each) for each in (*settings["build-system"]["requires"], *settings["project"]["dependencies"])}
-    entries = re.findall(r"^\w.*\n(?: .*\n)*", (root / LOCK).read_text(encoding="utf-8"), re.MULTILINE)
+    entries = _entries(root)
     while more := {_name(each) for each in entries if needed & set(each.partition("# via")[2].split())} - needed:
         needed |= more
     return "".join(each for each in entries if _name(each) in needed)
@@ -82,31 +90,48 @@ def ensure_lowest(root: Path) -> None:
 
     Their own dependencies and the test tools get the newest versions that fit, as they would for a user.
     """
-    # The TestClient of an old Starlette needs httpx.
-    _ensure_pinned(Path(root).absolute(), "lowest", [*lowest_versions(root), "httpx"])
+    root = Path(root).absolute()
+    folder = root / ".rota" / "lowest"
+    if not _up_to_date(folder, _wanted(root)):
+        _create(folder)
+        pins = [*lowest_versions(root), "httpx"]  # the TestClient of an old Starlette needs httpx
+        _install_pinned(root, folder, pins, "-r", "-e", f"{root}[dev]")
+        _finish(folder, root)
 
 
 def ensure_oldest_celery(root: Path) -> None:
-    """Create `.rota/oldest-celery` with the locked versions, but the oldest release of Celery. Needs `.venv`. Raises `Missing`."""
-    locked = re.findall(r"^(?!celery=|kombu=)(\w.*?) \\$", (root / LOCK).read_text(encoding="utf-8"), re.MULTILINE)
-    oldest = [each for each in lowest_versions(root) if _name(each) == "celery"]
-    _ensure_pinned(Path(root).absolute(), "oldest-celery", [*locked, *oldest])
+    """Create `.rota/oldest-celery` with the locked versions, but the oldest release of Celery. Needs `.venv`. Raises `Missing`.
 
-
-def _ensure_pinned(root: Path, name: str, versions: list[str]) -> None:
-    folder = root / ".rota" / name
+    It finds most packages in `.venv`, with their bytecode. Rota and pytest are installed again for the sake of their programs.
+    """
+    root = Path(root).absolute()
+    folder = root / ".rota" / "oldest-celery"
     if _up_to_date(folder, _wanted(root)):
         return
-    _create(folder)
+    _create(folder, "--without-pip")
+    locked = re.findall(r"^(?!celery=|kombu=)(\w.*?) \\$", (root / LOCK).read_text(encoding="utf-8"), re.MULTILINE)
+    oldest = [each for each in lowest_versions(root) if _name(each) == "celery"]
+    _install_pinned(root, folder, locked, "-c", *oldest, "pytest")
+    (packages,), (shared,) = (each.glob("lib/*/site-packages") for each in (folder, root / ".venv"))
+    (packages / "dependencies.pth").write_text(f"{shared}\n", encoding="utf-8")
+    if not _uv(root, folder, "--no-deps", "--no-build-isolation", "-e", str(root)):
+        raise Missing(f"cannot install Rota into {folder.name} (see above)")
+    _finish(folder, root)
+
+
+def _install_pinned(root: Path, folder: Path, versions: list[str], option: str, *more: str) -> None:
+    """Install with `versions` as requirements (`option` is -r) or as constraints (-c)."""
     pins = folder / "pins.txt"
     pins.write_text("\n".join(versions), encoding="utf-8")
-    print(f"installing into {name} ...", file=sys.stderr, flush=True)
+    print(f"installing into {folder.name} ...", file=sys.stderr, flush=True)
     # pip would download dozens of releases to find test tools that fit.
-    uv = [str(root / ".venv" / "bin" / "uv"), "pip", "install", "-q", "--python", str(folder / "bin" / "python")]
-    if subprocess.run([*uv, "-r", str(pins), "-e", f"{root}[dev]"], check=False).returncode:
+    if not _uv(root, folder, option, str(pins), *more):
         raise Missing(
-            f"cannot install the versions of {name} (see above): raise the bounds that conflict in pyproject.toml"
+            f"cannot install the versions of {folder.name} (see above): raise the bounds that conflict in pyproject.toml"
         )
+
+
+def _finish(folder: Path, root: Path) -> None:
     _add_tools(folder, root)
     _stamp(folder).write_text(_wanted(root), encoding="ascii")
 
@@ -130,6 +155,11 @@ def ensure_tools(folder: Path, requirements: Path) -> None:
         _stamp(folder).write_text(wanted, encoding="ascii")
 
 
+def _entries(root: Path) -> list[str]:
+    """Return the lines of each package in the lock file."""
+    return re.findall(r"^\w.*\n(?: .*\n)*", (root / LOCK).read_text(encoding="utf-8"), re.MULTILINE)
+
+
 def _name(requirement: str) -> str:
     """Return the name of a requirement's package, as the lock file spells it."""
     return re.sub(r"[_.]", "-", re.split(r"[^\w.-]", requirement)[0]).lower()
@@ -147,9 +177,33 @@ def _add_tools(folder: Path, root: Path) -> None:
         (packages / "rota-tools.pth").write_text(f"{Path(root).absolute() / 'tools'}\n", encoding="utf-8")
 
 
-def _install(what: str, folder: Path, *options: str) -> None:
+def _install_with_uv(folder: Path, root: Path) -> bool:
+    """Install the locked packages with uv, which is faster than pip. Return False if pip has to do it."""
+    _ensure_pip(folder)
+    command = [str(folder / "bin" / "pip"), "config", "list"]
+    settings = subprocess.run(command, capture_output=True, text=True, check=False).stdout
+    if re.search(r"\.(index-url|no-index|proxy)=", settings):  # uv does not read pip's settings
+        return False
+    locked = folder / "uv.txt"
+    locked.write_text("".join(each for each in _entries(root) if _name(each) == "uv"), encoding="utf-8")
+    _install("uv", folder, "-r", str(locked))
+    print(f"installing Rota's tools into {folder.name} ...", file=sys.stderr, flush=True)
+    return _uv(root, folder, "--require-hashes", "-r", str(root / LOCK))
+
+
+def _uv(root: Path, folder: Path, *options: str) -> bool:
+    """Install into `folder` with the uv of `.venv`. Return whether that worked."""
+    uv = [str(root / ".venv" / "bin" / "uv"), "pip", "install", "-q", "--python", str(folder / "bin" / "python")]
+    return not subprocess.run([*uv, *options], stdin=subprocess.DEVNULL, check=False).returncode
+
+
+def _ensure_pip(folder: Path) -> None:
     if not all((folder / "bin" / program).exists() for program in ("python", "pip")):
         _create(folder)
+
+
+def _install(what: str, folder: Path, *options: str) -> None:
+    _ensure_pip(folder)
     _stamp(folder).unlink(missing_ok=True)
     print(f"installing {what} into {folder.name} ...", file=sys.stderr, flush=True)
     command = [str(folder / "bin" / "pip"), "install", "-qq", *options]
@@ -166,13 +220,13 @@ def _up_to_date(folder: Path, wanted: str) -> bool:
     return whole and _stamp(folder).read_text(encoding="ascii") == wanted
 
 
-def _create(folder: Path) -> None:
+def _create(folder: Path, *options: str) -> None:
     try:
         import ensurepip  # noqa: F401, PLC0415 - Debian has it in a separate package, python3-venv
     except ImportError:
         debian("Python's venv", ["python3-venv"], "")
     shutil.rmtree(folder, ignore_errors=True)
-    if subprocess.run([sys.executable, "-m", "venv", folder], check=False).returncode:
+    if subprocess.run([sys.executable, "-m", "venv", folder, *options], check=False).returncode:
         raise Missing(f"cannot create the virtual environment: `{sys.executable} -m venv {folder}` failed (see above)")
 
 

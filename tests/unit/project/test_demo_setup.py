@@ -28,18 +28,19 @@ def clone(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def programs(monkeypatch: pytest.MonkeyPatch) -> Mock:
-    """Stands in for `python -m venv` and for pip. pip exits with `programs.pip_status`."""
+    """Stands in for `python -m venv`, pip and uv. They exit with `pip_status` and `uv_status`, and pip has `pip_settings`."""
 
     def run(command, **_options):
         if command[1:3] != ["-m", "venv"]:
-            return subprocess.CompletedProcess(command, mock.pip_status)
+            status = mock.uv_status if Path(command[0]).name == "uv" else mock.pip_status
+            return subprocess.CompletedProcess(command, status, mock.pip_settings)
         (command[3] / "bin").mkdir(parents=True)
         (command[3] / "lib" / "python3" / "site-packages").mkdir(parents=True)
         for name in ("python", "pip"):
             (command[3] / "bin" / name).touch()
         return subprocess.CompletedProcess(command, 0)
 
-    mock = Mock(side_effect=run, pip_status=0)
+    mock = Mock(side_effect=run, pip_status=0, uv_status=0, pip_settings="")
     monkeypatch.setattr(venv, "subprocess", Mock(run=mock))
     return mock
 
@@ -90,6 +91,22 @@ def test_every_environment_imports_from_the_tools_and_not_from_the_root(clone):
     venv.ensure_latest(clone)
     for folder in (demo, clone / ".venv", clone / ".rota" / "latest"):
         assert [file.read_text() for file in folder.rglob("*.pth")] == [f"{clone / 'tools'}\n"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "uv_status", "installers"),
+    [
+        ("global.extra-index-url='file:///more'", 0, ["uv"]),
+        ("", 1, ["uv", "pip"]),
+        ("global.index-url='https://mirror.example/simple'", 0, ["pip"]),
+        (":env:.no-index='1'", 0, ["pip"]),
+    ],
+)
+def test_pip_installs_the_tools_if_uv_fails_or_would_ignore_its_index(clone, programs, settings, uv_status, installers):
+    programs.pip_settings, programs.uv_status = settings, uv_status
+    venv.ensure(clone)
+    commands = [each.args[0] for each in programs.call_args_list]
+    assert [Path(each[0]).name for each in commands if str(clone / venv.LOCK) in each] == installers
 
 
 def test_an_unfinished_installation_starts_from_scratch(clone, programs):
