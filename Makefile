@@ -4,10 +4,10 @@ PYTHON ?= python3
 VENV := .venv/bin
 SERVICES := $(PYTHON) tools/services.py
 FOR_TESTS := $(SERVICES) run --no-fsync
-# Options for pytest, for example: make test TESTS="tests/unit -k cron"
+# Options for pytest, for example: make test TESTS="tests/unit -k cron". With them, `make test` chooses from all tests of CI.
 TESTS ?=
 # Number of parallel tests. It can exceed the number of cores, because most tests wait for servers and clocks.
-WORKERS ?= 6
+WORKERS ?= 4
 PARALLEL = -n $(WORKERS) --dist loadgroup --no-loadscope-reorder --time-report
 # Cases of the protocol model, for example: make model CASES="code-2". Default: the short ones.
 CASES ?=
@@ -21,19 +21,19 @@ BENCH_NAME := $(if $(wildcard bench/$(firstword $(BENCH)).py),$(firstword $(BENC
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help python tools programs setup upgrade up down demo chaos fuzz crossings handlers quick test test-all test-latest test-lowest test-oldest-celery test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
+.PHONY: help python tools programs setup upgrade up down demo chaos fuzz crossings handlers test test-rest test-all coverage test-latest test-lowest test-oldest-celery test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
 
 ##@ Every day
 
 demo: python ## watch real jobs survive killed processes for half a minute; needs no servers (STACK=postgres: on Postgres alone, STACK=servers: with RabbitMQ)
 	@$(SERVICES) demo "$(STACK)"
 
-quick: lint ## run the linters and the tests that need no server, in a few minutes (TESTS="options for pytest")
-	@$(VENV)/pytest -q -n auto --dist loadgroup --quick tests/unit tests/store tests/broker tests/field $(TESTS)
+test: setup ## run the unit tests, and each feature once on Postgres and RabbitMQ (TESTS="options for pytest" runs any test)
+	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) $(or $(TESTS),--tiers=core)
 
 # A whole run first checks for all its programs, because the set-up takes minutes.
-test: $(if $(TESTS),,programs) setup ## run the test suite with real servers, as CI does (TESTS="options for pytest")
-	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) $(TESTS)
+test-rest: $(if $(TESTS),,programs) setup ## run the other tests of CI, which also need MariaDB, PgBouncer and a browser
+	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) --tiers=rest $(TESTS)
 
 ##@ Work on the code
 
@@ -61,7 +61,7 @@ format: tools ## format the code and apply ruff's safe fixes
 
 clean: python ## stop all processes, remove .venv, .rota and all build files
 	@$(PYTHON) tools/stack.py clean
-	@rm -rf .venv build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .coverage
+	@rm -rf .venv build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 	@find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 help: ## list these targets
@@ -70,8 +70,11 @@ help: ## list these targets
 
 ##@ Test more thoroughly
 
-test-all: $(if $(TESTS),,programs) setup ## run the test suite, and the tests that repeat its checks with more seeds, stores and combinations
+test-all: $(if $(TESTS),,programs) setup ## run the tests of CI, and those that repeat their checks with more seeds, stores and combinations
 	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) --tiers=core,rest,repeat $(TESTS)
+
+coverage: $(if $(TESTS),,programs) setup ## run the tests of CI, and list the source that none reaches in build/coverage (needs Python 3.12 or newer)
+	@$(FOR_TESTS) -- $(VENV)/python tools/measure_coverage.py $(PARALLEL) $(TESTS)
 
 test-upgrade: setup ## run the previous release's integration tests on this schema, with schedulers and workers of both releases
 	@$(VENV)/python tests/previous.py .rota/previous

@@ -30,10 +30,11 @@ import pytest
 import typer
 from hypothesis import HealthCheck, Phase, settings
 from rota.sched import watchdog
-from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, process
+from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, install, process
 from servers.databases import Connection, create_database, drop_database
 from servers.management import Management
 from servers.postgres import NO_FSYNC, quick_verifier
+from servers.rabbitmq import RabbitMQForTests
 from servers.rabbitmq4 import RabbitMQ4
 from servers.services import Urls
 
@@ -71,6 +72,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("time_report"):
         config.pluginmanager.register(TimeReport())
+    gc.set_threshold(20_000)  # most objects of a test are freed before a collection examines them
     # On SIGTERM, fixtures are torn down as on Ctrl-C.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
@@ -115,6 +117,22 @@ def _one_command_line() -> Iterator[None]:
     """Lets Typer's `CliRunner` build the commands of an app once. That takes longer than most commands run."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("typer.testing._get_command", cache(typer.main.get_command))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _only_the_programs_of_core(pytestconfig: pytest.Config) -> Iterator[None]:
+    """Lets a test of `make test` fail if it asks for a program that a newcomer should not have to install."""
+    ensure = install.Product.ensure
+
+    def checked(product: install.Product) -> Path:
+        if product not in (install.POSTGRES, install.RABBITMQ):
+            pytest.fail(f'`make test` runs without {product.name}: mark this test with `tier("rest")`', pytrace=False)
+        return ensure(product)
+
+    with pytest.MonkeyPatch.context() as patch:
+        if pytestconfig.getoption("tiers") == {"core"}:
+            patch.setattr(install.Product, "ensure", checked)
         yield
 
 
@@ -395,7 +413,7 @@ def own_rabbitmq(services: Urls, folder: Path) -> Iterator[Callable[..., RabbitM
     if shared.running and services.broker == shared.url:
         yield from own(lambda path, **options: RabbitMQ4(shared.root, path.name, **options), folder)
     else:
-        yield from own(RabbitMQ, folder)
+        yield from own(RabbitMQForTests, folder)
 
 
 @pytest.fixture(scope="session")

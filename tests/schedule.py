@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from argparse import ArgumentTypeError
 
 import pytest
@@ -10,6 +11,8 @@ from xdist.scheduler import LoadGroupScheduling
 TIERS = ("core", "rest", "repeat")
 """`make test` runs the first tier, `make test-rest` the second, and `make test-all` all three."""
 UNIT = "tests/unit/"
+OTHER_SERVERS = re.compile(r"mariadb|mysql|pgbouncer", re.IGNORECASE)
+"""A case with one of these in its name is never in `core`, which needs only Postgres and RabbitMQ."""
 FIRST = (
     "tests/integration/console/test_console",
     "tests/integration/project/test_doc_pages",
@@ -44,13 +47,11 @@ def tiers(text: str) -> set[str]:
 
 
 def tier_of(item: pytest.Item) -> str:
-    """The one tier of a test. A test that nobody has marked is in `core` or in `rest`, so CI runs it."""
-    if item.get_closest_marker("repeat"):
-        return "repeat"
-    if mark := item.get_closest_marker("core"):
-        given = item.callspec.params if hasattr(item, "callspec") else {}
-        return "core" if all(given.get(name, value) == value for name, value in mark.kwargs.items()) else "rest"
-    return "core" if item.nodeid.startswith(UNIT) else "rest"
+    """The tier that the nearest mark of a test names. A test without a mark is in `core` or `rest`, so CI runs it."""
+    mark = item.get_closest_marker("tier") or pytest.mark.tier("core" if item.nodeid.startswith(UNIT) else "rest")
+    if mark.args not in [(name,) for name in TIERS]:
+        raise pytest.UsageError(f"{item.nodeid} is marked with the tier {mark.args}: use one of {', '.join(TIERS)}")
+    return "rest" if mark.args == ("core",) and OTHER_SERVERS.search(item.name) else mark.args[0]
 
 
 def select(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -71,4 +72,4 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> None:
 
 def repeat(*values: object, **options: object) -> object:
     """A parameter that only repeats a check, so that only `make test-all` runs it."""
-    return pytest.param(*values, marks=pytest.mark.repeat, **options)
+    return pytest.param(*values, marks=pytest.mark.tier("repeat"), **options)

@@ -41,16 +41,14 @@ def setup(services: Services, options: argparse.Namespace) -> int:
         if options.oldest_celery:
             venv.ensure_oldest_celery(ROOT)
         _install(services)
-        with suppress(Missing):  # the tests that need jq report it
-            install.jq_bin()
-        with suppress(Missing):  # likewise
-            axe.script(ROOT)
     return 0
 
 
 def programs(services: Services, _options: argparse.Namespace) -> int:
     with services.locked():
         install.all_products()
+        with suppress(Missing):  # the test that needs it reports that
+            axe.script(ROOT)
     return 0
 
 

@@ -30,7 +30,7 @@ def script(root: Path) -> Path:
         try:
             subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, check=True, timeout=120)
         except (OSError, subprocess.SubprocessError) as error:
-            raise Missing(f"axe-core is missing ({error}): install npm, and run `make setup`") from None
+            raise Missing(f"axe-core is missing ({error}): install npm") from None
         (package,) = Path(folder).glob("*.tgz")
         if base64.b64encode(hashlib.sha512(package.read_bytes()).digest()).decode() != SHA512:
             raise Missing(f"npm has sent another axe-core {VERSION} than the pinned one: check its registry")

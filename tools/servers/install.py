@@ -59,7 +59,7 @@ def all_products() -> None:
         try:
             debian(f"some of what the tests need ({names})", [product.package for product in absent], "")
         except Missing as error:
-            raise Missing(f"{error}. To run the other tests all the same: make test TESTS=tests") from None
+            raise Missing(f"{error}. To run the other tests all the same: make test-rest TESTS=tests") from None
 
 
 def postgres_bin() -> Path:

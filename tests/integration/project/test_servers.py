@@ -65,7 +65,7 @@ def test_committed_rows_survive_a_crash_of_postgres(make_postgres: Callable[...,
         assert connection.execute("SELECT n FROM kept").fetchone() == (1,)
 
 
-@pytest.mark.repeat  # as in tests/broker/test_outages.py
+@pytest.mark.tier("repeat")  # as in tests/broker/test_outages.py
 def test_a_killed_broker_restarts_with_the_same_url(node: RabbitMQ) -> None:
     url = node.url
     node.crash()

@@ -24,7 +24,7 @@ LATIN = "character set latin1"
 """The default of many servers, which lacks characters and ignores their case."""
 
 
-@pytest.mark.repeat
+@pytest.mark.tier("repeat")
 def test_every_tick_ends_exactly_once(new_house):
     machine.test_every_tick_ends_exactly_once(new_house)
 

@@ -9,7 +9,7 @@ from rota.sched.store.conformance.sql import SqlTestbed
 
 from tests.store.needs import *  # noqa: F403
 
-pytestmark = pytest.mark.repeat  # no URL selects this combination
+pytestmark = pytest.mark.tier("repeat")  # no URL selects this combination
 
 
 @pytest.fixture(scope="module")

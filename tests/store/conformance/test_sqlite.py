@@ -26,7 +26,7 @@ from tests.store.sql_migrations import *  # noqa: F403
 from tests.store.sql_migrations import rows
 
 
-@pytest.mark.repeat
+@pytest.mark.tier("repeat")
 def test_every_tick_ends_exactly_once(new_house):
     machine.test_every_tick_ends_exactly_once(new_house)
 

@@ -1,15 +1,21 @@
 """The frame of `make test`: its first check, its choice of tests, its report, and its end."""
 
+import inspect
 import os
 import re
 import signal
 import subprocess
 import sys
+from argparse import ArgumentTypeError
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+import record_lines
+from rota.sched.base import ids
 from servers import Missing, install, process
 
+from tests import schedule
 from tests.waiting import BOUND, until
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -22,11 +28,53 @@ def test_all_missing_programs_are_named_at_once_with_one_command(monkeypatch):
         install.all_products()
 
 
-@pytest.mark.parametrize(("options", "first"), [((), "programs"), (("TESTS=tests/unit",), "setup")])
-def test_only_a_whole_run_checks_its_programs_before_it_installs_anything(options, first):
+def steps_of(*words):
+    """The commands that `make` would run."""
     env = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "TESTS"}}
-    steps = subprocess.check_output(["make", "--dry-run", "test", *options], cwd=ROOT, env=env, text=True)
-    assert re.findall(r"services\.py (\w+)", steps)[0] == first
+    return subprocess.check_output(["make", "--dry-run", *words], cwd=ROOT, env=env, text=True)
+
+
+@pytest.mark.parametrize(
+    ("words", "first"), [("test-rest", "programs"), ("test-rest TESTS=tests/unit", "setup"), ("test", "setup")]
+)
+def test_only_a_whole_run_of_the_rest_checks_all_programs_before_it_installs_anything(words, first):
+    assert re.findall(r"services\.py (\w+)", steps_of(*words.split()))[0] == first
+
+
+def test_ci_runs_both_tiers_and_make_test_runs_named_tests_of_either():
+    targets = re.findall(r"^make (test\S*)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    assert re.findall(r"--tiers=(\S+)", steps_of(*targets)) == ["core", "rest"]
+    assert "--tiers" not in steps_of("test", "TESTS=tests/field")
+
+
+def marked(nodeid, *tiers):
+    """A stand-in for a test whose nearest mark is the first of `tiers`."""
+    marks = (pytest.mark.tier(name).mark for name in tiers)
+    return SimpleNamespace(
+        nodeid=nodeid, name=nodeid.partition("::")[2], get_closest_marker=lambda _: next(marks, None)
+    )
+
+
+@pytest.mark.parametrize(
+    ("test", "tier"),
+    [
+        (marked("tests/unit/test_a.py::test_it"), "core"),
+        (marked("tests/unit/test_a.py::test_it", "rest"), "rest"),
+        (marked("tests/new/test_a.py::test_it"), "rest"),
+        (marked("tests/store/test_a.py::test_it[postgres]", "core"), "core"),
+        (marked("tests/store/test_a.py::test_it[mariadb]", "core"), "rest"),
+        (marked("tests/store/test_a.py::test_it[mariadb]", "repeat"), "repeat"),
+    ],
+)
+def test_the_mark_or_the_folder_of_a_test_gives_its_tier(test, tier):
+    assert schedule.tier_of(test) == tier
+
+
+def test_a_misspelled_tier_is_refused_because_no_command_would_run_its_tests():
+    with pytest.raises(pytest.UsageError, match=r"test_it .*'cor'.*core, rest, repeat"):
+        schedule.tier_of(marked("tests/store/test_a.py::test_it", "cor"))
+    with pytest.raises(ArgumentTypeError, match="no tier 'slow'"):
+        schedule.tiers("core,slow")
 
 
 RUNNER = """
@@ -74,10 +122,11 @@ def test_it(shared, number): ...
 """
 
 
+@pytest.mark.tier("rest")
 def test_a_file_runs_in_one_process_without_its_repeats_and_the_run_reports_its_time(tmp_path):
     (tmp_path / "part").mkdir()
     (tmp_path / "part/test_file.py").write_text(TESTS)
-    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = repeat\n")
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = tier\n")
     (tmp_path / "tests").symlink_to(ROOT / "tests")
     env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
     env["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
@@ -87,3 +136,22 @@ def test_a_file_runs_in_one_process_without_its_repeats_and_the_run_reports_its_
     assert len([*tmp_path.glob("made-*")]) == 1
     assert re.search(r"count  folder\n +[\d.]+ +100% +9  part\n", output)
     assert re.search(r"count  fixture\n(.+\n)*.*% +1  shared\n", output)
+
+
+KILLED = """
+import os, signal, sys, record_lines
+from rota.sched.base import ids
+record_lines.start(sys.argv[1])
+if not os.fork():
+    ids.new_job_id()
+    os.kill(os.getpid(), signal.SIGKILL)
+os.wait()
+"""
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="`make coverage` runs on Python 3.12 or newer")
+def test_coverage_counts_the_lines_of_a_fork_that_is_killed(tmp_path):
+    subprocess.run([sys.executable, "-c", "import sys; sys.monitoring.free_tool_id(1)" + KILLED, tmp_path], check=True)
+    record = Path(record_lines.record_of(ids.__file__, str(tmp_path))).read_bytes()
+    lines, first = inspect.getsourcelines(ids.new_job_id)
+    assert (record[first + len(lines) - 1], record[1]) == (1, 0)
