@@ -9,14 +9,16 @@ import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from servers import process
 from servers.errors import Missing
 from servers.install import rabbitmq_bin
-from servers.instance import Instance
+from servers.instance import Instance, remove
 from servers.management import Management
+from servers.postgres import ENOUGH_BYTES, MEMORY
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -38,7 +40,9 @@ ADVANCED = {
 }
 
 # Erlang's schedulers busy-wait by default, which takes CPU time from other processes on a small machine.
-EMULATOR = "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
+NO_BUSY_WAIT = "+sbwt none +sbwtdcpu none +sbwtdio none"
+# Several schedulers spend CPU time on waking each other. A single one must not be bound to a core.
+ONE_SCHEDULER = "+S 1:1 +SDcpu 1:1 +SDio 1 +stbt u"
 
 
 class RabbitMQ(Instance):
@@ -52,6 +56,7 @@ class RabbitMQ(Instance):
 
     name = "RabbitMQ"
     start_seconds = 120.0
+    emulator = NO_BUSY_WAIT
 
     def __init__(
         self,
@@ -195,7 +200,8 @@ class RabbitMQ(Instance):
             "RABBITMQ_ENABLED_PLUGINS_FILE": str(home / "enabled_plugins"),
             "RABBITMQ_PID_FILE": str(home / "node.pid"),
             "RABBITMQ_DIST_PORT": str(ports["dist"]),
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": EMULATOR,
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": f"{self.emulator} -kernel inet_dist_use_interface {{127,0,0,1}}",
+            "RABBITMQ_CTL_ERL_ARGS": f"{NO_BUSY_WAIT} {ONE_SCHEDULER}",
         }
 
     def _start_epmd(self, ports: dict[str, int]) -> dict[str, Any]:
@@ -216,6 +222,24 @@ class RabbitMQ(Instance):
         if not _speaks_amqp(self.port("amqp")):
             return False
         return not self._has_management() or Management(self.url, self.management_url).answers()
+
+
+class RabbitMQForTests(RabbitMQ):
+    """A node that needs less CPU time: it has one scheduler, and its data is in memory if there is room."""
+
+    emulator = f"{NO_BUSY_WAIT} {ONE_SCHEDULER}"
+
+    def destroy(self) -> None:
+        """Kill the node and remove its data and its folder."""
+        self.crash()
+        remove(self.folder / "data")
+        remove(self.folder)
+
+    def _make(self) -> None:
+        super()._make()
+        data = self.folder / "data"
+        if not data.exists() and os.access(MEMORY, os.W_OK) and shutil.disk_usage(MEMORY).free >= ENOUGH_BYTES:
+            data.symlink_to(tempfile.mkdtemp(prefix="rota-rabbitmq-", dir=MEMORY))
 
 
 def _speaks_amqp(port: int) -> bool:

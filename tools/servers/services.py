@@ -28,13 +28,19 @@ from servers import containers, signals
 from servers.instance import remove
 from servers.mariadb import FOR_TESTS, MariaDB
 from servers.postgres import Postgres, PostgresInMemory
-from servers.rabbitmq import RabbitMQ
+from servers.rabbitmq import RabbitMQ, RabbitMQForTests
 from servers.rabbitmq4 import RabbitMQ4
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from servers.instance import Instance
+
+RARE_TICKS = {"quorum_tick_interval": 60_000}
+"""Each queue reports its figures to the management API this often, in milliseconds. Hundreds of idle queues do so at a cost.
+
+A test that reads those figures needs a node of its own, which reports every five seconds.
+"""
 
 
 @dataclass(frozen=True)
@@ -63,6 +69,7 @@ class Services:
         self.postgres = Postgres(self.folder / "postgres")
         self.postgres_for_tests = PostgresInMemory(self.folder / "postgres-for-tests")
         self.rabbitmq = RabbitMQ(self.folder / "rabbitmq")
+        self.rabbitmq_for_tests = RabbitMQForTests(self.folder / "rabbitmq-for-tests", advanced=RARE_TICKS)
         self.rabbitmq4 = RabbitMQ4(self.folder / "rabbitmq4")
         self.mariadb = MariaDB(self.folder / "mariadb", FOR_TESTS)
         self.containers = containers.Compose(root)
@@ -71,8 +78,8 @@ class Services:
     def use(self, *, rabbitmq4: bool = False, fsync: bool = True, amqp: bool = True) -> Iterator[Urls]:
         """Start the servers if necessary, and stop them afterwards unless they are still in use.
 
-        Without `fsync`, a local Postgres is one that never waits for the disk. It starts empty each time. Without `amqp`, the broker is the store.
-        Raises `Missing`, `NotReady`.
+        Without `fsync`, local servers are those for tests, which keep their data in memory and start empty each time.
+        Without `amqp`, the broker is the store. Raises `Missing`, `NotReady`.
         """
         with self._hold():
             with self.locked():
@@ -123,7 +130,7 @@ class Services:
     def status(self) -> dict[str, dict[str, object]]:
         """Return the facts about each running server, by name."""
         local: dict[str, dict[str, object]] = {
-            server.name + " for tests" * (server is self.postgres_for_tests): {
+            server.name + " for tests" * (server in (self.postgres_for_tests, self.rabbitmq_for_tests)): {
                 "pid": server.pid,
                 "url": server.url,
                 "log": str(server.log),
@@ -135,7 +142,14 @@ class Services:
 
     @property
     def _local(self) -> tuple[Instance, ...]:
-        return self.postgres, self.postgres_for_tests, self.rabbitmq, self.rabbitmq4, self.mariadb
+        return (
+            self.postgres,
+            self.postgres_for_tests,
+            self.rabbitmq,
+            self.rabbitmq_for_tests,
+            self.rabbitmq4,
+            self.mariadb,
+        )
 
     @property
     def _keep_file(self) -> Path:
@@ -163,8 +177,11 @@ class Services:
             postgres.start()
             store = postgres.url
         if not broker:
-            self.rabbitmq.start()
-            broker, management = self.rabbitmq.url, self.rabbitmq.management_url
+            rabbitmq = self.rabbitmq if fsync else self.rabbitmq_for_tests
+            if not (fsync or rabbitmq.running):
+                rabbitmq.destroy()
+            rabbitmq.start()
+            broker, management = rabbitmq.url, rabbitmq.management_url
         return Urls(store, broker, management)
 
     def _stop_unused(self) -> bool:
@@ -176,6 +193,7 @@ class Services:
     def _stop(self) -> None:
         self.mariadb.destroy()
         self.postgres_for_tests.destroy()
+        self.rabbitmq_for_tests.destroy()
         for server in (self.rabbitmq4, self.rabbitmq, self.postgres):
             server.stop()
         self.containers.stop()

@@ -12,6 +12,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.broker.work import encode
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.job import Call
+from servers.management import Management
 
 from tests.conftest import BOUND
 from tests.integration.conftest import Fleet
@@ -115,17 +116,23 @@ class Outcomes(Fleet):
 
 
 @pytest.fixture
-def outcomes(store_url, broker_url, tmp_path):
-    with closing(Outcomes(store_url, broker_url, tmp_path)) as found:
+def management(node):
+    """The API of `node`. The queues of the shared broker report their figures only once a minute."""
+    return Management(node.url, node.management_url)
+
+
+@pytest.fixture
+def outcomes(store_url, node, node_url, tmp_path):
+    with closing(Outcomes(store_url, node_url, tmp_path)) as found:
         found.start("scheduler")
         found.worker = found.start("worker", "--queue", "outcomes", "--drain-timeout", "6s")
         found.until_working()
         yield found
 
 
-def queues_with_messages(management, broker_url):
+def queues_with_messages(management, node_url):
     """The queues of the vhost that contain messages, including unacked ones and those that wait to be dead-lettered."""
-    vhost = broker_url.rpartition("/")[2]
+    vhost = node_url.rpartition("/")[2]
     found = {}
     for queue in management.request("GET", f"/api/queues/{vhost}"):
         number = queue.get("messages", 0) + queue.get("messages_dlx", 0)
@@ -162,7 +169,7 @@ def assert_end(name, found, expected):
     assert attempts == expected[2] or expected[2] is None, (name, attempts)
 
 
-def test_every_end_of_a_run_leaves_its_row_and_no_message(outcomes, management, broker_url):
+def test_every_end_of_a_run_leaves_its_row_and_no_message(outcomes, management, node_url):
     for name in (
         *("returns", "raises", "recovers", "gives_up", "is_choosy", "has_a_window", "is_not_needed", "snoozes"),
         *("sets_its_own_delay", "hangs", "hangs_in_a_thread", "notices", "waits", "waits_in_a_thread"),
@@ -224,7 +231,7 @@ def test_every_end_of_a_run_leaves_its_row_and_no_message(outcomes, management, 
     assert outcomes.value("select count(*) from rota.run") == 0
     assert "hush" not in str(outcomes.db.execute("select reason, errors from rota.dead").fetchall())
 
-    outcomes.until("all queues to be empty", lambda: not queues_with_messages(management, broker_url))
+    outcomes.until("all queues to be empty", lambda: not queues_with_messages(management, node_url))
 
 
 def test_results_and_errors_after_the_commit_of_a_run_are_stored_with_it(outcomes):
@@ -258,9 +265,9 @@ def until_set_ready(outcomes, channel, name):
     outcomes.until("the delivery limit", lambda: outcomes.value(ready, first, outcomes.ids[name]) or give_back())
 
 
-def test_a_run_survives_the_delivery_limit_of_its_queue(outcomes, management, broker_url):
+def test_a_run_survives_the_delivery_limit_of_its_queue(outcomes, management, node_url):
     """An operator's policy sets the limit, and a consumer returns the message until it exceeds the limit."""
-    vhost = broker_url.rpartition("/")[2]
+    vhost = node_url.rpartition("/")[2]
     policy = {"pattern": "^rota[.]q[.]tried$", "definition": {"delivery-limit": 1}, "apply-to": "queues"}
     management.request("PUT", f"/api/policies/{vhost}/limit", policy)
     outcomes.submit("delivery limit", "returns", "tried")
@@ -269,7 +276,7 @@ def test_a_run_survives_the_delivery_limit_of_its_queue(outcomes, management, br
         "select exists (select from rota.run r join rota.member m on m.watermark >= r.dispatch where r.job_id = %s)"
     )
     outcomes.until("its message", lambda: outcomes.value(published, outcomes.ids["delivery limit"]))
-    with closing(pika.BlockingConnection(pika.URLParameters(broker_url))) as connection:
+    with closing(pika.BlockingConnection(pika.URLParameters(node_url))) as connection:
         channel = connection.channel()
         until_set_ready(outcomes, channel, "delivery limit")
         # Copies of a message are dropped while their run waits for a retry. Its own message is in the ladder.
@@ -281,6 +288,6 @@ def test_a_run_survives_the_delivery_limit_of_its_queue(outcomes, management, br
     for name in ("delivery limit", "delivery limit while it retries"):
         outcomes.until("the run to end", lambda name=name: outcomes.end_of(name))
         assert outcomes.end_of(name) == ENDS[name]
-    outcomes.until("all queues to be empty", lambda: not queues_with_messages(management, broker_url))
+    outcomes.until("all queues to be empty", lambda: not queues_with_messages(management, node_url))
     with psycopg.connect(outcomes.store) as db:
         assert db.execute("select count(*) from rota.dead").fetchone() == (0,)
