@@ -24,37 +24,36 @@ def set_policy(management, broker_url, pattern, **definition):
     management.request("PUT", f"/api/policies/{vhost(broker_url)}/policy", policy)
 
 
-def test_dlq_01_undeliverable_dead_letters_are_reported_and_arrive_later(make_rabbitmq, store_url, tmp_path):
+def test_dlq_01_undeliverable_dead_letters_are_reported_and_arrive_later(node, node_url, store_url, tmp_path):
     """Without `leads_somewhere(publisher, DEAD)` in `_broker_checks` (sched/broker/rabbitmq/checkup.py), doctor does not report them. Without
     `publisher.declare()` there, they do not arrive.
     """
-    # By default, the broker retries undeliverable dead letters only every three minutes.
-    node = make_rabbitmq(advanced={"dead_letter_worker_publisher_confirm_timeout": 2000})
-    with fleet_on(store_url, node.url, tmp_path) as fleet:
+    # By default, a broker retries undeliverable dead letters only every three minutes. `node` does so every five seconds.
+    with fleet_on(store_url, node_url, tmp_path) as fleet:
         assert fleet.doctor()[1]["topology"]["state"] == "ok", "doctor has declared the topology"
         worker = fleet.start("worker")
-        fleet.until("the queue", lambda: ready(node.url) == 0)
+        fleet.until("the queue", lambda: ready(node_url) == 0)
         worker.kill()
         worker.wait()
-        with channel(node.url) as admin:
+        with channel(node_url) as admin:
             admin.queue_unbind(DEAD, DEAD, "")
             for n in range(100):
                 admin.basic_publish("", QUEUE, b"{}", pika.BasicProperties(message_id=str(n), delivery_mode=2))
             for method, _, _ in itertools.islice(admin.consume(QUEUE, inactivity_timeout=BOUND), 100):
                 admin.basic_reject(method.delivery_tag, requeue=False)
             admin.cancel()
-        fleet.until("the broker to keep all of them", lambda: kept(node) == 100)
+        fleet.until("the broker to keep all of them", lambda: kept(node, node_url) == 100)
         code, checks = fleet.doctor()
         assert code == 1
         assert "no queue was bound to the exchange rota.dead" in checks["dead letters"]["text"]
         assert checks["dead letters"]["remedy"]
-        fleet.until("all to arrive", lambda: ready(node.url, DEAD) == 100)
+        fleet.until("all to arrive", lambda: ready(node_url, DEAD) == 100)
         assert "dead letters" not in fleet.doctor()[1]
 
 
-def kept(node):
+def kept(node, node_url):
     """The number of dead letters that the broker could not deliver. Its HTTP API reports them with a delay."""
-    found = Management(node.url, node.management_url).request("GET", path(node.url))
+    found = Management(node.url, node.management_url).request("GET", path(node_url))
     return found.get("messages_dlx")
 
 
