@@ -13,6 +13,7 @@ import re
 import sys
 import textwrap
 from collections import Counter
+from functools import cache
 from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -329,6 +330,7 @@ class Field(NamedTuple):
         return f"{self.name}: {self.kind}" + (f" = {self.default}" if self.default else "")
 
 
+@cache
 def source(thing: Any) -> Any:
     """The syntax tree of a function or class."""
     return ast.parse(textwrap.dedent(inspect.getsource(thing))).body[0]

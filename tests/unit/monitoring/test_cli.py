@@ -21,6 +21,8 @@ from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Unreachable
 from typer.testing import CliRunner
 
+from tests import forks
+
 ENV = {f"ROTA_{name}": "" for name in ("STORE", "BROKER", "APP", "DEBUG", "QUEUES")}
 
 
@@ -71,13 +73,7 @@ def test_an_unreachable_store_exits_3_without_its_password():
 def test_no_traceback_shows_an_unescaped_password(words):
     url = "postgresql://u:hush@hush/hush@127.0.0.1:1/x"
     environment = {**os.environ, **ENV, "ROTA_DEBUG": "1", "ROTA_STORE": url, "ROTA_BROKER": url}
-    done = subprocess.run(
-        [sys.executable, "-P", "-m", "rota.cli", *words, url],
-        env=environment,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+    done = forks.run([forks.PYTHON, "-P", "-m", "rota.cli", *words, url], environment)
     assert "hush" not in done.stdout + done.stderr
     assert "127.0.0.1" in done.stdout + done.stderr
 

@@ -15,6 +15,7 @@ from rota.cli.main import app
 
 ROOT = Path(__file__).resolve().parents[3]
 FOLDER = ROOT / "docs" / "reference"
+COMMANDS = typer.main.get_command(app)
 BLOCKS = re.findall(r"^```bash\n(.*?)^```", (FOLDER / "cli.md").read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
 
 
@@ -41,4 +42,4 @@ def parse(command, words):
 @pytest.mark.parametrize("line", "".join(BLOCKS).splitlines())
 def test_the_examples_of_commands_are_valid(line):
     words = shlex.split(line, comments=True)
-    parse(typer.main.get_command(app), list(takewhile(lambda word: word not in "|>", words[words.index("rota") + 1 :])))
+    parse(COMMANDS, list(takewhile(lambda word: word not in "|>", words[words.index("rota") + 1 :])))

@@ -133,10 +133,12 @@ def imported(module, name):
 
 def inherited(node, foreign):
     """The private names that a class uses or overrides, and that a base class of another library has."""
-    names = {getattr(each, "attr", None) or getattr(each, "name", None) or "" for each in ast.walk(node)}
     for base in node.bases:
         first, *rest = ast.unparse(base).partition("[")[0].split(".")
-        if first in foreign and any(map(is_private, names)):
+        if first not in foreign:
+            continue
+        names = {getattr(each, "attr", None) or getattr(each, "name", None) or "" for each in ast.walk(node)}
+        if any(map(is_private, names)):
             module, name = foreign[first]
             kind = import_module(module)
             for step in filter(None, [name, *rest]):

@@ -1,9 +1,7 @@
 """Crontabs as they occur in practice: with variables, `%`, a user column, CRLF, or no final newline."""
 
 import json
-import os
-import subprocess
-import sys
+import time
 
 import pytest
 from rota.cli.files.crontab import Entry, Remark, read_crontab
@@ -166,11 +164,14 @@ def test_a_doubtful_command_gets_advice(command, expected):
     ],
 )
 def test_a_host_outside_utc_gets_advice_unless_the_zone_is_given(host, options, advised):
-    words = [sys.executable, "-m", "rota.cli", "import", "crontab", "-", "--dry-run", *options]
-    done = subprocess.run(
-        words, input=b"0 2 * * * true", env=os.environ | {"TZ": host}, capture_output=True, check=True
-    )
-    assert (b"give --tz" in done.stdout) == advised
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("TZ", host)
+            time.tzset()
+            done = CliRunner().invoke(app, ["import", "crontab", "-", "--dry-run", *options], input=b"0 2 * * * true")
+    finally:
+        time.tzset()
+    assert (done.exit_code, "give --tz" in done.stdout) == (0, advised)
 
 
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"], ids=["lf", "crlf", "cr"])

@@ -36,7 +36,9 @@ def planned(*schedules):
 def fires_of_the_day(schedule):
     if schedule.every is not None:  # START is its first tick
         return len(range(0, 86_400, int(schedule.every)))
-    return sum(fire.utc < START + DAY for fire in fires(schedule, START - timedelta(microseconds=1), 5000))
+    first = fires(schedule, START - timedelta(microseconds=1), 250)
+    assert first[-1].utc >= START + DAY
+    return sum(fire.utc < START + DAY for fire in first)
 
 
 @given(st.lists(SCHEDULES, min_size=1, max_size=5))

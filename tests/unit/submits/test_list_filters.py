@@ -3,7 +3,7 @@
 import json
 import sqlite3
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
@@ -221,7 +221,7 @@ def test_the_work_of_sqlite_for_a_page_of_history_does_not_grow_with_history(whi
             for jobs in (50, 150):
                 for n in range(jobs):
                     box.client.cancel(box.client.submit(fine.call(n), after("1d")).id)
-                    box.advance(1)
+                    box.now += timedelta(seconds=1)
                 first = box.client.run(box.client.store.find("history", Filter(**which, limit=None)))
                 steps.clear()
                 box.client.run(box.client.store.find("history", Filter(**which, limit=None, after=first.after)))
