@@ -34,6 +34,7 @@ def start(folder: str) -> None:
                 return None
         return monitoring.DISABLE
 
+    monitoring.free_tool_id(monitoring.COVERAGE_ID)  # Python reads the .pth files of a virtual environment twice
     monitoring.use_tool_id(monitoring.COVERAGE_ID, "rota")
     monitoring.register_callback(monitoring.COVERAGE_ID, monitoring.events.LINE, ran)
     monitoring.set_events(monitoring.COVERAGE_ID, monitoring.events.LINE)

@@ -151,7 +151,7 @@ os.wait()
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="`make coverage` runs on Python 3.12 or newer")
 def test_coverage_counts_the_lines_of_a_fork_that_is_killed(tmp_path):
-    subprocess.run([sys.executable, "-c", "import sys; sys.monitoring.free_tool_id(1)" + KILLED, tmp_path], check=True)
+    subprocess.run([sys.executable, "-c", KILLED, tmp_path], check=True)
     record = Path(record_lines.record_of(ids.__file__, str(tmp_path))).read_bytes()
     lines, first = inspect.getsourcelines(ids.new_job_id)
     assert (record[first + len(lines) - 1], record[1]) == (1, 0)
