@@ -79,8 +79,7 @@ def test_brk_01_brk_06_brk_16_jobs_accepted_while_connections_break_run_once(nod
                 if n in {15, 30, 45}:
                     relay.cut()
                 if n == 60:
-                    node.ctl("stop_app")
-                    node.ctl("start_app")
+                    node.reload()
                     client.submit(effect.call(key="probe"))
                     fleet.until("the probe", lambda: fleet.effects("probe"))
                 if n == 80:

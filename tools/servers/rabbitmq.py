@@ -106,6 +106,11 @@ class RabbitMQ(Instance):
             raise subprocess.CalledProcessError(1, [*command, code], done.stdout, done.stderr)
         return done.stdout
 
+    def reload(self) -> None:
+        """Restart RabbitMQ inside the running Erlang node, with the current `configuration`. A new node takes longer to start."""
+        self._configure(self._load()["ports"])
+        self.eval("ok = rabbit:stop(), ok = rabbit:start().")
+
     def pids(self) -> list[int]:
         """Return the ids of the node's processes, and of its epmd."""
         known = self._load()

@@ -83,9 +83,8 @@ def secure_rabbitmq(node, certificates):
         shutil.copy(certificates / name, node.folder)
     files = {f"ssl_options.{option}": f"{node._home() / name}" for option, name in RABBITMQ.items()}
     rules = {"ssl_options.verify": "verify_peer", "ssl_options.fail_if_no_peer_cert": "true"}
-    node.stop()
     node.configuration |= {"listeners.ssl.default": f"127.0.0.1:{port}", **files, **rules}
-    node.start()
+    node.reload()
     return port
 
 
