@@ -40,6 +40,7 @@ class Project:
         self.programs, self.folder = programs, folder
         own = {name: value for name, value in os.environ.items() if not name.startswith(_FOREIGN)}
         self.env = own | {"PATH": f"{programs}{os.pathsep}{own['PATH']}", "PYTHONUNBUFFERED": "1"} | env
+        self.env["PYTEST_ADDOPTS"] = "-p no:hypothesispytest"  # it would import all of Hypothesis for its summary
         self._log = folder.with_suffix(".log")
         self._log.touch()
         self._started: list[forks.Process] = []

@@ -190,7 +190,7 @@ def run_python(code: str, scope: dict[str, Any], where: str) -> None:
     ],
 )
 def test_every_code_block_runs(page, options, folder, monkeypatch, request):
-    monkeypatch.setenv("PYTEST_ADDOPTS", options)
+    monkeypatch.setenv("PYTEST_ADDOPTS", f"{options} -p no:hypothesispytest")  # it would import all of Hypothesis
     blocks = list(BLOCK.finditer(page.read_text(encoding="utf-8")))
     if any(block[3] in {"python", "sh"} for block in blocks):
         monkeypatch.setenv("ROTA_STORE", request.getfixturevalue("owner_url"))
@@ -245,10 +245,18 @@ def test_the_examples_of_the_python_reference_run(owner_url, monkeypatch):
             scope["client"] = client
 
 
+@pytest.fixture(scope="module")
+def installations() -> list[list[str]]:
+    """The sequences of commands that have installed Rota."""
+    return []
+
+
 @pytest.mark.parametrize("page", FIRST_PAGES)
-def test_the_installation_works(page, folder, monkeypatch):
+def test_the_installation_works(page, folder, monkeypatch, installations):
     """pip finds the dependencies in this checkout's environment, so it needs no network."""
     (commands,) = skipped(page)
+    if (steps := re.split(r" && |\n", commands)) in installations:
+        return
     for name in ("pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, folder)
     for name in ("sched", "workers", "cli"):
@@ -258,6 +266,7 @@ def test_the_installation_works(page, folder, monkeypatch):
     monkeypatch.setenv("PIP_NO_BUILD_ISOLATION", "0")  # pip inverts this value
     shell = Shell(folder)
     assert shell.run(f"{commands}.venv/bin/rota --version") == 0, shell.output()
+    installations.append(steps)
 
 
 def test_a_shell_loads_the_settings_of_the_units(folder, owner_url, broker_url):
