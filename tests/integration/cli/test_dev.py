@@ -176,7 +176,8 @@ def test_it_restarts_when_the_code_changes_and_waits_while_it_is_broken(dev):
 
 
 def test_a_change_while_the_app_loads_is_seen(dev):
-    slow = "import pathlib\nprint('loading', flush=True)\nwhile 'App' + '(' not in pathlib.Path(__file__).read_text(): pass\n"
+    slow = "import pathlib, time\nprint('loading', flush=True)\n"
+    slow += "while 'App' + '(' not in pathlib.Path(__file__).read_text(): time.sleep(0.01)\n"
     (dev.folder / "shop.py").write_text(slow, encoding="utf-8")  # it loads until the next version is there
     dev.until(lambda: dev.logged("loading"))
     dev.write("two")

@@ -437,7 +437,7 @@ def waiting(store_url, broker_url, tmp_path):
     till = Till(tmp_path, store_url)
     till.manage("migrate", "--run-syncdb")
     with closing(Fleet(store_url, broker_url, tmp_path)) as fleet, Client.open(store_url) as client:
-        fleet.program, fleet.env = (*DJANGO, "rota"), fleet.env | till.env
+        fleet.program, fleet.launcher, fleet.env = (*DJANGO, "rota"), forks.with_django, fleet.env | till.env
         fleet.start("scheduler")
         worker = fleet.start("worker")
         job = client.submit(Call("waits", {"gate": str(tmp_path / "gate")}, "till"))
