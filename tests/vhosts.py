@@ -63,7 +63,7 @@ class Vhosts:
             yield self._management.create_user(user, name, **trust.permissions("members"))
         finally:
             self._management.delete_user(user)
-            self._used.append(Used(name, time.monotonic(), declared and self._ladder_is_empty(name)))
+            self._used.append(Used(name, time.monotonic(), declared and self._purge_ladder(name) is not None))
 
     def close(self) -> None:
         """Deletes the remaining vhosts."""
@@ -87,7 +87,7 @@ class Vhosts:
 
     def _restore(self, name: str) -> bool:
         """Removes the queues, exchanges and messages of a test. Returns whether the vhost is as good as new."""
-        if not self._ladder_is_empty(name):  # the second look finds a message that was between two rungs
+        if self._purge_ladder(name) != 0:  # the second look finds a message that was between two rungs
             return False
         found = self._definitions(name)
         listed = self._management.request("GET", f"/api/exchanges/{name}?disable_stats=true", seconds=BOUND)
@@ -105,14 +105,19 @@ class Vhosts:
                 channel.queue_purge(queue)
         return True
 
-    def _ladder_is_empty(self, name: str) -> bool:
+    def _purge_ladder(self, name: str) -> int | None:
+        """Returns the number of messages that were in the ladder, or None if the test has deleted a rung or the vhost."""
         try:
             with pika.BlockingConnection(pika.URLParameters(self._management.vhost_url(name))) as connection:
                 channel = connection.channel()
-                rungs = (channel.queue_declare(queue, passive=True).method for queue in self._queues(rungs=True))
-                return not any(rung.message_count for rung in rungs)
-        except pika.exceptions.AMQPError:  # the test has deleted a rung, or the vhost
-            return False
+                found = 0
+                for rung in self._queues(rungs=True):
+                    if messages := channel.queue_declare(rung, passive=True).method.message_count:
+                        found += messages
+                        channel.queue_purge(rung)
+                return found
+        except pika.exceptions.AMQPError:
+            return None
 
     def _queues(self, *, rungs: bool) -> list[str]:
         """The rungs of the delay ladder in the order in which a message passes them, or the other shared queues."""
