@@ -111,9 +111,11 @@ class Ladder:
 
     async def empty(self) -> None:
         """Waits until the rungs have no ready messages left, including copies."""
-        async with asyncio.timeout(BOUND):
-            while await self.ready():
-                pass
+
+        async def is_empty() -> bool:
+            return not await self.ready()
+
+        await until_async(is_empty, "the rungs to be empty")
 
 
 def percentile(values: list[float], share: float) -> float:

@@ -48,8 +48,8 @@ async def link(url: str) -> AsyncIterator[BrokerLink]:
         await made.close()
 
 
-async def cut(management: Any, vhost: str, name: str) -> None:
-    """Closes the connection called `name` from the broker's side."""
+async def connection_path(management: Any, vhost: str, name: str) -> str:
+    """The path of the connection called `name` in the HTTP API, which lists it only after some seconds."""
     found: list[str] = []
 
     def look() -> bool:
@@ -58,7 +58,12 @@ async def cut(management: Any, vhost: str, name: str) -> None:
         return bool(found)
 
     await until_async(lambda: asyncio.to_thread(look), "the broker to list the connection")
-    await asyncio.to_thread(management.request, "DELETE", f"/api/connections/{quote(found[0], safe='')}")
+    return f"/api/connections/{quote(found[0], safe='')}"
+
+
+async def cut(management: Any, vhost: str, name: str) -> None:
+    """Closes the connection called `name` from the broker's side."""
+    await asyncio.to_thread(management.request, "DELETE", await connection_path(management, vhost, name))
 
 
 # Declaring
@@ -230,6 +235,7 @@ async def test_an_interrupted_cancel_of_the_consumers_is_completed_by_the_next_o
 async def test_publishes_in_flight_are_unknown_after_a_disconnect_and_later_ones_are_confirmed(broker_url, management):
     async with Pair(broker_url) as pair:
         publisher, outcomes, sent = pair.publisher, [await pair.send("before")], 1
+        await connection_path(management, pair.vhost, "publisher")  # or the flood below would last for these seconds
         cutting = asyncio.create_task(cut(management, pair.vhost, "publisher"))
         async with asyncio.timeout(BOUND):
             while Publish.UNKNOWN not in outcomes:

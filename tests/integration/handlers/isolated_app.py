@@ -6,7 +6,6 @@ import asyncio
 import ctypes
 import multiprocessing as mp
 import os
-import re
 import signal
 import subprocess
 import threading
@@ -105,8 +104,8 @@ def hang(way: str, pid_file: str) -> None:
     if way == "python":
         while True:
             pass
-    if way == "C":
-        re.match(r"(a*)*b", "a" * 64)  # holds the GIL
+    while way == "C":
+        ctypes.PyDLL(None).pause()  # holds the GIL
     time.sleep(3600)
 
 
