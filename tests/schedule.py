@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import re
 from argparse import ArgumentTypeError
+from functools import cache
+from pathlib import Path
 
 import pytest
 from xdist.scheduler import LoadGroupScheduling
 
 TIERS = ("core", "rest", "repeat")
 """`make test` runs the first tier, `make test-rest` the second, and `make test-all` all three."""
-UNIT = "tests/unit/"
+UNIT = Path(__file__).parent / "unit"
 OTHER_SERVERS = re.compile(r"mariadb|mysql|pgbouncer", re.IGNORECASE)
 """A case with one of these in its name is never in `core`, which needs only Postgres and RabbitMQ."""
 FIRST = (
@@ -46,12 +48,20 @@ def tiers(text: str) -> set[str]:
     return set(text.split(","))
 
 
+@cache
+def has_core(file: Path) -> bool:
+    """Whether a file can have tests of `core`. `make test` does not import the others, and so starts sooner."""
+    return file.is_relative_to(UNIT) or 'tier("core")' in file.read_text(encoding="utf-8")
+
+
 def tier_of(item: pytest.Item) -> str:
     """The tier that the nearest mark of a test names. A test without a mark is in `core` or `rest`, so CI runs it."""
-    mark = item.get_closest_marker("tier") or pytest.mark.tier("core" if item.nodeid.startswith(UNIT) else "rest")
+    mark = item.get_closest_marker("tier") or pytest.mark.tier("core" if item.path.is_relative_to(UNIT) else "rest")
     if mark.args not in [(name,) for name in TIERS]:
         raise pytest.UsageError(f"{item.nodeid} is marked with the tier {mark.args}: use one of {', '.join(TIERS)}")
-    return "rest" if mark.args == ("core",) and OTHER_SERVERS.search(item.name) else mark.args[0]
+    if mark.args == ("core",) and (OTHER_SERVERS.search(item.name) or not has_core(item.path)):
+        return "rest"
+    return mark.args[0]
 
 
 def select(config: pytest.Config, items: list[pytest.Item]) -> None:

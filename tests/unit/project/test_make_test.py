@@ -47,23 +47,25 @@ def test_ci_runs_both_tiers_and_make_test_runs_named_tests_of_either():
     assert "--tiers" not in steps_of("test", "TESTS=tests/field")
 
 
-def marked(nodeid, *tiers):
-    """A stand-in for a test whose nearest mark is the first of `tiers`."""
-    marks = (pytest.mark.tier(name).mark for name in tiers)
-    return SimpleNamespace(
-        nodeid=nodeid, name=nodeid.partition("::")[2], get_closest_marker=lambda _: next(marks, None)
-    )
+def marked(file, name, tier=None):
+    """A stand-in for a test of a file in `tests`, with the mark of a tier."""
+    mark = tier and pytest.mark.tier(tier).mark
+    return SimpleNamespace(path=ROOT / "tests" / file, nodeid=name, name=name, get_closest_marker=lambda _: mark)
+
+
+WITH_CORE, WITHOUT_CORE = "store/conformance/test_postgres_conformance.py", "chaos/test_chaos.py"
 
 
 @pytest.mark.parametrize(
     ("test", "tier"),
     [
-        (marked("tests/unit/test_a.py::test_it"), "core"),
-        (marked("tests/unit/test_a.py::test_it", "rest"), "rest"),
-        (marked("tests/new/test_a.py::test_it"), "rest"),
-        (marked("tests/store/test_a.py::test_it[postgres]", "core"), "core"),
-        (marked("tests/store/test_a.py::test_it[mariadb]", "core"), "rest"),
-        (marked("tests/store/test_a.py::test_it[mariadb]", "repeat"), "repeat"),
+        (marked("unit/test_new.py", "test_it"), "core"),
+        (marked("unit/test_new.py", "test_it", "rest"), "rest"),
+        (marked(WITH_CORE, "test_it"), "rest"),
+        (marked(WITH_CORE, "test_it[postgres]", "core"), "core"),
+        (marked(WITH_CORE, "test_it[mariadb]", "core"), "rest"),
+        (marked(WITH_CORE, "test_it[mariadb]", "repeat"), "repeat"),
+        (marked(WITHOUT_CORE, "test_it", "core"), "rest"),  # `make test` would not import its file
     ],
 )
 def test_the_mark_or_the_folder_of_a_test_gives_its_tier(test, tier):
@@ -72,7 +74,7 @@ def test_the_mark_or_the_folder_of_a_test_gives_its_tier(test, tier):
 
 def test_a_misspelled_tier_is_refused_because_no_command_would_run_its_tests():
     with pytest.raises(pytest.UsageError, match=r"test_it .*'cor'.*core, rest, repeat"):
-        schedule.tier_of(marked("tests/store/test_a.py::test_it", "cor"))
+        schedule.tier_of(marked(WITH_CORE, "test_it", "cor"))
     with pytest.raises(ArgumentTypeError, match="no tier 'slow'"):
         schedule.tiers("core,slow")
 
