@@ -81,6 +81,13 @@ class Crew(Members):
         (self.log / f"{member.pid}{PID}").write_text(process.started_at(member.pid) or "", encoding="ascii")
         return member
 
+    def rota(self, *args: str, check: bool = True) -> str:
+        """Run a `rota` command as a fork, and return its output."""
+        done = forks.run([forks.ROTA, *args], self.env)
+        if check and done.returncode:
+            raise SystemExit(f"`rota {' '.join(args)}` exited with {done.returncode}: {done.stderr.strip()}")
+        return done.stdout
+
     def _spawn(self, command: list[str], env: dict[str, str], log: IO[bytes]) -> Any:
         return forks.start(command, env, log, log, session=True)
 
