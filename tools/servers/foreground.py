@@ -32,29 +32,23 @@ def run(command: Sequence[str], env: Mapping[str, str], spared: Callable[[], Col
     """
     if _LINUX:
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # orphans stay descendants of this process
-    child = subprocess.Popen(command, env=dict(env), process_group=0)
-    with _terminal_of(child.pid):
-        try:
-            return _wait(child)
-        finally:
-            with signals.ignored():
+    # A signal must not raise here. `Popen` could be left with its lock taken, and would never see the end of the command.
+    with signals.noted() as arrived:
+        child = subprocess.Popen(command, env=dict(env), process_group=0)
+        with _terminal_of(child.pid):
+            try:
+                return _exit_status(child, arrived)
+            finally:
                 _end_descendants(child, spared)
                 _kill_group(child)
 
 
-def _wait(child: subprocess.Popen[bytes]) -> int:
+def _exit_status(child: subprocess.Popen[bytes], arrived: list[int]) -> int:
     deadline = None
-    while True:
-        try:
-            with signals.raised():
-                return _exit_status(child, deadline)
-        except signals.Interrupted as interrupted:
-            deadline = deadline or time.monotonic() + PATIENCE
-            child.send_signal(interrupted.status - 128)
-
-
-def _exit_status(child: subprocess.Popen[bytes], deadline: float | None) -> int:
     while (status := child.poll()) is None:
+        while arrived:
+            deadline = deadline or time.monotonic() + PATIENCE
+            child.send_signal(arrived.pop(0))
         if deadline is not None and time.monotonic() > deadline:
             child.kill()
         _reap_orphans(child)

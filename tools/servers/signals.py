@@ -41,10 +41,17 @@ def ignored() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def deferred() -> Iterator[None]:
-    """Deliver the signals at the end of the context. For example, a process is started and recorded without interruption."""
+def noted() -> Iterator[list[int]]:
+    """Only append the signals to the list that the context yields."""
     arrived: list[int] = []
     with _handled(lambda number, _frame: arrived.append(number)):
+        yield arrived
+
+
+@contextlib.contextmanager
+def deferred() -> Iterator[None]:
+    """Deliver the signals at the end of the context. For example, a process is started and recorded without interruption."""
+    with noted() as arrived:
         yield
     for number in arrived:
         signal.raise_signal(number)

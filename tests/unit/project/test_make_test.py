@@ -111,6 +111,26 @@ def test_an_interrupted_command_leaves_only_the_shared_servers(tmp_path):
     assert left == ["shared"]
 
 
+UNLUCKY = """
+import os, signal, subprocess, sys
+from servers import foreground
+
+def interrupt(frame, event, called):  # at the moment at which Popen has taken its lock
+    if event == "c_return" and called.__name__ == "acquire" and frame.f_code.co_filename == subprocess.__file__:
+        sys.setprofile(None)
+        signal.raise_signal(signal.SIGTERM)
+
+sys.setprofile(interrupt)
+sys.exit(foreground.run(["sleep", "600"], os.environ))
+"""
+
+
+def test_a_signal_at_the_worst_moment_still_ends_the_command():
+    assert (
+        subprocess.run([sys.executable, "-c", UNLUCKY], timeout=BOUND, check=False).returncode == 128 + signal.SIGTERM
+    )
+
+
 TESTS = """
 import os, pathlib, pytest
 from tests.schedule import repeat
