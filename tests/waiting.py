@@ -40,8 +40,12 @@ async def until_async(
 
 
 def _pauses(event: str, report: Callable[[], object], bound: float) -> Iterator[float]:
-    """The pauses grow, so that a short wait ends at once and a long one leaves the processor to the awaited work."""
-    began = time.monotonic()
-    while (waited := time.monotonic() - began) < bound:
-        yield min(0.001 + waited / 5, 0.15)
+    """The pauses grow, so that a short wait ends at once and a long one leaves the processor to the awaited work.
+
+    A check that takes long, because it connects or starts a process, is followed by a longer pause.
+    """
+    began = resumed = time.monotonic()
+    while (now := time.monotonic()) - began < bound:
+        yield (pause := min(0.001 + (now - began) / 5, max(0.15, min(3 * (now - resumed), 1.0))))
+        resumed = now + pause
     raise TimeoutError(f"gave up after waiting {bound:g} s for {event}\n{report()}")

@@ -9,7 +9,7 @@
     services.py status [--json]                   list the running servers
     services.py run [--rabbitmq4] -- COMMAND...   run a command with the servers, and stop those it started
     services.py run --newest-postgres|--mysql ... the same, with a new server from conda-forge
-    services.py run --no-fsync ...                the same, with a Postgres that never waits for the disk
+    services.py run --no-fsync ...                the same, with the servers for tests, which never wait for the disk
     services.py demo [embedded|servers]           run the demo, by default without servers
     services.py rabbitmq4 up|down                 start or stop a RabbitMQ 4.x node next to the system's older version
     services.py clean                             stop the servers and delete their data
