@@ -16,6 +16,12 @@ if TYPE_CHECKING:
 
     from selenium import webdriver
 
+ROUGHLY = """
+const bare = (text) => text.replace(/\\s/g, "").toLowerCase();
+return bare(document.body?.innerText ?? "").includes(bare(arguments[0]));
+"""
+"""Whether the page may have a text. Selenium's own search for the visible text costs too much to repeat it during a wait."""
+
 
 class Browser:
     """A browser that waits for what it looks for, because pages refresh themselves."""
@@ -45,7 +51,12 @@ class Browser:
 
     def sees(self, text: str) -> None:
         """Waits until the page has this text."""
-        self.until(repr(text), lambda: text in self.driver.find_element(By.TAG_NAME, "body").text)
+
+        def seen() -> bool:
+            roughly = self.driver.execute_script(ROUGHLY, text)
+            return roughly and text in self.driver.find_element(By.TAG_NAME, "body").text
+
+        self.until(repr(text), seen)
 
     def press(self, text: str, row: str = "") -> None:
         """Clicks a link or button, in the table row or block that has the text `row`."""

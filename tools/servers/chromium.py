@@ -24,9 +24,10 @@ FRUGAL = (
     "--disable-gpu",
     "--disable-site-isolation-trials",
     "--disable-software-rasterizer",
+    "--kiosk",
     f"--disable-features={','.join(UNUSED.split())}",
 )
-"""With these options, Chromium emulates no graphics card and starts no process for each page."""
+"""With these options, Chromium emulates no graphics card, draws no toolbar and starts no process for each page."""
 
 
 @contextmanager
