@@ -6,17 +6,11 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.on_conflict import LIVE_OR_DEAD
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from rota.sched.base.ids import IdRange
     from rota.sched.store.sql.base import Base
-
-_k, _f = t.key.c, t.former_name.c
-_NEEDED = sa.exists().where(t.job.c.id == _k.job_id) | sa.exists().where(t.run.c.job_id == _k.job_id, LIVE_OR_DEAD)
-_WITH_KEY = sa.select(_k.job_id).where(_k.id == sa.bindparam("id"), (_k.until > sa.bindparam("now")) | _NEEDED)
-_FORMERLY = sa.select(_f.job_id).where(_f.id == sa.bindparam("id"), _f.until > sa.bindparam("now"))
 
 
 def jobs_named(name: str) -> Steps[list[str]]:
@@ -25,8 +19,11 @@ def jobs_named(name: str) -> Steps[list[str]]:
 
 def jobs_with_key(store: Base, key: str) -> Steps[list[str]]:
     now = yield from store.now()
-    rows = yield Query(_WITH_KEY, {"id": t.key_id(key), "now": now})
-    rows = rows or (yield Query(_FORMERLY, {"id": t.former_id(key), "now": now}))
+    k, r, f = t.key.c, t.run.c, t.former_name.c
+    live_or_dead = r.ended_at.is_(None) | (r.state == "dead")
+    needed = sa.exists().where(t.job.c.id == k.job_id) | sa.exists().where(r.job_id == k.job_id, live_or_dead)
+    rows = yield Query(sa.select(k.job_id).where(k.id == t.key_id(key), (k.until > now) | needed))
+    rows = rows or (yield Query(sa.select(f.job_id).where(f.id == t.former_id(key), f.until > now)))
     return [job_id for (job_id,) in rows]
 
 

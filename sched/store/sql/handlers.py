@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import KEYS, insert_missing
+from rota.sched.store.sql.by_primary_key import insert_missing
 from rota.sched.store.sql.drivers import MYSQL
 from rota.sched.store.transaction import Query, Steps, apart, transaction
 
@@ -24,13 +24,11 @@ if TYPE_CHECKING:
 
 CAP = 20_000
 """The default cap of a queue on runs that are published but have not begun."""
-_QUEUES = sa.select(t.queue.c.name).where(t.queue.c.name.in_(KEYS))
-_WORKERS = sa.select(t.member.c.id).where(t.member.c.state == "live", t.member.c.kind == "worker")
-_SERVED = sa.select(t.served.c.app, t.served.c.queue).where(t.served.c.seen_at > sa.bindparam("since"))
 
 
 def missing_queues(names: Collection[str]) -> Steps[list[str]]:
-    return sorted({*names} - {name for (name,) in (yield Query(_QUEUES, {"keys": [*names]}))})
+    known = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.name.in_(names))))}
+    return sorted({*names} - known)
 
 
 def add_queues(store: Base, names: Collection[str]) -> Steps[bool]:
@@ -82,7 +80,8 @@ def write_declarations_of(row: Announced) -> Steps[None]:
 
 
 def live_workers() -> Steps[list[int]]:
-    return [member for (member,) in (yield Query(_WORKERS))]
+    m = t.member.c
+    return [member for (member,) in (yield Query(sa.select(m.id).where(m.state == "live", m.kind == "worker")))]
 
 
 def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
@@ -117,7 +116,7 @@ def announced(names: Sequence[str] | None, since: str = "") -> Steps[list[Announ
 def served(since: str = "") -> Steps[defaultdict[str, set[str]]]:
     """The queues that the workers of each app have served since then."""
     queues: defaultdict[str, set[str]] = defaultdict(set)
-    for app, queue in (yield Query(_SERVED, {"since": since})):
+    for app, queue in (yield Query(sa.select(t.served.c.app, t.served.c.queue).where(t.served.c.seen_at > since))):
         queues[app].add(queue)
     return queues
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from functools import lru_cache
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
@@ -55,11 +54,6 @@ _PAGED = {
     **dict.fromkeys(("dead", "history"), ("ended_at", "job_id", "scheduled_for")),
 }
 """The order of pages. These columns identify a row, never change, and have an index."""
-_j, _e = t.job.c, t.expected.c
-_PAUSED = sa.select(t.queue.c.name).where(t.queue.c.paused)
-_LATE = sa.select(_j.id, _j.name, _j.queue, _j.paused, _e.expect, _e.since, _e.overdue_at)
-_LATE = _LATE.join(t.job, _j.id == _e.job_id).where(_e.overdue_at.is_not(None), _j.id.in_(EXPECTING))
-_LATE = _LATE.order_by(_e.overdue_at, _j.id)
 
 
 @transaction(reads=True)
@@ -106,7 +100,7 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
     if which.recent and which.job is None:
         table = _latest(kind, which).limit(RECENT).subquery()
     c = table.c
-    paused = {name for (name,) in (yield Query(_PAUSED))}
+    paused = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.paused)))}
     at = c.created_at if jobs else c.claimed_at if kind == "run" else c.ended_at
     where = yield from chosen(c, at, which)
     where += [] if which.tick is None else [c.scheduled_for == which.tick]
@@ -134,22 +128,21 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
         order, limit = [key.desc() for key in keys], which.page
         if marks := (which.after or "").split():
             where += [keys[0] <= marks[0], sa.tuple_(*keys) < tuple(marks)]
-    select = _select(table, kind, whole=bool(which.whole and limit))  # without a limit, Python picks the row among many
-    rows: list[Any] = yield Query(select.where(*where).order_by(*order).limit(limit))
+    more = [_late_result(c)] if kind == "history" else []
+    columns = c if which.whole and limit else brief(c)  # without a limit, Python picks the row among many
+    rows: list[Any] = yield Query(sa.select(*columns, *more).where(*where).order_by(*order).limit(limit))
     after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
     rows = (yield from passing(rows, which, job=jobs))[: which.limit]
     late = {row.id: each._asdict() for row, each in (yield from _overdue())} if jobs else {}
     return Page([_shown(kind, row, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
 
 
-@lru_cache(maxsize=32)
-def _select(table: Any, kind: RowKind, *, whole: bool) -> sa.Select[Any]:
-    return sa.select(*(table.c if whole else brief(table.c)), *([_late_result(table.c)] if kind == "history" else []))
-
-
 def _overdue() -> Steps[list[tuple[Any, Expected]]]:
     """The overdue schedules, with their rows. The one that has been overdue for longest comes first."""
-    return [(row, Expected(*row[4:])) for row in (yield Query(_LATE))]
+    e, j = t.expected.c, t.job.c
+    found = sa.select(j.id, j.name, j.queue, j.paused, e.expect, e.since, e.overdue_at).join(t.job, j.id == e.job_id)
+    late = found.where(e.overdue_at.is_not(None), j.id.in_(EXPECTING)).order_by(e.overdue_at, j.id)
+    return [(row, Expected(*row[4:])) for row in (yield Query(late))]
 
 
 def _latest(kind: RowKind, which: Filter) -> Any:
@@ -187,7 +180,9 @@ def _page(store: Base, day: str, after: str) -> Steps[Page]:
     where = [_ended(t.run.c), t.run.c.ended_at >= first, t.run.c.ended_at < shifted(f"{day}T00:00:00Z", 86_400)]
     if after:
         where.append(sa.tuple_(*order) > tuple(after.split()))
-    rows: list[Any] = yield Query(_select(t.run, "history", whole=False).where(*where).order_by(*order).limit(PAGE))
+    rows: list[Any] = yield Query(
+        sa.select(*brief(t.run.c), _late_result(t.run.c)).where(*where).order_by(*order).limit(PAGE)
+    )
     last = "{ended_at} {job_id} {scheduled_for}".format_map(_mapping(rows[-1])) if len(rows) == PAGE else None
     return Page([_shown("history", row) for row in rows], last)
 
