@@ -33,7 +33,7 @@ def test_every_tick_ends_exactly_once(new_house):
 
 @pytest.fixture(scope="module")
 def bed(tmp_path_factory):
-    """The tests share one store, which is emptied before each, because SQLAlchemy compiles all statements for each store."""
+    """The tests share one store, which is emptied before each, because that is quicker than a migration."""
     with closing(SqlTestbed(f"sqlite:///{tmp_path_factory.mktemp('sqlite')}/jobs.db")) as bed:
         yield bed
 
