@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.broker.rabbitmq.acks import AckWindow
+
+pytestmark = pytest.mark.tier("core")
 
 
 def window(*tags: int) -> AckWindow:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.rabbitmq.confirms import Confirms
+
+pytestmark = pytest.mark.tier("core")
 
 
 def message(name: str, routing_key: str = "rota.q.mail") -> Outgoing:

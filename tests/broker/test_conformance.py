@@ -4,6 +4,8 @@ import pytest
 from rota.sched.broker import open_broker
 from rota.sched.broker.conformance import *  # noqa: F403
 
+pytestmark = pytest.mark.tier("core")
+
 
 @pytest.fixture(params=["local", "rabbitmq", "store"])
 def broker(request):

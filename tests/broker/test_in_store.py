@@ -22,6 +22,8 @@ from rota.sched.store.values import ALWAYS_ON
 from tests import trust
 from tests.waiting import BOUND, until_async
 
+pytestmark = pytest.mark.tier("core")
+
 ADD = """
 insert into rota.broker_message (queue, visible_at, properties, body)
 select 'rota.q.mail', clock_timestamp() - %s::interval, '{}', convert_to(n::text, 'utf8') from generate_series(1, %s) n
@@ -259,6 +261,7 @@ async def test_a_link_whose_work_fails_names_the_cause_and_recovers(store_url, d
         assert await pair.send("taken") is Publish.CONFIRMED
 
 
+@pytest.mark.tier("rest")
 async def test_behind_a_pooler_a_consumer_polls_and_an_empty_look_writes_nothing(store_url, db, make_pgbouncer):
     async with Pair(open_broker("store", store=make_pgbouncer(store=store_url).url, lease=10 * BOUND)) as pair:
         got = await pair.collect()

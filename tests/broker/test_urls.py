@@ -16,6 +16,8 @@ from rota.sched.store import open_store
 
 from tests.waiting import BOUND
 
+pytestmark = pytest.mark.tier("core")
+
 
 @pytest.mark.parametrize(
     ("url", "shown"),

@@ -136,6 +136,7 @@ async def test_a_user_signals_its_own_job_once_for_each_key(store_url, broker_ur
     assert rows(store_url, "select value from rota.signal") == [({"to": "Łódź"},)] * 2
 
 
+@pytest.mark.tier("core")
 async def test_a_job_is_the_same_as_one_from_the_client_of_the_store(store_url, broker_url, user):
     columns = "select handler, queue, args, policy, schedule, scheduled_for, tenant from rota.job where id = %s"
     async with scheduler(store_url, broker_url), client_of(user()) as client:
@@ -169,6 +170,7 @@ def test_every_option_of_a_submit_reaches_the_command():
     assert once.body.keys() | schedule.body.keys() == {"handler", "args", "when", *Options.__annotations__}
 
 
+@pytest.mark.tier("core")
 async def test_keys_names_cancels_and_refusals(store_url, broker_url, user):
     async with scheduler(store_url, broker_url), client_of(user()) as client, client_of(user()) as other:
         first = await client.submit(Call("shop.send", {"to": "a"}), key="k")
@@ -520,6 +522,7 @@ async def number(subscription):
     return int((await anext(subscription)).data["reason"])
 
 
+@pytest.mark.tier("core")
 async def test_events_of_the_moment_are_filtered(broker_url, user):
     async with publishing(broker_url) as publish, client_of(user(FOLLOWS)) as client:
         await publish(0)
@@ -552,6 +555,7 @@ async def test_a_second_close_does_not_interrupt_the_first(broker_url):
     assert steps.count("began") == 1
 
 
+@pytest.mark.tier("core")
 async def test_a_second_loop_continues_after_a_break(broker_url, user):
     async with publishing(broker_url) as publish, client_of(user(FOLLOWS)) as client:
         subscription, seen = client.events(), []

@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pika
 import psycopg
+import pytest
 from app import broken, effect, flaky_effect, slow_effect
 from rota import Client
 from rota.sched.gateway import schemas
@@ -51,6 +52,7 @@ class Listener:
         self.connection.close()
 
 
+@pytest.mark.tier("core")
 def test_the_death_of_a_run_is_published(fleet):
     fleet.until_connected()
     with closing(Listener(fleet.env["ROTA_BROKER"])) as listener, Client.open(fleet.store) as client:

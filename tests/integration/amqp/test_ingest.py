@@ -512,6 +512,7 @@ def dead_letter(service, body, reason):
     service.channel.basic_publish("", "rota.dead", body, pika.BasicProperties(headers={"x-death": [death]}))
 
 
+@pytest.mark.tier("core")
 @pytest.mark.parametrize(
     ("reason", "older", "ready"), [("delivery_limit", 0, 1), ("expired", 0, 1), ("rejected", 0, 0), ("expired", -1, 0)]
 )
@@ -529,6 +530,7 @@ async def test_a_run_is_dispatched_again_if_the_broker_dead_lettered_its_message
         assert rows(store_url, rows_ready) == [(ready,)]
 
 
+@pytest.mark.tier("core")
 async def test_each_run_of_a_dead_lettered_bundle_is_dispatched_again(store, store_url, broker_url, service):
     d = await a_waiting_run(store, store_url)
     async with scheduler(store_url, broker_url) as (_, collector, consumer):

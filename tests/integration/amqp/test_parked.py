@@ -55,6 +55,7 @@ def test_a_message_that_is_too_big_to_be_copied_does_not_stop_its_queue(fleet, q
     assert ready(fleet.env["ROTA_BROKER"], "rota.dead", "rota.commands", QUEUE) == 0
 
 
+@pytest.mark.tier("core")
 async def test_parked_messages_are_listed_replayed_and_dropped(store_url, broker_url, service, rota):  # noqa: F811
     async with scheduler(store_url, broker_url) as (_, _, consumer):
         assert await rota("list") == "nothing is parked\n"

@@ -261,6 +261,7 @@ def test_rota_dev_runs_tasks_and_takes_commands(store_url, tmp_path, monkeypatch
         assert dev.wait(BOUND) == 0
 
 
+@pytest.mark.tier("core")
 def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(project):
     project.start("celery")
     late, crashed = shop.hang.apply_async(time_limit=2), shop.crash.delay()

@@ -22,6 +22,8 @@ from tests.conftest import BOUND
 from tests.integration.terminal import Terminal
 from tests.waiting import until
 
+pytestmark = pytest.mark.tier("core")
+
 SCHEMA = {"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"], "additionalProperties": False}
 
 

@@ -92,6 +92,7 @@ def dev(tmp_path):
     assert dev.process.wait(BOUND) == 0
 
 
+@pytest.mark.tier("core")
 def test_a_job_runs_and_is_shown(dev):
     """The commands find the store of `rota dev` in the current folder."""
     submit = [forks.program("rota"), "submit", "write", "--args", '{"key": 7}']

@@ -27,6 +27,7 @@ from tests.field.test_dead_letters import set_policy
 from tests.waiting import until
 
 
+@pytest.mark.tier("core")
 def test_a_healthy_fleet_passes_all_checks(fleet):
     fleet.rota("submit", "noop")
     fleet.until("the job", lambda: fleet.value("select count(*) from rota.history") == 1)

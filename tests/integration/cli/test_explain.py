@@ -50,6 +50,7 @@ def wait_for(fleet, client, job, code):
     return fleet.until(f"{code}, not {codes(client, job)}", reached)
 
 
+@pytest.mark.tier("core")
 def test_jobs_that_are_not_due_or_paused(empty, client):
     later = client.submit(call("noop"), after("125m"), key="invoice-7")
     first, used = client.explain("invoice-7")
@@ -98,6 +99,7 @@ def test_a_job_that_is_unknown_or_forgotten(client):
         client.explain("nightly")
 
 
+@pytest.mark.tier("core")
 def test_runs_that_wait_run_fail_and_lose_their_worker(empty, client):
     scheduler, worker = empty.start("scheduler"), empty.start("worker", "--concurrency", "1")
     empty.until_working()
@@ -123,6 +125,7 @@ def test_runs_that_wait_run_fail_and_lose_their_worker(empty, client):
     assert "It starts again, because worker" in wait_for(empty, client, running, "no_worker").text
 
 
+@pytest.mark.tier("core")
 def test_runs_that_limits_hold(empty, client):
     client.run(client.store.limits(SetLimit("queue:demo", running=1)))
     for kind in ("scheduler", "worker"):

@@ -84,6 +84,7 @@ def test_a_day_is_exported_completely_and_in_the_format_of_rota_runs(rota, day, 
     assert (tmp_path / "again.gz").read_bytes() == path.read_bytes()
 
 
+@pytest.mark.tier("core")
 def test_an_existing_file_is_replaced_only_with_force(rota, day, tmp_path):
     (tmp_path / "mine").write_text("mine")
     refused = rota("export", "--day", day, "--out", "mine")
@@ -143,6 +144,7 @@ def test_an_export_to_stdout_writes_its_summary_to_stderr(store_url, day):
     assert json.loads(done.stderr)["sha256"] == hashlib.sha256(done.stdout).hexdigest()
 
 
+@pytest.mark.tier("core")
 def test_the_days_are_listed_with_the_time_when_each_is_dropped(rota, house, day):
     house.run(_note(86_400.0 * 14, {}))
     today, listed = within_a_day(lambda: rota("export", "--list", "--json"))

@@ -323,6 +323,7 @@ def test_a_write_commits_with_the_completion(till, handler):
     assert till.entries() == ["a"]
 
 
+@pytest.mark.tier("core")
 def test_writes_jobs_and_callbacks_of_a_run_commit_together(till):
     run(till, "everything")
     until(lambda: "on commit" in till.entries(), "the job of the callback", report=till.log.read_text)
@@ -351,6 +352,7 @@ def test_a_callback_that_fails_does_not_repeat_the_run(till):
     assert till.entries() == ["once"]
 
 
+@pytest.mark.tier("core")
 @pytest.mark.parametrize(
     ("how", "reason"),
     [
@@ -388,6 +390,7 @@ print(results[0].return_value, results[1].return_value, results[2].errors[0].exc
 """
 
 
+@pytest.mark.tier("core")
 def test_a_worker_runs_tasks_in_all_queues_of_the_backend(till):
     assert till.manage("shell", "-v0", "-c", ENQUEUE) == "[[1], {'a': 2}] a builtins.TypeError 1\n"
     assert till.entries() == ["a"]

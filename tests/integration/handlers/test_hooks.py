@@ -5,11 +5,14 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
 from rota import Client
 from rota.sched.model.job import Call
 
 from tests.conftest import BOUND
 from tests.integration.conftest import fleet_on
+
+pytestmark = pytest.mark.tier("core")
 
 HANDLERS = ["in_thread", "in_task", "in_process", "in_process_task"]
 

@@ -78,6 +78,7 @@ def end_soon(*pids):
     return until(lambda: gone(*pids), f"the end of {pids}")
 
 
+@pytest.mark.tier("core")
 async def test_a_process_returns_a_value_and_runs_the_next_attempt_in_its_main_thread():
     async with pool() as found:
         assert await result(found, "echo", value={"a": ["\u00e9\U0001f600", 1.5]}) == {"a": ["\u00e9\U0001f600", 1.5]}
@@ -400,6 +401,7 @@ async def test_a_transaction_in_the_process_completes_the_run_and_the_worker_kno
     assert house.sql("select outcome from rota.history") == [("succeeded",)]
 
 
+@pytest.mark.tier("core")
 @pytest.mark.parametrize(("when", "count"), [("before the commit", 0), ("after the commit", 1)])
 async def test_the_worker_knows_whether_a_dead_process_had_committed(house, store_url, when, count):
     house.sql(isolated_app.TABLE)
@@ -422,6 +424,7 @@ async def test_a_run_that_commits_before_its_timeout_is_completed(house, store_u
     assert judge(attempt, None, caught.value, 0.5).kind == "completed"
 
 
+@pytest.mark.tier("core")
 async def test_progress_and_checkpoints_outlive_the_process(house, store_url):
     *_, begun = house.started()
     attempt = attempt_of("steps", begun=begun)

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
+pytestmark = pytest.mark.tier("core")
+
 APP = """
 from rota import App
 from rota.commands import rota_command

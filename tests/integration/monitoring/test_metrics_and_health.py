@@ -9,6 +9,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+import pytest
 from rota import Client
 from rota.sched.model.job import Call
 from servers import process
@@ -30,6 +31,7 @@ def read(url):
             return error.code, error.read().decode()
 
 
+@pytest.mark.tier("core")
 def test_dashboard_and_alerts_use_only_metrics_that_exist(store_url, broker_url, tmp_path):
     port = process.free_port()
     with fleet_on(store_url, broker_url, tmp_path) as fleet:

@@ -30,6 +30,7 @@ def client(store_url):
         yield client
 
 
+@pytest.mark.tier("core")
 def test_a_batch_grows_survives_its_scheduler_and_continues_after_a_redrive(fleet, client):
     fleet.db.execute("insert into demo_effect values ('broken 7', gen_random_uuid(), now(), 0, 0)")
     last = client.submit(total.call(), needs=[part.call(100, more=3), *map(part.call, range(20))])

@@ -71,6 +71,7 @@ async def test_a_refused_member_stores_nothing_and_spares_other_commands(service
     assert stored(store_url) == ["after", "before", "foreign"]
 
 
+@pytest.mark.tier("core")
 async def test_the_client_submits_and_cancels_a_job_with_its_members(store, store_url, broker_url):  # noqa: F811
     async with scheduler(store_url, broker_url), BrokerClient.open(broker_url, timeout=BOUND) as client:
         first = await client.submit(send.call(to="first"))

@@ -50,6 +50,7 @@ def steps(found):
     return [(each.name, each.what) for each in found]
 
 
+@pytest.mark.tier("core")
 def test_schedules_are_added_changed_and_removed_only_if_the_code_says_so(client):
     first = an_app(nightly=NIGHTLY, poll=POLL)
     assert steps(client.apply(first, dry_run=True)) == [("nightly", "added"), ("poll", "added")]
@@ -126,6 +127,7 @@ def test_deploys_at_the_same_time_end_in_one_state(store_url):
     assert sorted(row["name"] for row in rows) == [f"s{n}" for n in range(8)]
 
 
+@pytest.mark.tier("core")
 def test_the_command_prints_a_plan(store_url, tmp_path, monkeypatch):
     (tmp_path / "deployed_app.py").write_text("""
 from rota import App, cron

@@ -17,6 +17,8 @@ from sqlalchemy.orm import Session
 
 from tests.conftest import BOUND
 
+pytestmark = pytest.mark.tier("core")
+
 app = App("billing")
 
 

@@ -91,6 +91,7 @@ SAVED = {
 }
 
 
+@pytest.mark.tier("core")
 @pytest.mark.parametrize("form", SAVED)
 def test_each_form_of_a_file_gives_the_same_jobs(shop, form):
     assert shop.submit(SAVED[form], "bill").stdout == "stored 2 jobs\n"
@@ -98,6 +99,7 @@ def test_each_form_of_a_file_gives_the_same_jobs(shop, form):
     assert shop.submit(SAVED["clean"], "bill").stdout == "stored 0 jobs, 2 already stored\n"
 
 
+@pytest.mark.tier("core")
 @pytest.mark.parametrize(
     ("column", "cell", "words", "value"),
     [
@@ -124,6 +126,7 @@ def test_a_cell_gets_the_type_of_its_argument(shop, column, cell, words, value):
     assert shop.args() == [{column: value}], done.output
 
 
+@pytest.mark.tier("core")
 @pytest.mark.parametrize(
     ("handler", "data", "messages"),
     [
@@ -165,6 +168,7 @@ def test_the_check_stops_after_ten_unreadable_rows(shop):
     assert done.output.splitlines()[-1].startswith("rota: nothing was stored, and the check stopped at row 11")
 
 
+@pytest.mark.tier("core")
 def test_the_options_of_a_row_override_those_of_the_command(shop):
     data = "handler,invoice_id,at,tenant,remark\nbill,1,2030-01-02 09:00,acme,x\nshop.bill,2,,,y\n"
     words = ["--at", "2031-01-01T00:00:00Z", "--tz", "Asia/Tokyo", "--tenant", "other", "--args", '{"customer": "c"}']

@@ -59,6 +59,7 @@ def ends(fleet):
     return fleet.value(ENDS)
 
 
+@pytest.mark.tier("core")
 def test_each_run_of_a_bundle_ends_in_its_own_way(fleet):
     fleet.env["ROTA_UNKNOWN_AFTER"] = "2"
     late = Submission(*calls("returns"), expires="1h")

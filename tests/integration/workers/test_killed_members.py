@@ -17,6 +17,7 @@ from tests.field.broker import ready
 from tests.integration.conftest import fleet_on, ready_fleet
 
 
+@pytest.mark.tier("core")
 def test_a_submitted_job_has_its_effect_once(fleet):
     job = fleet.rota("submit", "effect", "--args", '{"key": "k"}', "--key", "k").strip()
     again = fleet.rota("submit", "effect", "--args", '{"key": "k"}', "--key", "k").strip()
@@ -27,6 +28,7 @@ def test_a_submitted_job_has_its_effect_once(fleet):
     assert (shown["state"], shown["history"][0]["attempt"]) == ("succeeded", 1)
 
 
+@pytest.mark.tier("core")
 def test_a_handler_that_fails_twice_succeeds_at_the_third_attempt(fleet):
     with Client.open(fleet.store) as client:
         ref = client.submit(flaky_effect.call(key="k", times=2))
@@ -49,6 +51,7 @@ def test_a_submit_can_wait_for_the_result(fleet):
     assert "has not ended after 0s: It runs at" in fleet.rota(*broken, "--in", "1h", "--wait", "0", code=1)
 
 
+@pytest.mark.tier("core")
 def test_a_run_that_always_fails_dies_and_can_be_redriven_with_other_arguments(fleet):
     fleet.rota("submit", "broken", "--args", '{"key": "k"}')
     fleet.until("the run to die", lambda: fleet.value("select count(*) from rota.dead") == 1)
@@ -95,6 +98,7 @@ def test_no_effect_is_lost_when_the_broker_crashes_and_restarts(store_url, node,
         assert fleet.value("select count(*) from demo_effect") == 900
 
 
+@pytest.mark.tier("core")
 def test_each_process_of_a_worker_is_a_member_and_none_outlives_its_parent(fleet):
     parent = fleet.start("worker", "--processes", "2")
     workers = "select count(*) from rota.member where kind = 'worker' and state = 'live'"
@@ -112,6 +116,7 @@ def test_a_worker_with_several_processes_that_cannot_start_ends_like_one_process
     assert "Traceback" not in log
 
 
+@pytest.mark.tier("core")
 def test_a_schedule_ticks_without_gaps(fleet):
     with Client.open(fleet.store) as client:
         client.submit(effect.call(key="tick"), every(1, misfire="run_all"), name="beat")
@@ -134,6 +139,7 @@ def test_the_first_job_of_a_new_queue_does_not_wait_for_a_sweep(store_url, broke
             fleet.until("the claim", lambda job=job: not fleet.value("select 1 from rota.job where id = %s", job))
 
 
+@pytest.mark.tier("core")
 def test_a_service_can_submit_over_plain_amqp(fleet, make_user):
     connection = pika.BlockingConnection(pika.URLParameters(make_user("shop")))
     fleet.until_connected()

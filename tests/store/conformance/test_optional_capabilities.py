@@ -54,6 +54,7 @@ def sandbox(monkeypatch):
         yield sandbox
 
 
+@pytest.mark.tier("core")
 def test_jobs_run_and_submit_others(sandbox):
     sandbox.client.submit(first.call())
     assert [run.outcome for run in sandbox.run_due()] == ["succeeded", "succeeded"]
@@ -66,6 +67,7 @@ def test_shared_transactions_are_refused(sandbox):
     assert "cannot share a transaction" in str(sandbox.run_due()[0].error)
 
 
+@pytest.mark.tier("core")
 def test_the_defaults_refuse_with_a_remedy_or_do_the_work_in_another_way(monkeypatch):
     optional = (Backfilling, KeptTrends, Mailboxes, MemberFigures, Starts, WorkerLimits)
     monkeypatch.setattr(testing, "SandboxStore", without(*optional, base=SandboxStore))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import psycopg
+import pytest
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import ALIVE, ELSEWHERE, DeadFilter, Redrive
@@ -11,6 +12,8 @@ from rota.sched.store.transaction import Query, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
 from tests.store.conftest import heard
+
+pytestmark = pytest.mark.tier("core")
 
 
 def test_a_broken_schedule_is_paused_and_blocks_no_other_job(house):

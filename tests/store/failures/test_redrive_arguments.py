@@ -10,6 +10,8 @@ from rota.sched.model.job import Call
 
 from tests.store.stores import on_every_store
 
+pytestmark = pytest.mark.tier("core")
+
 
 @on_every_store
 def test_a_redrive_changes_one_argument_or_warns_of_those_that_it_drops(place):

@@ -5,6 +5,8 @@ from rota.sched.base.ids import RunKey
 
 from tests.store.stores import on_every_store
 
+pytestmark = pytest.mark.tier("core")
+
 
 @on_every_store
 @pytest.mark.parametrize("losses", [1, 2])

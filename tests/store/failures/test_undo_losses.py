@@ -5,6 +5,8 @@ from rota.workers.undo_losses import undo_losses
 
 from tests.store.stores import on_every_store
 
+pytestmark = pytest.mark.tier("core")
+
 
 @on_every_store
 @pytest.mark.parametrize(("real", "swept", "left"), [(0, False, 0), (0, True, 0), (1, True, 1), (2, True, 0)])

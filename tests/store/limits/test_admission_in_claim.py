@@ -7,6 +7,8 @@ from rota import Breaker, Each, Limit
 from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.store.conformance.limits import _Gate
 
+pytestmark = pytest.mark.tier("core")
+
 BATCH = 10
 
 

@@ -46,6 +46,7 @@ def way(place):
         yield Way(place.house, client)
 
 
+@pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("kind", ["retry", "snooze", "release", "lost"])
 def test_after_a_cancel_no_further_attempt_begins(way, kind):
@@ -77,6 +78,7 @@ def test_a_cancelled_attempt_can_die_and_its_redrive_has_all_attempts(way):
     assert len(way.begin()) == 1
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives(way):
     first, second, third = (way.die(key="k", on_conflict="keep") for _ in range(3))
@@ -93,6 +95,7 @@ def test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives(way):
     assert len(way.client.redrive(third)) == 1
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_the_backfill_of_a_paused_schedule_waits_for_the_resume(way):
     job = way.client.submit(SEND, every("3650d", start="2010-01-01T00:00:00Z", overlap="skip"))
@@ -173,6 +176,7 @@ def report(gate, member, figures):
     gate.house.bed.pass_time(5)
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_a_queue_without_workers_gives_its_slots_back_until_it_has_one(place, monkeypatch):
     monkeypatch.setattr(shared_queues, "FRESH", timedelta())
@@ -209,6 +213,7 @@ def test_a_queue_without_workers_gives_a_tenants_slot_to_a_run_that_is_not_first
     assert [each.job_id for each in gate.claim()] == [job.id]
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_under_a_shared_limit_queues_get_their_turns_by_weight(place):
     house = place.house
@@ -223,6 +228,7 @@ def test_under_a_shared_limit_queues_get_their_turns_by_weight(place):
     assert [each.queue for each in gate.claim()] == ["other"] * 5
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker(place):
     house = place.house

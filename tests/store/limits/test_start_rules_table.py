@@ -208,6 +208,7 @@ def test_an_explanation_names_the_failed_run_that_keeps_a_slot(place):
         assert [reason.code for reason in client.explain(held)].count("works_on") == 1
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_a_replacement_that_commits_after_a_hand_back_stops_the_run(place):
     with closing(Client(place.house.store, "ann")) as client:

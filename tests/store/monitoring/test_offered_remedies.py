@@ -9,6 +9,8 @@ from tests.store.limits.test_rules_on_every_start import SEND, way
 from tests.store.monitoring.test_filters_in_interfaces import buttons, pages
 from tests.store.stores import POSTGRES, on, on_every_store
 
+pytestmark = pytest.mark.tier("core")
+
 __all__ = ["way"]
 
 MISSPELLED = Call("send", {}, "mial")

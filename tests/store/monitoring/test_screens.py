@@ -6,6 +6,7 @@ import re
 import time
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from rota import AsyncClient, Client, after, every
 from rota.cli.top.panes import Top
 from rota.cli.web.access import Access
@@ -23,6 +24,8 @@ from rota.sched.store.views import RECENT
 
 from tests.store.stores import POSTGRES, on, on_every_store
 from tests.waiting import until
+
+pytestmark = pytest.mark.tier("core")
 
 ODD = "<img src=x>\"'&"
 

@@ -101,6 +101,7 @@ def line(place):
         yield found
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_the_jobs_of_a_key_run_one_at_a_time_across_queues_and_other_keys_run_beside_them(line):
     line.submit(1)
@@ -131,6 +132,7 @@ def test_a_job_keeps_its_key_between_its_attempts(line, kind):
     assert line.drain() == [[1], [2]]
 
 
+@pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("way", ["redrive", "discard", "cancel", "replace"])
 def test_a_dead_job_blocks_its_key_until_someone_decides(line, way):
@@ -153,6 +155,7 @@ def test_a_dead_job_blocks_its_key_until_someone_decides(line, way):
     assert line.drain() == [[1]] * (way == "redrive") + [[2], [3]] + [[4]] * (way == "replace")
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line(line):
     line.submit(1, release_on_dead=True, expires="1h")
@@ -290,6 +293,7 @@ def test_a_submit_whose_answer_was_lost_keeps_its_first_place(line, progress):
     assert line.count("order_place") == 0
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_members_get_their_places_before_the_job_that_needs_them(line):
     members = [Submission(event.call(1), order_key="a"), event.call(2), Submission(event.call(3), order_key="a")]
@@ -304,6 +308,7 @@ def test_members_get_their_places_before_the_job_that_needs_them(line):
     assert (line.begin(), line.after(5)) == ([], [7])
 
 
+@pytest.mark.tier("core")
 @on_every_store
 def test_the_next_job_waits_for_the_code_after_a_transaction(line):
     line.submit(1, 2, 3, 4)
@@ -400,6 +405,7 @@ def test_a_submit_that_is_rolled_back_leaves_no_place(line):
     assert line.drain() == [[2]]
 
 
+@pytest.mark.tier("core")
 @on_servers
 def test_a_locked_first_job_gets_its_turn_after_the_commit_and_holds_up_no_other_key(line):
     line.submit(1, 2)

@@ -147,6 +147,7 @@ async def test_a_submit_that_commits_after_the_scheduler_fell_asleep_is_found(ho
         await watch.until_found(job.id)
 
 
+@pytest.mark.tier("core")
 async def test_a_submit_wakes_a_sleeping_scheduler(house, store_url, monkeypatch):
     """Without polls, only a notification can reveal the job."""
     house.submit()
@@ -194,6 +195,7 @@ async def test_a_job_submitted_in_a_long_transaction_is_found(how, when, house, 
         await watch.until_found(job.id)
 
 
+@pytest.mark.tier("core")
 async def test_a_job_that_was_locked_when_it_became_due_is_found(house, store_url, other):
     """Claims and their low watermarks have already passed it."""
     job = house.job(when=Once(after=0.5))
@@ -206,6 +208,7 @@ async def test_a_job_that_was_locked_when_it_became_due_is_found(house, store_ur
         await watch.until_found(job.id)
 
 
+@pytest.mark.tier("core")
 def test_changing_a_late_job_notifies_schedulers_of_its_due_time(house, store_url):
     """Claims skipped the job's row while it was locked."""
     job, paused = house.job(when=Once(after=0.1)), house.job(when=Once(after=0.1))
@@ -263,6 +266,7 @@ def test_schedulers_share_jobs_and_take_over_from_one_that_leaves(house):
     assert len(house.claim(one)) == 200
 
 
+@pytest.mark.tier("core")
 @pytest.mark.shared
 def test_schedules_that_a_dead_scheduler_left_behind_are_found_at_once(house):
     """Without `self.schedules.lower(START)` in `set_lanes` (sched/store/postgres/jobs/pacing.py), they wait a minute."""

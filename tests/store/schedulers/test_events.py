@@ -17,6 +17,8 @@ from rota.sched.timing.schedule import Schedule
 if TYPE_CHECKING:
     from tests.store.conftest import PostgresHouse
 
+pytestmark = pytest.mark.tier("core")
+
 ERROR = json.dumps({"attempt": 1, "type": "TimeoutError", "message": "no answer"})
 TRIGGERS = """
 select count(*) from pg_trigger t join pg_class c on c.oid = t.tgrelid

@@ -14,6 +14,8 @@ from rota.sched.timing.schedule import Once
 from tests import trust
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
 
+pytestmark = pytest.mark.tier("core")
+
 EVENTS = [("events", "task.#"), ("events", "worker.#")]
 TICK = "2030-01-01T00:00:00.000000Z"
 
@@ -159,6 +161,7 @@ def test_a_locked_run_keeps_its_note_and_does_not_hold_it_up(place, mail):
     assert mail.has_started(key, 1)
 
 
+@pytest.mark.tier("rest")
 def test_a_worker_can_use_all_of_it_behind_a_pooler(store_url, make_pgbouncer):
     use_all(make_pgbouncer(store=store_url).url)
 

@@ -7,6 +7,8 @@ from rota.sched.member import heartbeat
 from rota.sched.model.attempts import End
 from rota.sched.store.values import NewMember, OtherBroker
 
+pytestmark = pytest.mark.tier("core")
+
 RABBIT, STORE = "RabbitMQ (vhost '/')", "the store"
 
 

@@ -130,6 +130,7 @@ def test_a_concurrent_redrive_and_tick_do_not_overlap(house, first):
     assert sorted(line.states()) == ["held", "waiting"]
 
 
+@pytest.mark.tier("core")
 def test_two_schedulers_start_only_one_held_run(house):
     """The second one waits until the first has committed, and then finds no free slot."""
     line, _ = dead_and_running(house)
@@ -184,6 +185,7 @@ def test_a_cancel_ends_the_run_that_stops_running_while_it_waits(house, kind):
     assert house.outcomes(begun.key.job_id) == ["cancelled"]
 
 
+@pytest.mark.tier("core")
 def test_the_end_of_a_run_wakes_a_scheduler_for_the_next_one(house, store_url):
     line = Line(house)
     house.claim(line.scheduler)

@@ -23,6 +23,8 @@ from tests.field.conftest import make_role  # noqa: F401 - a fixture
 from tests.store.conftest import PostgresTestbed
 from tests.waiting import until
 
+pytestmark = pytest.mark.tier("core")
+
 DAY = 86_400.0
 KEEP = 14 * DAY
 OLD = "20200101"
@@ -152,6 +154,7 @@ def test_a_detached_day_that_is_needed_again_is_not_attached(house):
     house.sql(f"drop table {table}_kept_{number}")
 
 
+@pytest.mark.tier("rest")
 def test_days_are_dropped_through_a_pooler(house, make_pgbouncer):
     old_day(house)
     pooled = open_store(make_pgbouncer(store=house.bed.url).url)

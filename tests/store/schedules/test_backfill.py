@@ -104,6 +104,7 @@ def test_the_remedy_of_explain_works_and_wait_follows_the_new_run(nightly, day):
     assert json.loads(nightly.rota("show", run, "--json").output)["state"] == "succeeded"
 
 
+@pytest.mark.tier("core")
 def test_a_skipped_row_that_has_outlived_the_later_success_makes_no_gap(nightly):
     """A reader can keep an old day of history from being dropped, while later days go."""
     nightly.wait(days=1)

@@ -470,6 +470,7 @@ def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(house, stor
     assert house.run(house.store.status()).runs == {"waiting": 200, "running": 200, "retrying": 0, "held": 0}
 
 
+@pytest.mark.tier("core")
 def test_the_low_watermark_stays_below_claims_that_commit_late(house, store_url):
     """Its runs are dated from its start. Without `5 min` in TURN (sched/store/postgres/upkeep/sweep.py) sweeps and status miss them."""
     scheduler = house.join()

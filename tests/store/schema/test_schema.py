@@ -10,6 +10,8 @@ from rota.sched.store.postgres.migrate import upgrade
 from rota.sched.store.postgres.reading.doctor import OWN_TABLES
 from rota.sched.store.sql.tables import metadata
 
+pytestmark = pytest.mark.tier("core")
+
 SCHEMA = Path(postgres.__file__).with_name("schema.sql").read_text()
 OURS = "(select oid from pg_class where relnamespace = 'rota'::regnamespace)"
 # The order of columns is left out, because the file groups them by their meaning.

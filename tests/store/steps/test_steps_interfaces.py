@@ -22,7 +22,7 @@ from tests.store.monitoring.test_screens import ODD, page, text
 from tests.store.steps.test_steps import DAY, Shop, waits
 from tests.store.stores import POSTGRES, on
 
-pytestmark = on(POSTGRES, "sqlite")
+pytestmark = [pytest.mark.tier("core"), on(POSTGRES, "sqlite")]
 
 
 @pytest.fixture

@@ -146,6 +146,7 @@ def client(place):
         yield client
 
 
+@pytest.mark.tier("core")
 @on_drivers()
 async def test_a_job_exists_if_and_only_if_the_transaction_commits(place, driver):
     async with calling(place, driver) as app:

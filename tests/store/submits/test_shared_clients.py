@@ -16,6 +16,8 @@ from rota.sched.model.job import Call
 from tests.store.stores import POSTGRES, on
 from tests.waiting import BOUND, until, until_async
 
+pytestmark = pytest.mark.tier("core")
+
 CALL = Call("send", {}, "mail")
 OPEN = "select count(*) from pg_stat_activity where datname = current_database() and application_name = 'rota client'"
 

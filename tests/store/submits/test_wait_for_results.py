@@ -15,6 +15,8 @@ from rota.sched.timing.schedule import Once, Schedule
 
 from tests.store.conftest import PostgresTestbed
 
+pytestmark = pytest.mark.tier("core")
+
 
 @pytest.fixture(params=["postgres", "sqlite"])
 def house(request, tmp_path):

@@ -636,6 +636,7 @@ def sets_later(ctx) -> None:
     ctx.result(1)
 
 
+@pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize(
     ("function", "result", "lost"), [(send, (), None), (sets_later, (), "lost"), (sets_later, (1,), None)]

@@ -18,6 +18,8 @@ from rota.workers.commits.connection_pools import Pools
 from rota.workers.running.context import RunContext
 from sqlalchemy.ext.asyncio import AsyncConnection
 
+pytestmark = pytest.mark.tier("core")
+
 app = App("mail")
 
 

@@ -17,6 +17,8 @@ from rota.workers.attempts.judge_attempt import judge
 from tests.store.stores import MARIADB, POSTGRES, on, on_every_store
 from tests.store.writes.test_writes import INSERT, Worker, send
 
+pytestmark = pytest.mark.tier("core")
+
 
 @pytest.fixture
 def worker(place):

@@ -12,6 +12,8 @@ from tests.store.stores import POSTGRES, on
 from tests.store.writes.test_writes import ADD, INSERT, Worker, block, both_kinds
 from tests.waiting import until_async
 
+pytestmark = pytest.mark.tier("core")
+
 
 @pytest.fixture
 def worker(place):

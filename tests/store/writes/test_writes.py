@@ -116,6 +116,7 @@ FORMS = {
 }
 
 
+@pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("form", FORMS)
 async def test_a_failing_statement_fails_only_its_own_run_and_undoes_all_its_writes(worker, place, form):
@@ -145,6 +146,7 @@ async def test_runs_share_a_transaction_and_take_effect_one_after_the_other(work
     assert place.sql("select cents from charge order by id") == [10, *range(1, 11)]
 
 
+@pytest.mark.tier("core")
 @on_every_store
 async def test_the_writes_of_an_attempt_that_has_lost_its_run_are_left_out(worker, place):
     runs = worker.begin(3)
@@ -157,6 +159,7 @@ async def test_the_writes_of_an_attempt_that_has_lost_its_run_are_left_out(worke
     assert [key.job_id for key in worker.refused] == [runs[1].job_id]
 
 
+@pytest.mark.tier("core")
 @on_every_store
 @pytest.mark.parametrize("order", [1, -1])
 async def test_of_two_attempts_of_a_run_only_the_later_one_writes(worker, place, order):
@@ -170,6 +173,7 @@ async def test_of_two_attempts_of_a_run_only_the_later_one_writes(worker, place,
     assert (place.charges(), worker.states([new])) == ([2], ["succeeded"])
 
 
+@pytest.mark.tier("core")
 @on_every_store
 async def test_a_group_is_repeated_without_effect_if_the_answer_to_its_commit_is_lost(worker, place, monkeypatch):
     def lost(*args):
@@ -297,6 +301,7 @@ async def test_a_pooler_needs_no_prepared_statements(place, make_pgbouncer):
 # Values.
 
 
+@pytest.mark.tier("core")
 @on_every_store
 async def test_values_are_bound_and_copied(worker, place):
     note = sa.Table("note", sa.MetaData(), sa.Column("n", sa.Integer), sa.Column("a", sa.Text), sa.Column("b", sa.JSON))
@@ -380,6 +385,7 @@ async def block(ctx, body, *, awaited, **options):
 both_kinds = pytest.mark.parametrize("awaited", [False, True])
 
 
+@pytest.mark.tier("core")
 @on_every_store
 @both_kinds
 async def test_pending_writes_join_the_next_transaction_that_commits(worker, place, awaited):
@@ -403,6 +409,7 @@ async def test_pending_writes_join_the_next_transaction_that_commits(worker, pla
         ctx.write(INSERT, {"id": 4})
 
 
+@pytest.mark.tier("core")
 @on("sqlite")
 async def test_nothing_is_stored_ahead_of_pending_writes_and_no_write_follows_the_handler(worker):
     (ctx,) = worker.begin()
@@ -416,6 +423,7 @@ async def test_nothing_is_stored_ahead_of_pending_writes_and_no_write_follows_th
         ctx.write(INSERT, {"id": 2})
 
 
+@pytest.mark.tier("core")
 @on("sqlite")
 async def test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block(worker):
     (ctx,) = worker.begin()
@@ -444,6 +452,7 @@ async def test_another_task_cannot_write_while_a_block_is_open(worker, place):
 # Checkpoints.
 
 
+@pytest.mark.tier("core")
 @on_every_store
 @both_kinds
 async def test_a_portion_commits_with_its_checkpoint_under_the_fence(worker, place, awaited):
@@ -463,6 +472,7 @@ async def test_a_portion_commits_with_its_checkpoint_under_the_fence(worker, pla
     assert (worker.house.shown(ctx.job_id).runs[0]["checkpoint"], place.charges()) == (5, [1])
 
 
+@pytest.mark.tier("core")
 @on_every_store
 async def test_only_a_committed_checkpoint_survives_a_redrive_and_none_survives_its_run(worker, place):
     async def kept():
@@ -530,6 +540,7 @@ async def test_an_attempt_cannot_go_on_if_the_commit_of_a_portion_has_no_answer(
 # The sandbox.
 
 
+@pytest.mark.tier("core")
 def test_the_sandbox_commits_writes_once_and_reports_their_errors():
     shop = App("shop")
 

@@ -190,6 +190,7 @@ def test_a_delay_can_last_for_months(celery, start):
     assert (outcomes(box.advance("99d")), outcomes(box.advance("2d"))) == ([], ["succeeded"])
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("twins", [0, 1, 2, 25])
 def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(celery, start, monkeypatch, twins):
     box, submit, failures = start(), plans.submitting, []

@@ -1,10 +1,12 @@
 """Rates between real starts."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.model.limits.pace import pace
 
 
+@pytest.mark.tier("rest")
 @given(st.lists(st.tuples(st.floats(0, 0.05), st.integers(1, 12)), min_size=60, max_size=200))
 def test_no_second_has_more_than_103_starts_however_the_runs_arrive(arrivals):
     now, latest, starts = 1.8e9, {}, []

@@ -19,6 +19,7 @@ COMMANDS = typer.main.get_command(app)
 BLOCKS = re.findall(r"^```bash\n(.*?)^```", (FOLDER / "cli.md").read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
 
 
+@pytest.mark.tier("rest")
 def test_the_generated_reference_is_up_to_date():
     build = [sys.executable, str(ROOT / "tools" / "reference.py"), "--check"]
     done = subprocess.run(build, capture_output=True, text=True, check=False)

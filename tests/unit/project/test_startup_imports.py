@@ -5,6 +5,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.tier("rest")
+
 HEAVY = {
     "aio_pika",
     "alembic",

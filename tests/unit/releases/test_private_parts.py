@@ -146,6 +146,7 @@ def inherited(node, foreign):
             yield from (each for each in names if is_private(each) and has(kind, each))
 
 
+@pytest.mark.tier("rest")
 def test_the_table_has_every_private_part_that_the_source_uses():
     known = LISTED | DOCUMENTED | OWN | {part.module for part in PARTS}
     found = {(file, name) for file, source in sources().items() for name in private_uses(source) if name not in known}

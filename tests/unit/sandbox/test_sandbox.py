@@ -115,6 +115,7 @@ def test_jobs_that_submit_each_other_without_end_are_stopped(sandbox, monkeypatc
         sandbox.run_due()
 
 
+@pytest.mark.tier("rest")
 def test_a_thousand_ticks_take_no_real_time(sandbox):
     sandbox.client.submit(send.call(number=1), every("5m"))
     assert len(sandbox.advance("1d")) == 288

@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).resolve().parents[3]
 QUICK = (
     "cancel-on-release",
@@ -30,6 +32,7 @@ QUICK = (
 )
 
 
+@pytest.mark.tier("rest")
 def test_the_model_finds_a_violation_when_a_rule_is_left_out():
     """Most cases in tests/model/cases.py set `reconciler="off"`, because the reconciler would find the lost runs."""
     ran = subprocess.run(

@@ -68,6 +68,7 @@ def an_expression(rng):
     return expression
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("part", range(PARTS))
 def test_ticks_around_clock_changes_equal_those_of_the_slow_implementation(part):
     rng = random.Random(f"{SEED} {part}")
@@ -163,6 +164,7 @@ def slow_next(expression, tz, after):
     return min(found)
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("part", range(PARTS))
 def test_ticks_months_ahead_equal_those_of_the_slow_implementation(part):
     """From any instant, across any clock changes in between."""

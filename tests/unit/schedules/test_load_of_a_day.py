@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from functools import cache
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from rota.sched.base.ids import new_job_id
@@ -41,6 +42,7 @@ def fires_of_the_day(schedule):
     return sum(fire.utc < START + DAY for fire in first)
 
 
+@pytest.mark.tier("rest")
 @given(st.lists(SCHEDULES, min_size=1, max_size=5))
 @settings(max_examples=20, deadline=None)
 def test_each_fire_of_the_day_is_counted_once(schedules):

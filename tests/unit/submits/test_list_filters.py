@@ -206,6 +206,7 @@ def test_a_cancel_with_a_doubtful_selection_is_refused(box, which, error):
     assert len(list(box.client.jobs())) == 5
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("which", [{"day": "2026-01-01"}, {"page": 20}], ids=["export", "list"])
 def test_the_work_of_sqlite_for_a_page_of_history_does_not_grow_with_history(which, monkeypatch):
     monkeypatch.setattr(reading, "PAGE", 20)
