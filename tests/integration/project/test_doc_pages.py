@@ -245,18 +245,10 @@ def test_the_examples_of_the_python_reference_run(owner_url, monkeypatch):
             scope["client"] = client
 
 
-@pytest.fixture(scope="module")
-def installations() -> list[list[str]]:
-    """The sequences of commands that have installed Rota."""
-    return []
-
-
-@pytest.mark.parametrize("page", FIRST_PAGES)
-def test_the_installation_works(page, folder, monkeypatch, installations):
+def test_the_installation_works(folder, monkeypatch):
     """pip finds the dependencies in this checkout's environment, so it needs no network."""
-    (commands,) = skipped(page)
-    if (steps := re.split(r" && |\n", commands)) in installations:
-        return
+    (commands,), (others,) = map(skipped, FIRST_PAGES)
+    assert others.replace("\n", " && ") == commands.replace("\n", " && "), "both pages give the same commands"
     for name in ("pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, folder)
     for name in ("sched", "workers", "cli"):
@@ -266,7 +258,6 @@ def test_the_installation_works(page, folder, monkeypatch, installations):
     monkeypatch.setenv("PIP_NO_BUILD_ISOLATION", "0")  # pip inverts this value
     shell = Shell(folder)
     assert shell.run(f"{commands}.venv/bin/rota --version") == 0, shell.output()
-    installations.append(steps)
 
 
 def test_a_shell_loads_the_settings_of_the_units(folder, owner_url, broker_url):
