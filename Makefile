@@ -78,7 +78,7 @@ coverage: $(if $(TESTS),,programs) setup ## run the tests of CI, and list the so
 
 test-upgrade: setup ## run the previous release's integration tests on this schema, with schedulers and workers of both releases
 	@$(VENV)/python tests/previous.py .rota/previous
-	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(FOR_TESTS) -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
+	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(SERVICES) run -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
 
 chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=120 JOBS= SEED= FAULTS=kill_worker,cut,... RABBITMQ=4 STACK=embedded|postgres POOLER=1)
 	@$(VENV)/python tests/chaos/$(if $(filter embedded,$(STACK)),embedded,run).py $(if $(SECONDS),--seconds $(SECONDS)) $(if $(JOBS),--jobs $(JOBS)) \

@@ -56,7 +56,9 @@ def has_core(file: Path) -> bool:
 
 def tier_of(item: pytest.Item) -> str:
     """The tier that the nearest mark of a test names. A test without a mark is in `core` or `rest`, so CI runs it."""
-    mark = item.get_closest_marker("tier") or pytest.mark.tier("core" if item.path.is_relative_to(UNIT) else "rest")
+    # pytest's `get_closest_marker` would prefer the mark of a function to that of its case.
+    marks = [mark for node in item.listchain() for mark in node.own_markers if mark.name == "tier"]
+    mark = marks[-1] if marks else pytest.mark.tier("core" if item.path.is_relative_to(UNIT) else "rest")
     if mark.args not in [(name,) for name in TIERS]:
         raise pytest.UsageError(f"{item.nodeid} is marked with the tier {mark.args}: use one of {', '.join(TIERS)}")
     if mark.args == ("core",) and (OTHER_SERVERS.search(item.name) or not has_core(item.path)):

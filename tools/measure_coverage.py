@@ -34,7 +34,7 @@ def install() -> None:
         sys.exit("`make coverage` needs Python 3.12 or newer: put python3.12 on the PATH, or install it with pyenv")
     uv = Path(sys.executable).with_name("uv")
     subprocess.run([uv, "venv", "-q", "--seed", "--clear", "--python", newer[-1], HOME], check=True)
-    for options in (["-r", ROOT / LOCK], ["--no-deps", "--no-build-isolation", "-e", ROOT]):
+    for options in (["-r", str(ROOT / LOCK)], ["--no-deps", "--no-build-isolation", "-e", str(ROOT)]):
         subprocess.run([uv, "pip", "install", "-q", "--python", HOME / "bin" / "python", *options], check=True)
     (packages,) = HOME.glob("lib/*/site-packages")
     start = f"import record_lines; record_lines.start({str(HOME / 'lines')!r})"

@@ -21,8 +21,7 @@ def record_of(source: str, folder: str) -> str:
 
 def start(folder: str) -> None:
     """Record the lines of this process and of its forks in `folder`."""
-    assert sys.version_info >= (3, 12)
-    monitoring = sys.monitoring
+    monitoring = vars(sys)["monitoring"]  # mypy checks for Python 3.11, which lacks it
 
     def ran(code: CodeType, line: int) -> object:
         if code.co_filename.startswith(SOURCES):

@@ -230,9 +230,13 @@ class RabbitMQ(Instance):
 
 
 class RabbitMQForTests(RabbitMQ):
-    """A node that needs less CPU time: it has one scheduler, and its data is in memory if there is room."""
+    """A node that needs less CPU time, because it has one scheduler."""
 
     emulator = f"{NO_BUSY_WAIT} {ONE_SCHEDULER}"
+
+
+class RabbitMQInMemory(RabbitMQForTests):
+    """The same with its data in memory, if there is room. Only `destroy` frees that, so its folder must outlast a killed test run."""
 
     def destroy(self) -> None:
         """Kill the node and remove its data and its folder."""

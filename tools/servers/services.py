@@ -28,7 +28,7 @@ from servers import containers, signals
 from servers.instance import remove
 from servers.mariadb import FOR_TESTS, MariaDB
 from servers.postgres import Postgres, PostgresInMemory
-from servers.rabbitmq import RabbitMQ, RabbitMQForTests
+from servers.rabbitmq import RabbitMQ, RabbitMQInMemory
 from servers.rabbitmq4 import RabbitMQ4
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class Services:
         self.postgres = Postgres(self.folder / "postgres")
         self.postgres_for_tests = PostgresInMemory(self.folder / "postgres-for-tests")
         self.rabbitmq = RabbitMQ(self.folder / "rabbitmq")
-        self.rabbitmq_for_tests = RabbitMQForTests(self.folder / "rabbitmq-for-tests", advanced=RARE_TICKS)
+        self.rabbitmq_for_tests = RabbitMQInMemory(self.folder / "rabbitmq-for-tests", advanced=RARE_TICKS)
         self.rabbitmq4 = RabbitMQ4(self.folder / "rabbitmq4")
         self.mariadb = MariaDB(self.folder / "mariadb", FOR_TESTS)
         self.containers = containers.Compose(root)

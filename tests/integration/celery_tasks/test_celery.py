@@ -104,7 +104,9 @@ def rabbitmq(management, broker_url):
 
 
 @pytest.mark.empty_vhost
-@pytest.mark.parametrize("way", ["celery on RabbitMQ", "celery on Rota", "rota on Rota"])
+@pytest.mark.parametrize(
+    "way", ["celery on RabbitMQ", pytest.param("celery on Rota", marks=pytest.mark.tier("core")), "rota on Rota"]
+)
 def test_a_project_sees_the_same_as_on_rabbitmq(store_url, broker_url, rabbitmq, tmp_path, monkeypatch, way):
     on_rota = way.endswith("Rota")
     with project_on(store_url, broker_url, tmp_path, monkeypatch, None if on_rota else rabbitmq) as project:
@@ -261,7 +263,6 @@ def test_rota_dev_runs_tasks_and_takes_commands(store_url, tmp_path, monkeypatch
         assert dev.wait(BOUND) == 0
 
 
-@pytest.mark.tier("core")
 def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(project):
     project.start("celery")
     late, crashed = shop.hang.apply_async(time_limit=2), shop.crash.delay()

@@ -13,10 +13,10 @@ from tests.integration.conftest import fleet_on, ready_fleet
 from tests.waiting import BOUND
 
 
-@pytest.fixture(params=["direct", "pooled"])
+@pytest.fixture(params=["direct", "pgbouncer"])
 def fleet(request, store_url, make_pgbouncer, tmp_path):
     with fleet_on(store_url, "store", tmp_path) as found:
-        if request.param == "pooled":
+        if request.param == "pgbouncer":
             found.env["ROTA_STORE"] = make_pgbouncer(store=store_url).url
         found.start("scheduler")
         found.start("worker")
@@ -24,6 +24,7 @@ def fleet(request, store_url, make_pgbouncer, tmp_path):
         yield found
 
 
+@pytest.mark.tier("core")
 def test_jobs_run_retry_die_and_are_cancelled(fleet):
     with Client.open(fleet.store) as client:
         long = client.submit(hanging_effect.call(key="never"), timeout="1h")

@@ -104,6 +104,7 @@ def test_the_logging_that_a_hook_sets_up_gets_the_lines_of_handlers(shop, shape)
     assert f"INFO hello from a {shape}\n" in shop.logged()
 
 
+@pytest.mark.tier("core")
 @pytest.mark.parametrize("shape", ["task", "decorated"])
 def test_a_timeout_cancels_a_coroutine_and_logs_where_it_was_waiting(shop, shape, tmp_path):
     logged = shop.death(shop.submit(f"waits_{shape}", timeout=0.3, gate=str(tmp_path / "gate")))
@@ -125,7 +126,7 @@ def own_shop(store_url, broker_url, tmp_path):
         yield found
 
 
-@pytest.mark.parametrize("processes", ["1", "2"])
+@pytest.mark.parametrize("processes", [pytest.param("1", marks=pytest.mark.tier("core")), "2"])
 def test_sigterm_to_the_process_group_drains(own_shop, tmp_path, processes):
     shop, gate = own_shop, tmp_path / "gate"
     worker = subprocess.Popen([ROTA, "worker", "--processes", processes], env=shop.env, start_new_session=True)

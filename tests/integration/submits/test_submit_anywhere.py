@@ -9,6 +9,8 @@ from rota import Call, Client
 from tests.conftest import BOUND
 from tests.integration.conftest import Fleet
 
+pytestmark = pytest.mark.tier("core")
+
 
 @pytest.fixture(scope="module")
 def fleet(module_store_url, module_broker_url, tmp_path_factory):

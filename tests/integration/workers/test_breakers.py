@@ -11,6 +11,8 @@ from rota.sched.model.job import Call
 
 from tests.integration.conftest import fleet_on
 
+pytestmark = pytest.mark.tier("core")
+
 
 @pytest.fixture
 def limited(store_url, broker_url, tmp_path):

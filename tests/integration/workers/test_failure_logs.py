@@ -93,6 +93,7 @@ def test_each_of_200_runs_at_once_keeps_its_own_lines(failing):
         assert lines(failing.error(job)) == [("INFO", str(n))] * 5
 
 
+@pytest.mark.tier("core")
 def test_show_prints_the_log_of_an_earlier_attempt(failing):
     failing.error(job := failing.submit("thread", way="exception"))
     failing.client.redrive(job, args={"way": "write"})
@@ -100,6 +101,7 @@ def test_show_prints_the_log_of_an_earlier_attempt(failing):
     assert re.findall(r"shop: failing by (\w+)", failing.rota("show", job.id)) == ["exception", "write"]
 
 
+@pytest.mark.tier("core")
 def test_on_dead_gets_the_log(failing):
     failing.submit("alerting", way="exception")
     (run,) = failing.until("the alert", lambda: list(failing.client.runs(handler="alert", state="succeeded")))

@@ -99,6 +99,7 @@ def test_a_process_that_leaks_is_replaced_but_serves_until_a_successor_can_start
     assert leaky.worker.wait(BOUND) == 0
 
 
+@pytest.mark.tier("core")
 def test_a_retired_process_still_obeys_a_cancel(leaky):
     leaky.work("--max-runs", "1")
     job = leaky.submit("waits_thread")

@@ -22,7 +22,9 @@ EIGHT = ("--queue", "urgent:8", "--queue", "bulk:1")
         pytest.param("awaited", 5, EIGHT, 8, id="async-in-bundles"),
         pytest.param("writing", 5, (), 2, id="writes-in-bundles-by-the-weights-of-the-app"),
         pytest.param("isolated", 1, EIGHT, 8, id="isolated"),
-        pytest.param("threaded", 1, (*EIGHT, "--broker", "store"), 8, id="postgres-alone"),
+        pytest.param(
+            "threaded", 1, (*EIGHT, "--broker", "store"), 8, id="postgres-alone", marks=pytest.mark.tier("core")
+        ),
     ],
 )
 def test_starts_follow_the_weights(store_url, broker_url, tmp_path, handler, bundle, options, weight):

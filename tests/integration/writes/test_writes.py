@@ -27,7 +27,7 @@ def fleet(store_url, broker_url, tmp_path):
         yield fleet
 
 
-@pytest.mark.parametrize("pooled", [False, True])
+@pytest.mark.parametrize("pooled", [pytest.param(False, marks=pytest.mark.tier("core")), True])
 def test_each_kind_of_handler_commits_its_writes_and_its_follower_or_nothing(fleet, make_pgbouncer, pooled):
     if pooled:
         fleet.env["ROTA_STORE"] = make_pgbouncer(store=fleet.store).url

@@ -49,8 +49,8 @@ def test_ci_runs_both_tiers_and_make_test_runs_named_tests_of_either():
 
 def marked(file, name, tier=None):
     """A stand-in for a test of a file in `tests`, with the mark of a tier."""
-    mark = tier and pytest.mark.tier(tier).mark
-    return SimpleNamespace(path=ROOT / "tests" / file, nodeid=name, name=name, get_closest_marker=lambda _: mark)
+    chain = [SimpleNamespace(own_markers=[pytest.mark.tier(tier).mark] if tier else [])]
+    return SimpleNamespace(path=ROOT / "tests" / file, nodeid=name, name=name, listchain=lambda: chain)
 
 
 WITH_CORE, WITHOUT_CORE = "store/conformance/test_postgres_conformance.py", "chaos/test_chaos.py"
@@ -139,6 +139,9 @@ from tests.schedule import repeat
 def shared():
     pathlib.Path("made-" + os.environ["PYTEST_XDIST_WORKER"]).touch()
 
+pytestmark = pytest.mark.tier("repeat")
+
+@pytest.mark.tier("core")
 @pytest.mark.parametrize("number", [*range(9), repeat(9)])
 def test_it(shared, number): ...
 """

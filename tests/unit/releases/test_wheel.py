@@ -5,8 +5,6 @@ import sys
 import tomllib
 from pathlib import Path
 
-import pytest
-
 ROOT = Path(__file__).resolve().parents[3]
 FOLDERS = {"sched": "rota.sched", "workers": "rota.workers", "cli": "rota.cli"}
 FACADE = ROOT / "sched" / "facade"
@@ -26,7 +24,6 @@ def test_pyproject_lists_every_folder_that_contains_modules():
     assert set(settings["packages"]) == packages_on_disk()
 
 
-@pytest.mark.tier("rest")
 def test_the_wheel_and_the_sdist_contain_the_package_and_nothing_else(tmp_path):
     release = [sys.executable, str(ROOT / "tools" / "release.py"), str(tmp_path / "dist")]
     done = subprocess.run(release, capture_output=True, text=True, check=False)

@@ -1,6 +1,6 @@
 """Ticks around the clock changes of all zones from 1990 to 2060, compared with a slow reference implementation.
 
-`make test` checks a sample. Set ROTA_TIMING_CHANGES to a number for a larger one, or to `all`.
+CI checks a sample. Set ROTA_TIMING_CHANGES to a number for a larger one, or to `all`.
 """
 
 from __future__ import annotations
