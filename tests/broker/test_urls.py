@@ -47,6 +47,7 @@ def test_a_url_is_shown_without_its_password(url, shown):
     assert mask(url) == shown
 
 
+@pytest.mark.tier("rest")
 @given(st.text(min_size=8).filter(lambda text: "***" not in text), st.sampled_from(["amqp", "postgresql"]))
 def test_no_password_is_shown_whatever_characters_it_has(password, scheme):
     assert mask(f"{scheme}://rota:{password}@host:1/name") == f"{scheme}://rota:***@host:1/name"
@@ -164,6 +165,7 @@ def test_a_web_address_in_free_text_is_not_changed():
     assert mask_text("see http://host:80/x?mail=a@b") == "see http://host:80/x?mail=a@b"
 
 
+@pytest.mark.tier("rest")
 def test_masking_takes_linear_time():
     """A pattern with quadratic cost needs two seconds for 16,000 dashes, and hours for these texts."""
     program = """

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 
 import pika
-import pytest
 from field_app import credit, dies, fails
 from rota import Client
 from rota.sched.broker.work import encode
@@ -16,7 +15,6 @@ from tests.field.broker import ready_runs
 POINTS = ("before the effect", "before the commit", "before the ack", "never")
 
 
-@pytest.mark.tier("core")
 def test_eoe_01_a_run_whose_worker_dies_between_effect_record_and_ack_has_one_effect(field):
     """One job dies at each point, alone in its process. The parent process replaces its dead children.
 

@@ -127,7 +127,6 @@ def test_a_run_works_after_the_server_has_closed_djangos_connection(shop):
         assert runs[2][0] != runs[1][0]
 
 
-@pytest.mark.tier("core")
 def test_the_writes_of_the_orm_commit_with_their_step(shop):
     shop.start("scheduler")
     shop.start("worker")

@@ -424,7 +424,6 @@ async def test_a_run_that_commits_before_its_timeout_is_completed(house, store_u
     assert judge(attempt, None, caught.value, 0.5).kind == "completed"
 
 
-@pytest.mark.tier("core")
 async def test_progress_and_checkpoints_outlive_the_process(house, store_url):
     *_, begun = house.started()
     attempt = attempt_of("steps", begun=begun)

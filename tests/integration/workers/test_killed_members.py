@@ -28,7 +28,6 @@ def test_a_submitted_job_has_its_effect_once(fleet):
     assert (shown["state"], shown["history"][0]["attempt"]) == ("succeeded", 1)
 
 
-@pytest.mark.tier("core")
 def test_a_handler_that_fails_twice_succeeds_at_the_third_attempt(fleet):
     with Client.open(fleet.store) as client:
         ref = client.submit(flaky_effect.call(key="k", times=2))

@@ -13,8 +13,6 @@ from rota.workers.service import Worker
 
 from tests.waiting import until_async
 
-pytestmark = pytest.mark.tier("core")
-
 app = App("states")
 
 

@@ -103,6 +103,7 @@ def plain(way):
     return way.die().id
 
 
+@pytest.mark.tier("rest")
 @on(POSTGRES, "sqlite")
 @pytest.mark.parametrize(
     "dead", [failed_after_commit, replaced, key_taken, key_free_again, plain], ids=lambda each: each.__name__

@@ -241,6 +241,7 @@ from generate_series(0, 120000) n, lateral (select '{end}'::timestamptz - n * in
 """
 
 
+@pytest.mark.tier("rest")
 @on(POSTGRES)
 def test_a_search_reads_only_the_end_of_a_burst_of_runs(place):
     sql, end, hour = place.house.bed.sql, datetime.now(UTC) - timedelta(days=400), timedelta(hours=1)

@@ -602,6 +602,7 @@ def test_an_odd_exception_is_reported_once(celery, start, kind):
     assert (outcomes(box.advance("1h")), noted(celery)) == (["dead"], ["errback"])
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("change", [0, 1])
 @pytest.mark.parametrize("tick", [False, True])
 def test_a_task_that_is_revoked_while_it_runs_is_not_retried(celery, start, change, tick):
@@ -811,6 +812,7 @@ def test_a_write_commits_before_the_result_and_with_the_next_step(celery, start)
     assert [args for args, _ in celery.calls] == [(1,), ("errback",), ("errback",)]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("end", ["return", "ignore"])
 def test_a_write_commits_with_any_number_of_tasks_or_with_none(celery, start, monkeypatch, end):
     @celery.task(shared=False)

@@ -65,6 +65,7 @@ def any_crontab(dice, **options):
     )
 
 
+@pytest.mark.tier("rest")
 def test_a_crontab_has_the_ticks_that_celery_computes(celery):
     dice, forms = random.Random(55), set()
     for _ in range(400):

@@ -123,6 +123,7 @@ def test_a_run_that_an_old_worker_has_deferred_needs_newer_code(box, held):
     assert [each.code for each in explain(view, box.client.status(), held)] == ["held", "unknown_argument"]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize("when", [cron("0 2 * * *"), every("1d", start="2030-01-01T02:00:00Z")], ids=["cron", "every"])
 @pytest.mark.parametrize("edited", [False, True])
 def test_each_tick_of_a_skipped_series_is_known(box, when, edited):

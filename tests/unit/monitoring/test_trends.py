@@ -58,6 +58,7 @@ def test_counts_leave_the_hour_and_the_day_whether_their_worker_lives_or_not():
         assert (row["hour"]["attempts"], row["day"]["attempts"]) == (20, 40)
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(("handlers", "folded"), [(100, False), (1500, True)])
 def test_a_row_is_bounded_and_loses_no_attempt(handlers, folded):
     worker, chance = Worker(), random.Random(0)

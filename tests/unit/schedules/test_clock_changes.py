@@ -92,6 +92,7 @@ HARD = [
 ]
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(("tz", "year"), HARD)
 def test_ticks_around_unusual_clock_changes_equal_those_of_the_slow_implementation(tz, year):
     rng = random.Random(f"{SEED} {tz}")

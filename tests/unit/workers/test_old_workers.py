@@ -40,6 +40,7 @@ def send(invoice: int, kind: Kind = Kind.MAIL, tone: Literal["dry"] = "dry", mor
 async def asend(invoice: int): ...
 
 
+@pytest.mark.tier("rest")
 @pytest.mark.parametrize(
     ("handler", "args", "named"),
     [

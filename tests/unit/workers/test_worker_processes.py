@@ -83,6 +83,7 @@ def test_a_successor_takes_the_place_of_an_outgoing_process_that_dies():
     assert place.living() == [new]
 
 
+@pytest.mark.tier("rest")
 def test_retired_processes_do_not_pile_up(caplog):
     place = outgoing_place()
     for _ in range(50):
