@@ -4,13 +4,14 @@ A proxy, a NAT or a failover can lose a connection without closing it. TCP keepa
 ever comes. This module calls such a connection *silent*.
 
 A timeout cannot distinguish a silent connection from a long statement, but the server can. So each connection has a
-`Watch`, which records how long it has waited without receiving anything. After ASK_SECONDS, the watchdog's thread asks
-the server, on another connection, whether it is working on a request of the waiting one:
+`Watch`, which records how long it has waited. Bytes that move, or that wait unread in its socket, restart that time.
+After ASK_SECONDS, the watchdog asks the connection's own server, on another connection, whether it is working on a
+request of the waiting one:
 
-- If it is, the wait continues, and the thread asks again later.
-- If the server says no twice in a row, the connection is silent.
-- If the server does not answer for NO_ANSWER_SECONDS, or refuses the query for REFUSED_SECONDS, the connection also
-  counts as silent.
+- If it is, the wait continues, and the watchdog asks again later.
+- If the server says no twice, and the request has had time to arrive, the connection is silent.
+- A check that fails, or that reaches another server, proves nothing. The connection then counts as silent only after
+  NO_ANSWER_SECONDS if its server seems to be gone, and otherwise after REFUSED_SECONDS.
 
 The watchdog closes a silent connection, so its owner sees an ordinary lost connection and replaces it. The thread then
 ends the connection's session on the server, which may still hold locks. Other connections may be affected as well, so
@@ -35,6 +36,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import Unreachable
+from rota.sched.base.sockets import Traffic, has_unread, traffic
 from rota.sched.base.stalls import AFTER, SILENT, Stalls
 
 if TYPE_CHECKING:
@@ -52,9 +54,15 @@ ALERT_SECONDS, ALERT_ASK_SECONDS = 60.0, 0.5
 AGAIN_SECONDS = 1.0, 10.0
 """The shortest and the longest pause between two queries about a connection. The pause grows with the wait."""
 ANSWER_SECONDS = 4.0
-"""The time limit for the watchdog's query to the server."""
+"""The time limit for the watchdog's query. The login before it has the same limit as any other login."""
 NO_ANSWER_SECONDS = 25.0
 REFUSED_SECONDS = 600.0
+SLOWEST_RATE, UNCOUNTED_BYTES = 8_000, 500_000
+"""A request may still be on its way until it would have arrived at SLOWEST_RATE bytes a second.
+
+A tunnel can hold a whole request, and no server shows that it has received a part. If the kernel does not count the
+bytes, the request counts as UNCOUNTED_BYTES.
+"""
 PING_SECONDS = 5.0
 _TICK_SECONDS = 0.25
 _LINGER_TICKS = 8
@@ -62,16 +70,17 @@ _LINGER_TICKS = 8
 
 
 class Server(Protocol):
-    """A server that can report what its sessions are doing. Only the watchdog's thread calls these methods."""
+    """A server that can report what its sessions are doing. Only the watchdog calls these methods."""
 
-    def working(self, sessions: Sequence[Any]) -> Sequence[bool]:
-        """Whether the server is working on a request of each session.
+    def working(self, sessions: Sequence[Any]) -> Sequence[bool | Unreachable]:
+        """Whether the server is working on a request of each session, or why that is unknown. Raises Unreachable, too.
 
-        Raises Unreachable if the query fails. The error's `late` is true if nothing answered at the server's address.
+        The `late` of an error is true if the session's server seems to be gone: nothing answers at its address, or its
+        successor does.
         """
 
     def end(self, session: Any) -> None:
-        """Ends a session whose client has gone. Raises Unreachable."""
+        """Ends a session whose client has gone, if it is surely that client's. Raises Unreachable."""
 
 
 class Watch:
@@ -85,6 +94,12 @@ class Watch:
     loop: the event loop that reads the connection. An answer may have arrived that the loop has not read yet, so `cut`
         is called only after the loop has had time to read it.
     """
+
+    socket: Any = None
+    timeout = 0.0
+    """The longest timeout in the connection's URL, in seconds. No deadline of the watchdog is shorter."""
+    _before: Traffic | None = None
+    """The socket's traffic before the current request."""
 
     def __init__(
         self,
@@ -102,6 +117,19 @@ class Watch:
         None while the connection runs no statement that can be slow.
         """
         self.wait: _Wait | None = None
+
+    def sends(self) -> None:
+        """Call this before sending. If the server has said nothing since the last call, the same request continues."""
+        now = traffic(self.socket)
+        if now is None or self._before is None or now.received != self._before.received:
+            self._before = now
+
+    def travel_seconds(self) -> float:
+        """How long the current request may need to reach the server."""
+        if self.socket is None:
+            return 0.0
+        now, before = traffic(self.socket), self._before
+        return min(REFUSED_SECONDS, (now.sent - before.sent if now and before else UNCOUNTED_BYTES) / SLOWEST_RATE)
 
     def waits(self) -> None:
         """Records that the connection is waiting. If it was already waiting, the start of the wait stays the same."""
@@ -141,31 +169,45 @@ class Watch:
 
 
 class _Wait:
-    """One period in which a connection has received nothing, with the server's answers about that connection."""
+    """One period in which a connection waits, with what the watchdog has learned since the last byte moved."""
 
-    ask_at = 0.0
-    denied = False
-    """Whether the server's last answer was that it is not working on a request of this connection."""
-    unanswered_since = unknown_since = math.inf
-    verdict: str | None = None
+    _moved: object = None
 
     def __init__(self, since: float) -> None:
-        self.since = since
+        self._restart(since)
 
-    def answered(self, now: float, *, working: bool) -> str | None:
-        """Records an answer of the server. Returns why the connection is silent, if it is."""
+    def _restart(self, now: float) -> None:
+        self.since, self.ask_at = now, 0.0
+        self.denied = False
+        """Whether the server's last answer was that it is not working on a request of this connection."""
+        self.verdict: str | None = None
+        self.failure: Unreachable | None = None
+        self._unanswered_since = self._unknown_since = math.inf
+
+    def follow(self, watch: Watch, now: float) -> None:
+        """Restarts the wait if bytes have moved or are unread. A client's own heartbeats do not count as moving."""
+        moved = traffic(watch.socket)
+        before, self._moved = self._moved, moved if watch.server else moved and moved.received
+        if before not in {None, self._moved} or has_unread(watch.socket):
+            self._restart(now)
+
+    def answered(self, now: float, *, working: bool) -> bool:
+        """Records an answer of the server. Returns whether it proves that the connection is silent."""
         twice, self.denied = self.denied and not working, not working
-        self.unanswered_since = self.unknown_since = math.inf
+        self._unanswered_since = self._unknown_since = math.inf
         self.ask_at = now + (min(AGAIN_SECONDS[1], (now - self.since) / 2) if working else AGAIN_SECONDS[0])
-        return "the server is not working on its request" if twice else None
+        return twice
 
-    def unanswered(self, now: float, error: Unreachable) -> str | None:
-        """Records a query that the server has not answered. Returns why the connection is silent, if it is."""
-        self.denied, self.ask_at = False, now + AGAIN_SECONDS[0]
-        self.unanswered_since = min(self.unanswered_since, now) if error.late else math.inf
-        self.unknown_since = min(self.unknown_since, now)
-        over = now - self.unanswered_since >= NO_ANSWER_SECONDS or now - self.unknown_since >= REFUSED_SECONDS
-        return f"the server could not be queried about it: {error}" if over else None
+    def unanswered(self, now: float, error: Unreachable) -> None:
+        """Records a check that has proved nothing."""
+        self.failure, self.ask_at = error, now + AGAIN_SECONDS[0]
+        self._unanswered_since = min(self._unanswered_since, now) if error.late else math.inf
+        self._unknown_since = min(self._unknown_since, now)
+
+    def deadline(self, timeout: float) -> float:
+        """When the connection counts as silent without proof."""
+        gone = self._unanswered_since + max(NO_ANSWER_SECONDS, timeout)
+        return min(gone, self._unknown_since + max(REFUSED_SECONDS, timeout))
 
 
 class _Watchdog:
@@ -177,6 +219,7 @@ class _Watchdog:
         self.on_problem: Callable[[str, str], None] | None = None
         self.on_silence: set[Callable[[], object]] = set()
         self._orphans: list[tuple[Server, Any]] = []
+        self._calls: dict[Server, threading.Thread] = {}
         self.alert_until = 0.0
         self._lock = threading.Lock()
         self._running = False
@@ -224,37 +267,69 @@ class _Watchdog:
         now, due = time.monotonic(), defaultdict[Server, list[tuple[Watch, _Wait]]](list)
         patience = ALERT_ASK_SECONDS if now < self.alert_until else ASK_SECONDS
         for watch in self.waiting.copy():
-            if (wait := watch.wait) is None or wait.verdict or now < wait.ask_at:
+            if (wait := watch.wait) is None:
+                continue
+            wait.follow(watch, now)
+            if wait.verdict:
                 continue
             if watch.server is None:
                 if now - wait.since > watch.heartbeat + patience + AGAIN_SECONDS[0]:
                     watch.condemn(wait, "the server's heartbeats are missing")
-            elif now - wait.since > patience:
+            elif now >= wait.deadline(watch.timeout):
+                watch.condemn(wait, f"its server could not be queried about it: {wait.failure}")
+            elif now >= wait.ask_at and now - wait.since > patience:
                 due[watch.server].append((watch, wait))
         for server, waits in due.items():
-            _ask(server, waits)
-        while self._orphans:
-            server, session = self._orphans.pop()
-            try:
-                server.end(session)
-            except Unreachable as error:
-                log.warning("cannot end the session of a lost connection, which may still hold locks: %s", error)
+            self._call(_ask, server, waits)
+        self._end_orphans()
+
+    def _end_orphans(self) -> None:
+        for orphan in self._orphans.copy():
+            if self._call(_end, *orphan):
+                self._orphans.remove(orphan)
+
+    def _call(self, function: Callable[[Server, Any], None], server: Server, about: Any) -> bool:
+        """Uses a server, unless an earlier call still does. A slow call goes on aside, so that other checks need not wait."""
+        self._calls = {each: thread for each, thread in self._calls.items() if thread.is_alive()}
+        if server in self._calls:
+            return False
+        thread = threading.Thread(target=function, args=(server, about), name="rota-check", daemon=True)
+        with suppress(RuntimeError):  # no thread can start while Python exits
+            thread.start()
+            self._calls[server] = thread
+            thread.join(ANSWER_SECONDS)
+        return True
 
 
 def _ask(server: Server, waits: list[tuple[Watch, _Wait]]) -> None:
+    asked = time.monotonic()
     try:
         answers = server.working([watch.session for watch, _ in waits])
     except Unreachable as error:
-        verdicts = [wait.unanswered(time.monotonic(), error) for _, wait in waits]
-        if error.late and (names := [watch.name for watch, wait in waits if watch.wait is wait]):
-            report(SILENT, f"{names[0]} gets no answer, and neither does a new connection", AFTER)
-    else:
-        verdicts = [
-            wait.answered(time.monotonic(), working=each) for (_, wait), each in zip(waits, answers, strict=True)
-        ]
-    for (watch, wait), why in zip(waits, verdicts, strict=True):
-        if why:
-            watch.condemn(wait, why)
+        answers = [error] * len(waits)
+    for (watch, wait), answer in zip(waits, answers, strict=True):
+        if watch.wait is not wait or wait.since > asked:
+            continue
+        if isinstance(answer, Unreachable):
+            wait.unanswered(time.monotonic(), answer)
+            if answer.late:
+                report(SILENT, f"{watch.name} gets no answer, and its server seems to be gone: {answer}", AFTER)
+        elif wait.answered(time.monotonic(), working=answer or asked - wait.since < watch.travel_seconds()):
+            watch.condemn(wait, "the server is not working on its request")
+
+
+def _end(server: Server, session: Any) -> None:
+    try:
+        server.end(session)
+    except Unreachable as error:
+        log.warning("cannot end the session of a lost connection, which may still hold locks: %s", error)
+
+
+def unproven(why: str, *, gone: bool = False) -> Unreachable:
+    """The result of a check that proves nothing. `gone`: the server seems to be gone."""
+    error = Unreachable(why)
+    error.late = gone
+    return error
 
 
 _watchdog = _Watchdog()

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import re
 import select
 import socket
 import struct
 import threading
+import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Self
 from urllib.parse import urlsplit, urlunsplit
 
@@ -47,6 +50,10 @@ class Relay:
             thread.join(10)
         for each in (self._listener, *self._sockets):
             each.close()
+
+    def lead_to(self, url: str) -> None:
+        """Sends new connections to the server of another URL."""
+        self._server = urlsplit(url)
 
     def hold(self) -> None:
         """Holds up all data without notifying either side, like a half-open connection."""
@@ -143,6 +150,35 @@ class Silencer(Relay):
         super()._pump(connection, source, step)
         if source is connection.client:
             connection.closed = True
+
+
+class Tunnel(Silencer):
+    """Takes all that a client sends at once, and passes on `rate` bytes a second. A login waits for the event `logins`."""
+
+    rate = math.inf
+
+    def __init__(self, url: str) -> None:
+        super().__init__(url)
+        self.logins = threading.Event()
+        self.logins.set()
+
+    def __exit__(self, *error: object) -> None:
+        self.logins.set()
+        super().__exit__(*error)
+
+    def _begin(self, connection: Connection) -> None:
+        self.logins.wait()
+        super()._begin(connection)
+
+    def _pump(self, connection: Connection, source: socket.socket, step: Callable[[bytes], None]) -> None:
+        def slowly(data: bytes) -> None:
+            time.sleep(len(data) / self.rate)
+            step(data)
+
+        if source is not connection.client:
+            return super()._pump(connection, source, step)
+        with ThreadPoolExecutor(1) as line:
+            return super()._pump(connection, source, lambda data: line.submit(slowly, data))
 
 
 class Silenceable(Connection):

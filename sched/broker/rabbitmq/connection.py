@@ -114,6 +114,7 @@ class Wire(AsyncioConnection):
         """Makes Rota's watchdog thread drop the connection if it stays silent beyond `seconds`, the heartbeat time."""
         cut = partial(self.abort, "the broker's heartbeats are missing")
         self.watch = watch = Watch(f"connection '{name}' to RabbitMQ", None, cut, self._loop, seconds)
+        watch.socket = getattr(self._transport, "_sock", None)
         self.lost.add_done_callback(lambda _: watch.heard())
         watch.waits()
 

@@ -56,7 +56,7 @@ def limit_connecting(engine: sa.Engine) -> None:
         if engine.name == "sqlite":
             return engine.dialect.connect(*args, **options | {"timeout": 0})
         if engine.driver == "pymysql":
-            left = min(_left(_DEADLINE.get()), CONNECT_SECONDS)
+            left = min(_left(_DEADLINE.get()), float(str(engine.url.query.get("connect_timeout", CONNECT_SECONDS))))
             limits = dict.fromkeys(("connect_timeout", "read_timeout", "write_timeout"), left)
             return engine.dialect.connect(*args, **options | limits)
         return None

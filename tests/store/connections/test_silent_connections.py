@@ -76,7 +76,9 @@ async def in_block(ctx, form, *steps):
 
 
 def findings(caplog):
-    return [record.getMessage() for record in caplog.records if record.name == "rota.sched.watchdog"]
+    """The logged cuts. The watchdog may also still be ending a session of an earlier test."""
+    lines = [record.getMessage() for record in caplog.records if record.name == "rota.sched.watchdog"]
+    return [line for line in lines if not line.startswith("cannot end the session")]
 
 
 def count_questions(monkeypatch):

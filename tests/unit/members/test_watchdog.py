@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
+import socket
+import threading
 from types import SimpleNamespace
 
 import pytest
 from rota.sched import watchdog
 from rota.sched.base.errors import Unreachable
+from rota.sched.base.sockets import traffic
 from rota.sched.watchdog import Watch
 
-from tests.waiting import until_async
+from tests.waiting import until, until_async
 
 
 class Server:
@@ -147,3 +151,88 @@ def test_a_forked_process_leaves_the_connections_of_its_parent_alone(process):
     if (child := os.fork()) == 0:
         os._exit(len(watchdog._watchdog.waiting))
     assert (os.waitpid(child, 0)[1], len(process.dog.waiting)) == (0, 1)
+
+
+@pytest.fixture
+def ends():
+    """The two ends of a TCP connection on which the server has greeted."""
+    with (
+        socket.create_server(("127.0.0.1", 0)) as door,
+        socket.create_connection(door.getsockname()) as near,
+        door.accept()[0] as far,
+    ):
+        far.sendall(b"!")
+        near.recv(1)
+        yield near, far
+
+
+@pytest.mark.parametrize("heartbeats", [False, True])
+def test_an_answer_that_waits_unread_is_no_silence(process, ends, heartbeats):
+    watch = process.waiting(**({"server": None, "heartbeat": 5} if heartbeats else {}))
+    watch.socket, far = ends
+    watch.sends()
+    far.sendall(b"answer")
+    process.run(700)
+    assert process.cut == []
+    watch.socket.recv(100)
+    process.run(10)
+    assert process.cut == ["writes"]
+
+
+@pytest.mark.parametrize(
+    ("direction", "heartbeats", "cut"),
+    [("up", False, False), ("down", False, False), ("down", True, False), ("up", True, True)],
+)
+def test_bytes_that_move_are_no_silence_unless_they_are_own_heartbeats(process, ends, direction, heartbeats, cut):
+    watch = process.waiting(**({"server": None, "heartbeat": 5} if heartbeats else {}))
+    watch.socket = ends[0]
+    watch.sends()
+    source, sink = ends if direction == "up" else reversed(ends)
+    for _ in range(10):
+        before = traffic(watch.socket)
+        source.sendall(b".")
+        sink.recv(1)
+        until(lambda before=before: traffic(watch.socket) != before)
+        process.run(2)
+    assert bool(process.cut) == cut
+
+
+def test_a_large_request_gets_time_to_arrive(process, ends):
+    watch = process.waiting()
+    watch.socket, far = ends
+    watch.sends()
+    watch.socket.sendall(b"x" * 80_000)
+    far.recv(80_000, socket.MSG_WAITALL)
+    until(lambda: watch.travel_seconds() == 10)
+    process.run(10)
+    assert process.cut == []
+    process.run(10)
+    assert process.cut == ["writes"]
+
+
+def test_no_deadline_is_shorter_than_the_timeouts_of_the_url(process):
+    process.server.works = no_answer()
+    process.waiting().timeout = 120
+    process.run(120)
+    assert process.cut == []
+    process.run(5)
+    assert process.cut == ["writes"]
+
+
+def test_checks_that_reach_the_right_server_only_now_and_then_still_find_the_silence(process):
+    answers = itertools.cycle([[False], [Unreachable("another server")]])
+    process.server.working = lambda _: next(answers)
+    process.waiting()
+    process.run(7)
+    assert process.cut == ["writes"]
+
+
+def test_a_slow_check_does_not_delay_other_servers(process, monkeypatch):
+    monkeypatch.setattr(watchdog, "ANSWER_SECONDS", 0.0)
+    process.server.working = lambda _: login.wait() and [True]
+    login = threading.Event()
+    process.waiting()
+    process.waiting("broker", server=None, heartbeat=5)
+    process.run(10)
+    login.set()
+    assert process.cut == ["broker"]

@@ -3,108 +3,136 @@
 The watchdog needs that state to distinguish a slow statement from a dead connection.
 
 A backend is the server's process for a session. It counts as working unless it is waiting for its client. A role may
-see and terminate its own backends, so this needs no privilege. Behind a pooler in transaction mode, a backend belongs
-to a client only for one transaction.
+see and terminate its own backends, so this needs no privilege.
+
+One address can lead to several servers, which use the same process ids. So each query first compares the time at which
+the server started.
 """
 
 from __future__ import annotations
 
 import time
 from contextlib import closing
-from typing import TYPE_CHECKING, Any, NamedTuple
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 import psycopg
 from psycopg import errors
 from rota.sched.base.errors import Unreachable
-from rota.sched.watchdog import ANSWER_SECONDS
+from rota.sched.watchdog import ANSWER_SECONDS, unproven
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from psycopg.pq.abc import PGresult
 
-IDENTIFY = "select pg_backend_pid(), extract(epoch from clock_timestamp())"
+_STARTED = "extract(epoch from pg_postmaster_start_time())"
+IDENTIFY = f"select pg_backend_pid(), {_STARTED}, extract(epoch from clock_timestamp())"
 _OWN_ROLE = "set local role none"
 """Switches to the login role. Under another role, Postgres would hide the login role's sessions."""
+_UNPROVEN = {
+    b"other": "another server answers at its address",
+    b"replaced": "the server has restarted, or its standby has taken over",
+    b"shared": "a pooler shares its sessions between clients",
+}
+
+Holding = Literal["direct", "lent", "proxied", "shared"]
 
 
 class Backend(NamedTuple):
-    """The backend of a connection.
+    """The backend of a connection. Its times are those of the server, in seconds since 1970.
 
-    known_at: a server time at which the connection had this backend, in seconds since 1970. A later backend may reuse
-        the process id.
-    lent: a pooler has lent the backend for one transaction.
+    server: when the server started.
+    known_at: a time at which the connection had this backend. A later backend may reuse the process id.
+    holding: for how long the backend is surely the connection's.
+        direct: until the backend ends.
+        lent: until the end of the transaction in which a pooler or proxy has lent it.
+        proxied: until the proxy loses the connection, which Rota cannot see. So Rota never ends such a backend.
+        shared: not at all, because a pooler may use another backend for the next statement.
     """
 
     process: int
-    known_at: float
-    lent: bool = False
+    server: Decimal
+    known_at: Decimal
+    holding: Holding
 
     @classmethod
-    def of(cls, identified: PGresult, *, lent: bool = False) -> Backend:
+    def of(cls, identified: PGresult, holding: Holding) -> Backend:
         """Reads the result of IDENTIFY."""
-        process, known_at = (identified.get_value(0, column) or b"" for column in (0, 1))
-        return cls(int(process), float(known_at), lent)
+        process, server, known_at = (Decimal((identified.get_value(0, n) or b"").decode()) for n in range(3))
+        return cls(int(process), server, known_at, holding)
 
     @property
-    def is_same(self) -> str:
-        """A SQL condition on pg_stat_activity that excludes a later user of the same process id.
+    def row(self) -> str:
+        """SQL for its row of pg_stat_activity. The last condition is null if the server hides the start time."""
+        start = "xact_start" if self.holding == "lent" else "backend_start"
+        same = f"extract(epoch from {start}) <= {self.known_at:f}"
+        return f"from pg_stat_activity where pid = {self.process:d} and usename = session_user and ({same})"
 
-        It is null if the server hides the start time.
+    def on_its_server(self, condition: str) -> str:
+        """SQL that evaluates a condition only on the backend's server. Elsewhere, it returns a key of `_UNPROVEN`.
+
+        A promoted standby has replayed transactions from the time of the backend's server.
         """
-        return f"extract(epoch from {'xact_start' if self.lent else 'backend_start'}) <= {self.known_at + 0.001:f}"
+        if self.holding == "shared":
+            return "'shared'"
+        return f"""case when {_STARTED} = {self.server:f} then ({condition})::text
+          when pg_is_in_recovery() then 'other' when {_STARTED} > {self.known_at:f} then 'replaced'
+          when extract(epoch from pg_last_xact_replay_timestamp()) > {self.server:f} then 'replaced' else 'other' end"""
 
 
 class Backends:
-    """The backends of one server.
+    """The backends at one address.
 
-    dial: opens a connection by a deadline.
-    borrow: sends statements on an idle connection of this process, for a server that refuses a new one. Returns None if there is none.
+    dial: opens a connection to that address.
+    borrow: sends statements on an idle connection of this process. Returns None if there is none.
     """
 
-    def __init__(self, dial: Callable[[float], Any], borrow: Callable[[bytes], list[PGresult] | None]) -> None:
+    def __init__(self, dial: Callable[[], Any], borrow: Callable[[bytes], list[PGresult] | None]) -> None:
         self._dial, self._borrow = dial, borrow
 
-    def working(self, sessions: Sequence[Backend | None]) -> list[bool]:
+    def working(self, sessions: Sequence[Backend | None]) -> list[bool | Unreachable]:
         """Returns for each backend whether it is working.
 
-        None stands for a connection whose backend is not known yet, and counts as not working. Such a connection cannot
-        just be waiting in a pooler's queue: this query was sent after it, and has got an answer.
+        None stands for a connection that is only asking for its backend, and counts as not working. Such a connection
+        cannot just be waiting in a pooler's queue: this query was sent after it, and has got an answer.
         """
-        tests = [
-            f"""exists (select from pg_stat_activity where pid = {each.process:d} and ({each.is_same}) is not false
-              and coalesce(wait_event, '') not in ('ClientRead', 'ClientWrite'))"""
-            if each
-            else "false"
-            for each in sessions
-        ]
-        result = self._ask(f"select unnest(array[{', '.join(tests)}])")
-        return [result.get_value(row, 0) == b"t" for row in range(result.ntuples)]
+        busy = "is not false and coalesce(wait_event, '') not in ('ClientRead', 'ClientWrite')"
+        return self._ask(
+            [each.on_its_server(f"exists (select {each.row} {busy})") if each else "'false'" for each in sessions]
+        )
 
     def end(self, session: Backend) -> None:
-        own = f"pid = {session.process:d} and {session.is_same} and usename = session_user"
-        self._ask(f"select pg_terminate_backend(pid) from pg_stat_activity where {own}")
+        if session.holding != "proxied":
+            (answer,) = self._ask([session.on_its_server(f"select count(pg_terminate_backend(pid)) > 0 {session.row}")])
+            if isinstance(answer, Unreachable):
+                raise answer
 
-    def _ask(self, statement: str) -> PGresult:
-        message = f"{_OWN_ROLE}; {statement}".encode()
+    def _ask(self, values: list[str]) -> list[bool | Unreachable]:
+        """Evaluates SQL on a new connection. If that cannot log in or reaches another server, this tries an open one."""
+        message = f"{_OWN_ROLE}; select unnest(array[{', '.join(values)}])".encode()
         try:
-            result = self._send(message)[-1]
-            if result.error_message:
-                raise errors.error_from_result(result)
+            try:
+                connection = self._dial()
+            except psycopg.OperationalError:
+                if (results := self._borrow(message)) is None:
+                    raise
+                return _answers(results)
+            with closing(connection):
+                connection.deadline = time.monotonic() + ANSWER_SECONDS
+                answers = _answers(connection.wait(connection.ask(message)))
+            if all(isinstance(each, bool) for each in answers) or (results := self._borrow(message)) is None:
+                return answers
+            return [old if isinstance(old, bool) else new for old, new in zip(answers, _answers(results), strict=True)]
         except (psycopg.Error, OSError) as error:
-            unreachable = Unreachable(str(error).strip().partition("\n")[0] or "no answer in time")
-            unreachable.late = isinstance(error, errors.ConnectionTimeout)
-            raise unreachable from error
-        return result
+            why = str(error).strip().partition("\n")[0] or "no answer in time"
+            raise unproven(why, gone=isinstance(error, errors.ConnectionTimeout)) from error
 
-    def _send(self, message: bytes) -> list[PGresult]:
-        try:
-            connection = self._dial(time.monotonic() + ANSWER_SECONDS)
-        except psycopg.OperationalError as error:
-            if isinstance(error, errors.ConnectionTimeout) or (results := self._borrow(message)) is None:
-                raise
-            return results
-        with closing(connection):
-            connection.deadline = time.monotonic() + ANSWER_SECONDS
-            answer: list[PGresult] = connection.wait(connection.ask(message))
-            return answer
+
+def _answers(results: list[PGresult]) -> list[bool | Unreachable]:
+    if (result := results[-1]).error_message:
+        raise errors.error_from_result(result)
+    words = [result.get_value(row, 0) for row in range(result.ntuples)]
+    return [
+        unproven(_UNPROVEN[word], gone=word == b"replaced") if word in _UNPROVEN else word == b"true" for word in words
+    ]

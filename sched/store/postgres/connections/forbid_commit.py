@@ -95,6 +95,8 @@ def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
             if driver.prepare_threshold is None:  # behind a pooler: see `Hosts.examine`
                 begin = partial(begin_lent, connection, driver)
                 headroom.enter(connection, begin, partial(_send, connection, driver, b"rollback"))
+            elif driver.proxied:  # only then may the watchdog end the session, to free the transaction's locks
+                begin_lent(connection, driver)
             else:
                 _send(connection, driver, b"begin")
         except psycopg.OperationalError:
@@ -108,7 +110,7 @@ def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
 
 
 def begin_lent(connection: sa.Connection, driver: Any) -> None:
-    """Begins a transaction behind a pooler."""
+    """Begins a transaction behind a pooler or proxy."""
     with_driver(connection, lambda _: driver.wait(driver.begin_lent(f"begin; {driver.local_role()}", queries=False)))
 
 

@@ -27,6 +27,7 @@ from weakref import WeakSet
 import psycopg
 from psycopg import errors, pq, sql
 from psycopg.conninfo import conninfo_to_dict
+from rota.sched.base.sockets import Borrowed
 from rota.sched.store.postgres.connections.backends import IDENTIFY, Backend, Backends
 from rota.sched.store.postgres.connections.own_session import keeps_its_session, process_of, result_of
 from rota.sched.store.postgres.connections.waits import Connection
@@ -86,14 +87,12 @@ class Hosts:
         self.pooled = False
         """Whether the latest connection may share its session with other clients of a pooler."""
         self.lenders = WeakSet[Any]()
-        """The `Link` objects whose idle connection the watchdog can borrow, if the server refuses a new one.
+        """The `Link` objects whose idle connection the watchdog can borrow, if a new one is of no use.
 
         The watchdog is a thread that asks the server whether a silent connection is still alive.
         """
-        self._backends = [
-            Backends(partial(self._dial_for_check, host), partial(self._borrow, host))
-            for host in range(len(self.places))
-        ]
+        self._backends: dict[tuple[str, str, int], Backends] = {}
+        self._longest_timeout = max(self._seconds, _number(given.get("tcp_user_timeout"), "tcp_user_timeout") / 1000)
 
     def connect(
         self, kind: type[Connection | AsyncConnection], purpose: str, deadline: float = math.inf, **options: Any
@@ -107,8 +106,7 @@ class Hosts:
                 self._first = host
                 break
             try:
-                watch = Watch(f"connection 'rota {purpose}' to the store", self._backends[host])
-                connection = yield from self._dial(kind, host, purpose, deadline, watch=watch, **options)
+                connection = yield from self._dial(kind, host, purpose, deadline, watched=True, **options)
             except psycopg.OperationalError as error:
                 if not self.several:
                     raise
@@ -130,13 +128,14 @@ class Hosts:
         Other code recognizes a pooled connection by `prepare_threshold is None`. Each connection through a proxy is
         tested again, because a pooler may replace the proxy at any time.
         """
-        backend = Backend.of((yield from result_of(connection, IDENTIFY)))
+        backend = Backend.of((yield from result_of(connection, IDENTIFY)), "direct")
         connection.proxied = backend.process != connection.info.backend_pid
         self.pooled = pooled = connection.proxied and not (yield from self._owns_session(connection, backend.process))
         if pooled:
-            connection.prepare_threshold = None
+            connection.prepare_threshold, connection.backend = None, backend._replace(holding="shared")
         else:
-            connection.watch.session = backend
+            connection.backend = backend._replace(holding="proxied") if connection.proxied else backend
+            connection.watch.session = connection.backend
 
     def _owns_session(self, connection: Any, process: int) -> Work[bool]:
         if time.monotonic() < self._pooled_until[connection.host]:
@@ -183,17 +182,18 @@ class Hosts:
         deadline: float,
         *,
         role: bool = True,
-        watch: Watch | None = None,
+        watched: bool = False,
+        place: dict[str, Any] | None = None,
         **options: Any,
     ) -> Work[Any]:
         seconds = int(max(1, min(self._seconds, deadline - time.monotonic())))
         own: dict[str, Any] = {"application_name": f"rota {purpose}", "connect_timeout": seconds}
-        merged: dict[str, Any] = self._options | self.places[host] | own | options
+        merged: dict[str, Any] = self._options | (place or self.places[host]) | own | options
         connection = yield kind.connect(**merged)
-        connection.host, connection.watch = host, watch
+        connection.host, connection.watch = host, self._watch(connection, host, purpose) if watched else None
         if role and self._role is not None:
             connection.role = sql.Literal(self._role).as_string(connection)
-            connection.deadline = time.monotonic() + seconds if watch is None else deadline
+            connection.deadline = deadline if watched else time.monotonic() + seconds
             try:
                 yield from result_of(connection, connection.session_role())
             except psycopg.Error as error:
@@ -201,12 +201,21 @@ class Hosts:
                 raise psycopg.OperationalError(str(error) or "no answer in time") from error
         return connection
 
-    def _dial_for_check(self, host: int, deadline: float) -> Any:
+    def _watch(self, connection: Any, host: int, purpose: str) -> Watch:
+        """A host's name can have several addresses, so the checks go to the address that the connection has reached."""
+        address = (connection.info.host, connection.info.hostaddr, connection.info.port)
+        backends = Backends(partial(self._dial_for_check, host, address), partial(self._borrow, host))
+        watch = Watch(f"connection 'rota {purpose}' to the store", self._backends.setdefault(address, backends))
+        watch.socket, watch.timeout = Borrowed(fileno=connection.fileno()), self._longest_timeout
+        return watch
+
+    def _dial_for_check(self, host: int, address: tuple[str, str, int]) -> Any:
         """Opens a connection for the watchdog.
 
         It need not accept writes, because a former primary still knows its sessions.
         """
-        return run_now(self._dial(Connection, host, "check", deadline, role=False, target_session_attrs="any"))
+        options = dict(zip(_PLACE, address, strict=True), target_session_attrs="any")
+        return run_now(self._dial(Connection, host, "check", math.inf, role=False, place=options))
 
     def _borrow(self, host: int, statements: bytes) -> list[PGresult] | None:
         return next(filter(None, (link.lend(host, statements) for link in list(self.lenders))), None)
@@ -285,11 +294,17 @@ def _timeout(given: dict[str, Any], default: int) -> float:
     A value of 0 gives the default. libpq reads 0 as no limit, but a silent host would then keep Rota from ever trying
     the others.
     """
-    try:
-        seconds = int(float(given.get("connect_timeout") or os.environ.get("PGCONNECT_TIMEOUT") or 0))
-    except (ValueError, OverflowError):
-        raise ValueError("connect_timeout is not a number of seconds") from None
+    seconds = _number(given.get("connect_timeout") or os.environ.get("PGCONNECT_TIMEOUT"), "connect_timeout")
     return seconds if seconds > 0 else default
+
+
+def _number(text: str | None, option: str) -> int:
+    try:
+        return int(float(text or 0))
+    except (ValueError, OverflowError):
+        raise ValueError(
+            f"{option} is not a number of {'seconds' if option == 'connect_timeout' else 'milliseconds'}"
+        ) from None
 
 
 def _reason(error: Exception) -> str:

@@ -30,6 +30,7 @@ from psycopg import errors, generators
 from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.rows import tuple_row
 from rota.sched.base.errors import NotFound, NotMigrated, RotaError, StoreFault, Unreachable, UsageError
+from rota.sched.base.sockets import Selector
 from rota.sched.store.common.connection_limit import refusal_in, refused
 from rota.sched.store.postgres.connections.loaders import own_adapters
 from rota.sched.store.postgres.connections.session import Session
@@ -48,7 +49,6 @@ T = TypeVar("T")
 IDLE_SECONDS = 1.0
 """A connection that was idle for longer is tested with a round trip, because some proxies drop connections silently."""
 _TRIES = 6
-_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
 # A read-only session is connected to a standby, or to a former primary. A new connection finds the current primary.
@@ -208,6 +208,11 @@ class _Link:
             if not kept or not harmless:
                 raise
             yield from self._drop()
+            try:
+                yield from self._open(deadline)
+            except Unreachable as error:
+                error.unknown = autocommit and txn.again  # such a statement was sent without a test
+                raise
             return (yield from self._once(txn, deadline))
         value = yield from driving(connection, txn.steps())
         connection.committing = True
@@ -239,7 +244,7 @@ class _Link:
                 self._connection.deadline = min(deadline, time.monotonic() + self._seconds)
                 yield from self._hosts.examine(self._connection)
                 self._session = Session(self._connection, self._purpose)
-                self._cursor, self._incoming = self._connection.cursor(), _Selector()
+                self._cursor, self._incoming = self._connection.cursor(), Selector()
                 self._incoming.register(self._connection.fileno(), selectors.EVENT_READ)
                 if (setup := self._session.setup()) is not None:
                     yield self._connection.execute(setup, prepare=False)
@@ -318,7 +323,7 @@ class Link(_Link):
         return connection
 
     def lend(self, host: int, statements: bytes) -> list[PGresult] | None:
-        """Runs statements for the watchdog, a thread that checks silent connections, if it cannot open its own.
+        """Runs statements for the watchdog, which checks silent connections, if a connection of its own is of no use.
 
         Returns None unless the link has an idle connection to this host that answers.
         """

@@ -65,6 +65,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
     """The index of the connection's host in the URL."""
     proxied = False
     """Whether the backend's process id differs from the id that the driver got on connecting (`own_session.py`)."""
+    backend: Backend | None = None
+    """The backend that the connection has outside of `begin_lent`'s transactions."""
     sealed = False
     """Whether only Rota may end the open transaction (`forbid_commit.py`)."""
     is_left: Callable[[psycopg.BaseConnection[Any]], bool] | None = None
@@ -141,6 +143,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
         During that time, the generator receives a false value several times a second.
         """
         ready, since, asked = None, 0.0, 0.0
+        if self.watch is not None:
+            self.watch.sends()
         try:
             while True:
                 ready = yield gen.send(ready)
@@ -154,6 +158,13 @@ class _Waiting(psycopg.BaseConnection[Any]):
         finally:
             if since:
                 self.heard()
+        if (
+            self.proxied
+            and self.watch
+            and self.watch.session
+            and self.pgconn.transaction_status == TransactionStatus.IDLE
+        ):
+            self.watch.session = self.backend
         if self._cancelled_waits and self.pgconn.transaction_status == TransactionStatus.IDLE:
             self._cancelled_waits.clear()
             results = yield from self._bounded(self.ask(_EMPTY_RECORD))
@@ -186,7 +197,7 @@ class _Waiting(psycopg.BaseConnection[Any]):
             raise
 
     def begin_lent(self, begin: str, *, queries: bool = True) -> Generator[Any, Any, None]:
-        """Begins a transaction behind a pooler, and records which backend the pooler has lent.
+        """Begins a transaction behind a pooler or proxy, and records which backend it has lent.
 
         Pass the generator to `wait`.
 
@@ -200,7 +211,7 @@ class _Waiting(psycopg.BaseConnection[Any]):
         )
         if results[-1].error_message:
             raise errors.error_from_result(results[-1], encoding=self.info.encoding)
-        self.watch.session = Backend.of(results[-1 if queries else 1], lent=True)
+        self.watch.session = Backend.of(results[-1 if queries else 1], "lent")
 
     def notified(self, channel: str) -> Generator[Any, Any, None]:
         """Waits for a notification on a channel, without sending anything. Pass the generator to `wait`."""
