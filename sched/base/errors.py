@@ -105,7 +105,7 @@ class Unreachable(RotaError):
     """The store or the broker cannot be reached.
 
     late: the answer did not come in time. An immediate retry would probably wait just as long.
-    unknown: the request was sent and may have been carried out.
+    unknown: the request was sent, and may have been carried out in whole or in part, or still may be.
     at_limit: the server has refused a connection because it has too many. Nothing was sent.
     """
 

@@ -92,7 +92,9 @@ class Base:
         self.name = name or f"client@{socket.gethostname()}"
         self._timeout = seconds(timeout, "timeout")
         self._ends: PerProcess[Watcher] = PerProcess(store.end_watcher)
-        self._commits: PerProcess[SharedCommits] | None = PerProcess(partial(SharedCommits, store, self._timeout))
+        # Tasks share commits only within their event loop, because user code may block another loop at any time.
+        commits = PerProcess(partial(SharedCommits, store, self._timeout), per_thread=isinstance(self, Awaited))
+        self._commits: PerProcess[SharedCommits] | None = commits
         if not self._timeout:
             raise UsageError(f"timeout is {quoted(timeout)}: give more than 0 seconds, or leave it out")
 

@@ -7,13 +7,18 @@ to wait, or a `Nap`. The client executes the step and sends the result back. The
 
 from __future__ import annotations
 
+import time
 from collections.abc import Generator
+from copy import copy
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import NotMigrated, RotaError, Unreachable
 from rota.sched.client.alarm import Nap
 from rota.sched.handlers.context import CURRENT
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
+from rota.sched.store.shared_links import LockedError
 from rota.sched.store.transaction import Transaction, Work
 
 if TYPE_CHECKING:
@@ -28,6 +33,8 @@ Plan = Generator[Transaction[Any] | tuple[object, Transaction[Any]] | float | Na
 
 PAUSES = (0.1, 0.4, 1.5)
 """The delays before each retry of a request with an unknown outcome, in seconds."""
+LOCK_PAUSES = 0.1, 1.0
+"""The first and the longest pause between two tries of a transaction that meets a lock."""
 
 
 def single(txn: Transaction[T]) -> Plan[T]:
@@ -50,15 +57,18 @@ def surely(
     while True:
         try:
             answer: T = (yield from first) if first and not n else (yield attempt(n > 0))
-        except NotMigrated:
-            raise
         except Unreachable as error:
             unknown = unknown or error.unknown
-            if n < len(PAUSES) and not error.late:
+            if n < len(PAUSES) and not (error.late or isinstance(error, NotMigrated)):
                 yield PAUSES[n]
                 n += 1
             elif unknown:
-                raise Unreachable(f"{error} It is unknown whether the request was carried out: {remedy}") from error
+                doubt = copy(error)
+                doubt.args, doubt.unknown = (
+                    (f"{error} It is unknown whether the request was carried out: {remedy}",),
+                    True,
+                )
+                raise doubt from error
             else:
                 raise
         else:
@@ -79,12 +89,26 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
             answer: T = done.value
             return answer
         try:
-            resume, value = plan.send, (yield carry_out(step))
+            resume, value = plan.send, (yield from _when_unlocked(step, carry_out))
         except RotaError as error:
             resume, value = plan.throw, error
         except BaseException:
             plan.close()
             raise
+
+
+def _when_unlocked(step: Any, carry_out: Callable[[Any], Any]) -> Work[Any]:
+    """Carries out a step. If it meets a lock and may not wait on its connection, this repeats it until its deadline."""
+    pause = LOCK_PAUSES[0]
+    while True:
+        try:
+            return (yield carry_out(step))
+        except LockedError as error:
+            step, left = replace(step, deadline=error.deadline), error.deadline - time.monotonic()
+            if left <= 2 * LOCK_PAUSES[0]:
+                raise
+        yield carry_out(min(pause * CHANCE.uniform(0.5, 1.5), left - LOCK_PAUSES[0]))
+        pause = min(2 * pause, LOCK_PAUSES[1])
 
 
 def submitting(
@@ -101,11 +125,16 @@ def submitting(
         note(run)
     if connection is None:
         for batch in in_batches(jobs):
-            refs += yield from surely(
-                lambda repeated, batch=batch: all_or_none(submit_jobs(store, batch, repeated=repeated)),  # type: ignore[misc]
-                _how_to_repeat(batch),
-                first,
-            )
+            try:
+                refs += yield from surely(
+                    lambda repeated, batch=batch: all_or_none(submit_jobs(store, batch, repeated=repeated)),  # type: ignore[misc]
+                    _how_to_repeat(batch),
+                    first,
+                )
+            except Unreachable as error:
+                if refs:
+                    error.args, error.unknown = (f"the first {len(refs):,} jobs are stored, but then {error}",), True
+                raise
     elif jobs:
         refs = yield connection, all_or_none(submit_jobs(store, jobs, own_transaction=False))
     return [ref.typed(job.returns) for ref, job in zip(refs, jobs, strict=True)]

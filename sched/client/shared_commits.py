@@ -1,4 +1,4 @@
-"""Group commit: lets the threads or tasks that share a client store their jobs in one transaction.
+"""Group commit: lets the threads that share a client, or the tasks of one event loop, store their jobs in one transaction.
 
 Otherwise each sender would wait for the commits of all others. One sender at a time is the *leader*: it stores its own
 job, and the jobs of waiting senders. It takes only about half of all senders, so that the other half can prepare their
@@ -44,7 +44,7 @@ class _Sender:
 
 
 class SharedCommits:
-    """The senders of one client in one process. `seconds` is the client's time limit."""
+    """The senders of one client in one process or event loop. `seconds` is the client's time limit."""
 
     def __init__(self, store: Store, seconds: float) -> None:
         self._store, self._seconds = store, seconds
@@ -52,6 +52,8 @@ class SharedCommits:
         self._waiting: list[_Sender] = []
         self._leader: _Sender | None = None
         self._last_size = 0
+        self._queues: set[str] = set()
+        """The queues that surely exist. A user's open transaction may be creating any other, and so have locked it."""
 
     def accepts(self, job: NewJob) -> bool:
         """Whether a job may share a commit, which it may only if it cannot block the other jobs.
@@ -76,7 +78,7 @@ class SharedCommits:
             deadline = time.monotonic() + self._seconds + 1
             while not me.served and (left := deadline - time.monotonic()) > 0:
                 yield Nap(left, me.alarm)
-        if not me.served:  # the event loop of the leader is blocked
+        if not me.served:  # the leader is suspended, for example by a debugger
             raise _unknown(still_waiting())
         if isinstance(me.answer, RotaError):
             raise copy(me.answer) from me.answer.__cause__
@@ -114,9 +116,12 @@ class SharedCommits:
             submit = submit_jobs(self._store, jobs)
             if len(jobs) == 1:
                 submit = all_or_none(submit)  # type: ignore[assignment]
-            elif not all(job.plain for job in jobs):
+            elif not all(job.plain and job.queue in self._queues for job in jobs):
                 submit = self._store.without_lock_waits(submit)
             answers = yield submit
+            self._queues.update(
+                job.queue for job, answer in zip(jobs, answers, strict=True) if not isinstance(answer, RotaError)
+            )
         except RotaError as error:  # unless the store is unreachable, the error may concern only one of the jobs
             answers = [error if isinstance(error, Unreachable) or len(jobs) == 1 else None] * len(jobs)
         finally:

@@ -4,54 +4,70 @@ A link is a connection to the store. Requests normally take turns on one link. B
 that a user's transaction has locked, for any length of time. So if no link has become free for SHARE_SECONDS, the next
 request opens another link. Only one idle link stays open.
 
+Requests that wait for locks must not take all links. So only PATIENT_LINKS of a client's links wait for locks, if the
+store can limit that wait. On a further link, a request that meets a lock raises LockedError, and `plans.py` repeats it.
+
 Each process gets its own links. A child keeps a reference to those of its parent, and neither uses nor closes them.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from contextvars import copy_context
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from rota.sched.base.errors import Unreachable
+from rota.sched.store.optional import LockWaits, lacks
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
 
 T = TypeVar("T")
+U = TypeVar("U")
 
 SHARE_SECONDS = 0.1
 MOST_LINKS = 32
+PATIENT_LINKS = 3
+_LOCK_SECONDS = 0.005
+
+
+class LockedError(Unreachable):
+    """A transaction has met a lock, and has been rolled back. `deadline` ends its time limit, in monotonic time."""
+
+    late = True
+    deadline: float
 
 
 class PerProcess(Generic[T]):
-    """A value that each process makes for itself."""
+    """A value that each process makes for itself. With `per_thread`, each thread does."""
 
-    def __init__(self, make: Callable[[], T]) -> None:
-        self._make = make
-        self._made = {os.getpid(): make()}
+    def __init__(self, make: Callable[[], T], *, per_thread: bool = False) -> None:
+        self._make, self._per_thread = make, per_thread
+        self._made: dict[tuple[int, int], T] = {}
+        self.get()
 
     def get(self) -> T:
-        pid = os.getpid()
-        return self._made.get(pid) or self._made.setdefault(pid, self._make())
+        owner = os.getpid(), self._per_thread and threading.get_ident()
+        return self._made.get(owner) or self._made.setdefault(owner, self._make())
 
 
 class _Links(Generic[T]):
     """The pool of links of one process. It is not thread-safe: callers need a lock."""
 
-    def __init__(self, make: Callable[[], T]) -> None:
-        self._make = make
+    def __init__(self, make: Callable[[], T], store: Store, purpose: str) -> None:
+        self._make, self._store, self._is_client = make, store, purpose == "client"
         self._idle: list[T] = []
         self._busy: dict[int, float] = {}
         """The time at which each busy link was taken, by the link's `id()`."""
@@ -65,6 +81,26 @@ class _Links(Generic[T]):
         link = self._idle.pop() if self._idle else self._make()
         busy[id(link)] = now
         return link
+
+    @contextmanager
+    def limited(self, txn: Transaction[U], began: float, seconds: float) -> Iterator[Transaction[U]]:
+        """Yields what to run on the link just taken. The wait for that link, since `began`, counts towards `seconds`."""
+        deadline = min(txn.deadline, began + seconds)
+        txn = txn if time.monotonic() - began < 0.001 else replace(txn, deadline=deadline)
+        crowded = len(self._busy) > PATIENT_LINKS and self._is_client
+        if not crowded or txn.lock_seconds < math.inf or lacks(self._store, LockWaits):
+            yield txn
+            return
+        try:
+            yield self._store.without_lock_waits(replace(txn, lock_seconds=_LOCK_SECONDS))
+        except Unreachable as error:
+            if not self._store.is_contention(error):
+                raise
+            locked = LockedError(
+                "another open transaction has locked a key or job of this request: end it, and try again"
+            )
+            locked.deadline = deadline
+            raise locked from error
 
     def give_back(self, link: T) -> bool:
         """Returns a link to the pool.
@@ -95,7 +131,7 @@ class SharedLink:
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
         self.seconds = seconds
         make = partial(store.link, purpose, seconds)
-        self._own = PerProcess(lambda: (_Links(make), threading.Lock(), threading.Condition()))
+        self._own = PerProcess(lambda: (_Links(make, store, purpose), threading.Lock(), threading.Condition()))
 
     def run(self, txn: Transaction[T]) -> T:
         (links, line, freed), began = self._own.get(), time.monotonic()
@@ -108,7 +144,8 @@ class SharedLink:
         finally:
             line.release()
         try:
-            return link.run(_since(began, self.seconds, txn))
+            with links.limited(txn, began, self.seconds) as limited:
+                return link.run(limited)
         finally:
             with freed:
                 kept = links.give_back(link)
@@ -132,11 +169,6 @@ def _pause(deadline: float) -> float:
     return min(left, SHARE_SECONDS / 2)
 
 
-def _since(began: float, seconds: float, txn: Transaction[T]) -> Transaction[T]:
-    """Returns `txn` with a deadline of `seconds` after `began`, so that the wait for a link counts towards its time limit."""
-    return txn if time.monotonic() - began < 0.001 else replace(txn, deadline=min(txn.deadline, began + seconds))
-
-
 def still_waiting() -> Unreachable:
     error = Unreachable("the store does not answer, and requests of other threads are still waiting")
     error.late = True
@@ -154,7 +186,7 @@ class ThreadedLink:
         self._thread = PerProcess(lambda: ThreadPoolExecutor(MOST_LINKS, "rota-client"))
 
     async def run(self, txn: Transaction[T]) -> T:
-        deadline = time.monotonic() + self._link.seconds
+        deadline = min(txn.deadline, time.monotonic() + self._link.seconds)
         return await asyncio.wrap_future(self._thread.get().submit(copy_context().run, self._in_time, txn, deadline))
 
     def _in_time(self, txn: Transaction[T], deadline: float) -> T:
@@ -172,7 +204,7 @@ class SharedAsyncLink:
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
         self._seconds, self._freed = seconds, asyncio.Event()
         make = partial(store.async_link, purpose, seconds)
-        self._own = PerProcess(lambda: (_Links(make), asyncio.Lock()))
+        self._own = PerProcess(lambda: (_Links(make, store, purpose), asyncio.Lock()))
 
     async def run(self, txn: Transaction[T]) -> T:
         (links, line), began = self._own.get(), time.monotonic()
@@ -183,7 +215,8 @@ class SharedAsyncLink:
                     async with asyncio.timeout(_pause(began + self._seconds)):
                         await self._freed.wait()
         try:
-            return await link.run(_since(began, self._seconds, txn))
+            with links.limited(txn, began, self._seconds) as limited:
+                return await link.run(limited)
         finally:
             self._freed.set()
             if not links.give_back(link):

@@ -56,6 +56,7 @@ class Transaction(Generic[T]):
     generic: one plan suits all values of its parameters, so the database plans each statement only once.
     last: it ends a handler's transaction, which rolls back after any error. So on the caller's connection it needs no
     savepoint.
+    lock_seconds: the longest wait for a lock. Only `without_lock_waits` of a store applies it.
     """
 
     name: str
@@ -68,6 +69,7 @@ class Transaction(Generic[T]):
     reads: bool = False
     generic: bool = False
     last: bool = False
+    lock_seconds: float = math.inf
 
     def with_steps(self, steps: Callable[[], Steps[U]]) -> Transaction[U]:
         """Returns a transaction with the same name and options, which runs other steps."""

@@ -329,11 +329,13 @@ class PostgresStore(Base):
         return AsyncLink(self._hosts, purpose, seconds)
 
     def without_lock_waits(self, txn: Transaction[T]) -> Transaction[T]:
+        seconds = min(txn.lock_seconds, 0.1)
+
         def own_steps() -> Steps[T]:
-            yield Query("set local lock_timeout = '100ms'")
+            yield Query(f"set local lock_timeout = {seconds * 1000:.0f}")
             return (yield from txn.steps())
 
-        return replace(txn, steps=own_steps, single=False)
+        return replace(txn, steps=own_steps, single=False, lock_seconds=seconds)
 
     def end_watcher(self) -> EndWatcher:
         return EndWatcher(lambda: self.link("wait"))

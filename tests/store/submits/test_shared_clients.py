@@ -6,12 +6,14 @@ import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 from rota import AsyncClient, Client, Conflict, Unreachable
 from rota.sched.client import shared_commits
 from rota.sched.client.default import Clients
 from rota.sched.model.job import Call
+from rota.sched.store.shared_links import MOST_LINKS, still_waiting
 
 from tests.store.stores import POSTGRES, on
 from tests.waiting import BOUND, until, until_async
@@ -127,3 +129,70 @@ async def test_a_sender_that_is_cancelled_in_the_line_stores_nothing_and_holds_u
         first, second = await in_one_commit(client, (CALL, {}), (CALL, {}))
         first.cancel()
         assert [(await asyncio.wait_for(second, BOUND / 2)).id] == place.sql("select id::text from rota.job")
+
+
+@on(POSTGRES)
+@pytest.mark.parametrize("kind", ["tasks", "tasks of the default client"])
+async def test_more_senders_of_a_held_key_than_there_are_connections_hold_up_nobody(place, kind):
+    with closing(Client(place.store)) as blocking, place.engine.connect() as user:
+        awaited = AsyncClient(place.store) if kind == "tasks" else Clients.of(blocking).awaited
+        blocking.submit(CALL, key="held", connection=user)
+        clicks = [asyncio.create_task(awaited.submit(CALL, key="held")) for _ in range(MOST_LINKS + 2)]
+        await until_async(lambda: place.sql(f"{OPEN} and wait_event_type = 'Lock'") >= [3])
+        assert not (await awaited.submit(CALL, key="free")).duplicate
+        assert not any(each.done() for each in clicks)
+        user.commit()
+        assert {each.duplicate for each in await asyncio.gather(*clicks)} == {True}
+        await awaited.close()
+
+
+@on(POSTGRES)
+async def test_senders_of_a_held_key_give_up_at_their_timeout_and_know_whether_their_job_can_be_stored(place):
+    async with AsyncClient(place.store, timeout=2) as client:
+        with closing(Client(place.store)) as blocking, place.engine.connect() as user:
+            for n in range(8):
+                blocking.submit(CALL, key=f"{n}", connection=user)
+            errors = await asyncio.gather(*(client.submit(CALL, key=f"{n}") for n in range(8)), return_exceptions=True)
+    assert all(isinstance(error, Unreachable) and error.late for error in errors)
+    await until_async(lambda: place.sql(OPEN) == [0])
+    stored = set(place.sql("select key::int from rota.key"))
+    assert stored
+    assert stored <= {n for n, error in enumerate(errors) if error.unknown}
+
+
+@on(POSTGRES)
+@pytest.mark.usefixtures("patient")
+async def test_a_queue_that_a_user_is_creating_delays_only_its_own_sender_of_a_shared_commit(place):
+    async with AsyncClient(place.store) as client:
+        await client.submit(CALL)
+        with place.engine.connect() as user:
+            user.exec_driver_sql("insert into rota.queue (name) values ('new')")
+            free, held = await in_one_commit(client, (CALL, {}), (Call("send", {}, "new"), {}))
+            await asyncio.wait([free, held], return_when=asyncio.FIRST_COMPLETED)
+            assert (free.result().duplicate, held.done()) == (False, False)
+        await held
+
+
+@on(POSTGRES)
+@pytest.mark.usefixtures("patient")
+async def test_a_task_does_not_wait_for_the_leader_of_another_event_loop(place):
+    with closing(Client(place.store)) as blocking:
+        awaited = Clients.of(blocking).awaited
+        awaited._commits.get()._leader = object()
+        elsewhere = asyncio.to_thread(asyncio.run, asyncio.wait_for(awaited.submit(CALL), BOUND / 2))
+        assert not (await elsewhere).duplicate
+
+
+@on(POSTGRES)
+def test_an_error_in_a_later_batch_says_that_the_earlier_ones_are_stored(place, monkeypatch):
+    with closing(Client(place.store)) as client:
+        run = client._link.run
+
+        def only_once(txn):
+            monkeypatch.setattr(client._link, "run", Mock(side_effect=still_waiting()))
+            return run(txn)
+
+        monkeypatch.setattr(client._link, "run", only_once)
+        with pytest.raises(Unreachable, match="the first 1,000 jobs are stored") as raised:
+            client.submit_many([CALL] * 1001)
+    assert raised.value.unknown
