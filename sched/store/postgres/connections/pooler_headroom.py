@@ -15,11 +15,11 @@ import concurrent.futures
 import math
 import threading
 import time
-from contextlib import suppress
+from concurrent.futures import Future
 from typing import TYPE_CHECKING
 
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import Unreachable
+from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.store.common.forbid_commit import is_async, with_driver
 from rota.sched.store.transaction import ping
 
@@ -33,6 +33,8 @@ WAIT_SECONDS = 30.0
 """The longest time that a transaction waits for a spare server connection."""
 PROBE_SECONDS = 0.1
 """A probe has failed if it takes longer than this plus twice the time of the fastest probe."""
+LOGIN_SECONDS = 5.0
+"""The longest time that transactions wait for the login of the probes' connection. They hold no server connection meanwhile."""
 PAUSES = 0.05, 1.0
 """The shortest and the longest pause after a failed probe."""
 FUTILE = 6
@@ -48,8 +50,10 @@ class Headroom:
         self._link = link
         self._thread = concurrent.futures.ThreadPoolExecutor(1, "headroom")
         self._lock = threading.Lock()
-        self._probe: concurrent.futures.Future[None] | None = None
+        self._probe: Future[bool] | None = None
         """The next probe, which has not started yet. All transactions that begin before it starts share its result."""
+        self._login: tuple[Future[bool], float] | None = None
+        """The probe that opens the connection, and until when transactions wait for it."""
         self._fastest = math.inf
         self._pause = PAUSES[0]
         self._closed_until = self._crowded_until = 0.0
@@ -62,9 +66,10 @@ class Headroom:
         Raises Unreachable after WAIT_SECONDS.
         """
         end = time.monotonic() + WAIT_SECONDS
+        self._log_in(connection)
         while time.monotonic() < end:
             if not self._take_turn():
-                _wait(connection, concurrent.futures.Future(), PAUSES[0])
+                _wait(connection, Future(), PAUSES[0])
                 continue
             try:
                 begin()
@@ -81,7 +86,18 @@ class Headroom:
     def close(self) -> None:
         """Closes the connection that the probes use. The next probe opens it again."""
         if self._fastest < math.inf:
+            self._login = None
             self._thread.submit(self._link.close).result()
+
+    def _log_in(self, connection: sa.Connection) -> None:
+        """Opens the connection in advance, because a login takes many round trips and would make the first probe fail."""
+        with self._lock:
+            probe, until = self._login = self._login or (
+                self._thread.submit(self._run_probe),
+                time.monotonic() + LOGIN_SECONDS,
+            )
+        if not probe.done():
+            _wait(connection, probe, until - time.monotonic())
 
     def _take_turn(self) -> bool:
         with self._lock:
@@ -97,7 +113,7 @@ class Headroom:
         if self._given_way >= FUTILE:
             return True
         _wait(connection, probe, PROBE_SECONDS + (2 * self._fastest if self._fastest < math.inf else 0))
-        if probe.done() and probe.exception() is None:
+        if probe.done() and probe.result():
             self._pause = PAUSES[0]
             return True
         now = time.monotonic()
@@ -106,16 +122,21 @@ class Headroom:
         self._crowded_until, self._pause = now + CROWDED_SECONDS, min(PAUSES[1], 2 * self._pause)
         return False
 
-    def _run_probe(self) -> None:
+    def _run_probe(self) -> bool:
         with self._lock:
             self._probe = None
         began = time.monotonic()
-        self._link.run(ping())
+        try:
+            self._link.run(ping())
+        except RotaError:
+            self._login = None
+            return False
         self._given_way = 0
         self._fastest = min(self._fastest, time.monotonic() - began, 1.0)
+        return True
 
 
-def _wait(connection: sa.Connection, future: concurrent.futures.Future[None], seconds: float) -> None:
+def _wait(connection: sa.Connection, future: Future[bool], seconds: float) -> None:
     """Waits until the future is done, at most for `seconds`. On an asyncio connection, the event loop goes on meanwhile."""
     if is_async(connection):
         with_driver(connection, lambda _: _await(future, seconds))
@@ -123,6 +144,5 @@ def _wait(connection: sa.Connection, future: concurrent.futures.Future[None], se
         concurrent.futures.wait([future], seconds)
 
 
-async def _await(future: concurrent.futures.Future[None], seconds: float) -> None:
-    with suppress(Exception):  # the caller reads the outcome from the future
-        await asyncio.wait_for(asyncio.shield(asyncio.wrap_future(future)), seconds)
+async def _await(future: Future[bool], seconds: float) -> None:
+    await asyncio.wait([asyncio.wrap_future(future)], timeout=seconds)
