@@ -7,8 +7,9 @@ No byte and no close reaches the client of a silent connection, but new connecti
 - Every run has ended that was in flight, on any member, between the fault and the last close.
 - Jobs that were submitted after the fault have their effects.
 
-The first two have to be true after `RESUME` seconds. How long the runs need also depends on the backlog and on the machine's load. So
-they are overdue when `RESUME` seconds have passed in which none of them has ended. A run that is stuck always leads to that.
+The first two have to be true after `RESUME` seconds, and every attempt that was running at the fault has to be over by then. How long
+the other runs wait also depends on the backlog and on the machine's load. So they are overdue when `RESUME` seconds have passed in
+which none of them has ended.
 
 A member may use an idle connection much later. It then has `RESUME` seconds from that moment to close the connection.
 If a silence is overdue, the run has failed. The proxy then resets the connections, so that the run can end and account for its jobs.
@@ -49,6 +50,7 @@ IN_FLIGHT = (
 LIVE = """
 select count(*) from rota.run join unnest(%s::uuid[], %s::timestamptz[]) as r (job_id, scheduled_for) using (job_id, scheduled_for)
 """
+ATTEMPTS = "select fence from rota.run where state = 'running' and handler = any(%s)"
 BEATEN = "select exists(select from rota.member where pid = %s and state = 'live' and beat_at > %s)"
 EFFECTS = "select count(distinct key) from demo_effect where key = any(%s)"
 
@@ -126,11 +128,12 @@ class Silences:
         rows = self._world.database.rows
         ((at,),) = rows("select clock_timestamp()")
         runs: set[tuple[str, datetime]] = {*rows(IN_FLIGHT, SHORT)}
+        attempts = {*rows(ATTEMPTS, SHORT)}
         keys = [f"after-silence-{len(self.done)}-{n}" for n in range(PROBES)]
         jobs = (Job(key, "effect", QUEUES[n % len(QUEUES)], {"key": key}) for n, key in enumerate(keys))
         self._submit(Batch(0.0, "api", tuple(jobs)))
 
-        fewest = None
+        fewest, first_deadline = None, deadline
         while not self._world.stopping.wait(0.1):
             if silenced.waiting:
                 runs.update(rows(IN_FLIGHT, SHORT))
@@ -145,7 +148,9 @@ class Silences:
                 fewest = live + new if fewest is None else min(fewest, live + new)
                 reason = f"{live} runs that were in flight have not ended, and {new} new jobs have no effect"
                 reason = reason if live or new else ""
-            if time.monotonic() > deadline:
+            if time.monotonic() > first_deadline and (attempts := attempts and attempts & {*rows(ATTEMPTS, SHORT)}):
+                self._give_up(silenced, f"{len(attempts)} attempts that were running at the fault are stuck")
+            elif time.monotonic() > deadline:
                 self._give_up(silenced, reason or "work had not been seen to resume")
             if silenced.missing or not reason:
                 return
