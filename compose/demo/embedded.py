@@ -52,6 +52,8 @@ class Embedded:
     """One run. `faults` are functions that each cause one fault."""
 
     app = HERE / "embedded_app.py"
+    one_at_a_time = True
+    """Whether jobs have to run again before the next fault. On a busy machine, faults would otherwise pile up and look like a hang."""
 
     def __init__(self, folder: Path, seed: int, progress: Progress) -> None:
         self.folder = folder
@@ -95,6 +97,13 @@ class Embedded:
             self.progress.show(self._status)
             time.sleep(min(left, 0.5))
 
+    def _resumes_by(self, end: float) -> bool:
+        """Wait until two more batches of jobs have had their effect. Return False if `end` comes first."""
+        wanted = self.value(DONE) + 2 * BATCH
+        while self.value(DONE) < wanted and time.monotonic() < end:
+            self._watch(0.2)
+        return time.monotonic() < end
+
     def _wait_for_start(self) -> None:
         """Wait until the current process is a member. From then on, it stops cleanly on SIGTERM."""
         while not self.value(f"select count(*) from rota_member where pid = {self.process.pid}"):
@@ -111,6 +120,8 @@ class Embedded:
         end, load = time.monotonic() + seconds, threading.Thread(target=self._submit, args=[seconds], daemon=True)
         load.start()
         while time.monotonic() < end:
+            if self.one_at_a_time and self.counted and not self._resumes_by(end):
+                break
             self._watch(self.random.uniform(1, 5))
             name = self.random.choice([*self.faults]) if self.counted else "kill"  # each demo shows a kill
             self.faults[name]()

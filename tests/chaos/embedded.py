@@ -35,6 +35,7 @@ class Clocked(Embedded):
     """Also sets the clock, and runs batches and backfills."""
 
     app = Path(__file__).resolve().with_name("dev_app.py")
+    one_at_a_time = False
 
     def __init__(self, *args: object) -> None:
         super().__init__(*args)  # type: ignore[arg-type]
