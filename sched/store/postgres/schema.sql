@@ -777,10 +777,17 @@ create function rota.send_notice() returns trigger language plpgsql security def
 declare
   moment constant bigint := floor(extract(epoch from clock_timestamp()));
   due constant bigint := substring(new.note from '^[0-9]+$');
+  query_id constant text := extract(epoch from statement_timestamp()) || ' ';
+  kind text := split_part(current_setting('rota.query_kind', true), query_id, 2);
 begin
-  if current_query() ~* '\mprepare\M.*\mtransaction\M' or due > moment + 5 then
+  if coalesce(kind, '') = '' then  -- a query can be long and submit many jobs, so only its first job searches its text
+    kind := case when current_query() ~* '\mprepare\M.*\mtransaction\M' then 'prepare'
+      when current_query() ~* '\mset\s+constraints\M' then 'constraints' else 'commit' end;
+    perform set_config('rota.query_kind', query_id || kind, true);
+  end if;
+  if kind = 'prepare' or due > moment + 5 then
     return null;  -- a poll finds the job
-  elsif current_query() ~* '\mset\s+constraints\M' and new.delays < 10 then  -- this is no commit yet, unless the same query has one
+  elsif kind = 'constraints' and new.delays < 10 then  -- this is no commit yet, unless the same query has one
     perform rota.notify_at_commit(new.note, new.delays + 1);
   elsif due is null or due < moment - 20 then
     perform pg_notify('rota_wake', new.note);
@@ -1129,7 +1136,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0506');
+insert into rota.migration values ('0507');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -523,3 +523,15 @@ def test_set_constraints_does_not_notify_before_the_end(house, store_url, other,
         with nullcontext() if "commit" in end else pytest.raises(psycopg.OperationalError, match="are disabled"):
             other.execute(end)
         assert len(heard(ear, house)) == ("commit" in end)
+
+
+def test_the_jobs_of_one_query_search_its_text_once(house, store_url):
+    """A forged result of that search counts for its own query, and for no later one."""
+    forge = "select set_config('rota.query_kind', extract(epoch from statement_timestamp()) || ' prepare', true)"
+    with psycopg.connect(store_url, autocommit=True) as ear, psycopg.connect(store_url, autocommit=True) as other:
+        ear.execute(f"listen {WAKE_CHANNEL}")
+        other.execute(f"select rota.notify_at_commit('1'); {forge}")
+        assert heard(ear, house) == []
+        other.execute(f"begin; {forge}")
+        other.execute("select rota.notify_at_commit('1'); commit")
+        assert len(heard(ear, house)) == 1
