@@ -14,7 +14,7 @@ from rota.sched.base.deprecation import warn_user
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.json_schema import as_json
-from rota.sched.handlers.callables import called, name_of
+from rota.sched.handlers.callables import called, name_of, signature_of
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.handlers.returns import Returns
 from rota.sched.handlers.signature import Arguments, wants_context
@@ -211,7 +211,7 @@ def _check_function(function: object) -> None:
     if inspect.isgeneratorfunction(called(function)) or inspect.isasyncgenfunction(called(function)):
         raise UsageError(f"{quoted(function)} is a generator, whose body would never run: return a value, do not yield")
     try:
-        kinds = [each.kind for each in inspect.signature(function).parameters.values()]
+        kinds = [each.kind for each in signature_of(function).parameters.values()]
     except ValueError:
         raise UsageError(
             f"Rota cannot see the parameters of {quoted(function)}: call it from a plain function, and make that the handler. "

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.handlers.callables import called, name_of
+from rota.sched.handlers.callables import called, name_of, signature_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -47,7 +47,7 @@ def submit_hook(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def _check_takes(function: Callable[..., Any], where: str, *takes: str) -> None:
     try:
-        inspect.signature(function).bind(*takes)
+        signature_of(function).bind(*takes)
     except TypeError as error:
         given = ", ".join(takes) or "no arguments"
         raise UsageError(

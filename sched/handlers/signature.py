@@ -18,7 +18,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import as_json, check_json, fault, is_simple, linked, rounded
 from rota.sched.base.sizes import refuse_far_too_large
 from rota.sched.handlers import plain_json
-from rota.sched.handlers.callables import innermost
+from rota.sched.handlers.callables import innermost, signature_of
 from rota.sched.handlers.context import Context
 from rota.sched.handlers.exceptions import UnknownArgument
 from rota.sched.handlers.round_trip import has_fields
@@ -49,13 +49,13 @@ _SIMPLE: dict[Any, dict[str, Any]] = {
 
 def wants_context(function: Callable[..., Any]) -> bool:
     """Whether the first parameter is named `ctx`, or annotated as a `rota.Context`."""
-    first = next(iter(inspect.signature(function).parameters.values()), None)
+    first = next(iter(signature_of(function).parameters.values()), None)
     return first is not None and (first.name == "ctx" or _is_context(function, first))
 
 
 def parameters(function: Callable[..., Any], name: str) -> inspect.Signature:
     """Returns the signature without the context. Raises UsageError for parameters that cannot be passed by name."""
-    signature = inspect.signature(function)
+    signature = signature_of(function)
     all_of_them = list(signature.parameters.values())
     skip = int(wants_context(function))
     for p in all_of_them[:skip]:
@@ -81,7 +81,11 @@ def _is_context(function: Callable[..., Any], parameter: inspect.Parameter) -> b
     if hint is not _Unknown:
         return hint is Context
     # The name does not exist at run time, most often because Context is imported under TYPE_CHECKING.
-    return str(parameter.annotation).strip("'\"").rsplit(".", 1)[-1] == "Context"
+    return _as_written(parameter).rsplit(".", 1)[-1] == "Context"
+
+
+def _as_written(parameter: inspect.Parameter) -> str:
+    return str(getattr(parameter.annotation, "__forward_arg__", parameter.annotation)).strip("'\"")
 
 
 def _hint(function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
@@ -101,7 +105,7 @@ def _hint(function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
 
 def return_hint(function: Callable[..., Any]) -> Any:
     """The return annotation as an object, as `_hint` resolves it."""
-    annotation = inspect.signature(function).return_annotation
+    annotation = signature_of(function).return_annotation
     return _hint(function, inspect.Parameter("result", inspect.Parameter.KEYWORD_ONLY, annotation=annotation))
 
 
@@ -206,7 +210,7 @@ class Arguments:
                 raise
             as_json(value, path)  # raises if an annotation would not help
             raise UsageError(
-                f"{path} is {quoted(value)}, but its annotation {parameter.annotation!r} does not exist at run time: "
+                f"{path} is {quoted(value)}, but its annotation {_as_written(parameter)!r} does not exist at run time: "
                 "import the name above the handler and outside of `if TYPE_CHECKING`, or pass plain JSON"
             ) from None
         return value

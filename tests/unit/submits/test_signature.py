@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
@@ -355,3 +356,10 @@ def test_arguments_by_name_have_the_values_that_jsonb_would_return(text):
     quick, exact = storable.loads_by_name(text), storable.loads(text)
     assert quick == exact
     assert isinstance(quick, list) or repr(quick["bb"]) == repr(exact["bb"])
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="only Python 3.14 evaluates annotations lazily")
+def test_lazy_annotations_may_name_types_that_only_type_checkers_know():
+    names, source = {}, "def send(run: Context, n: int, order: Order | None = None) -> Receipt: ..."
+    exec(compile(source, "shop.py", "exec", dont_inherit=True), names)
+    assert schema_of(names["send"])["properties"] == {"n": {"type": "integer"}, "order": {}}

@@ -19,6 +19,7 @@ from rota.sched.apps.app import App
 from rota.sched.base import private_parts
 from rota.sched.base.errors import UsageError
 from rota.sched.client import default
+from rota.sched.handlers.callables import signature_of
 from rota.sched.handlers.context import Context  # noqa: TC002 - Rota reads the annotations of handlers
 from rota.sched.handlers.exceptions import RetryAfter
 from rota.sched.model.celery_tasks import name_of
@@ -154,7 +155,7 @@ def _add_task(app: App, task: Any, queue: str) -> None:
         return running.run(task, ctx)
 
     if (key := getattr(limit := limit_of(task), "key", None)) not in {None, "tenant"}:
-        run.__signature__ = _with_key(inspect.signature(run), task, str(key))  # type: ignore[attr-defined]
+        run.__signature__ = _with_key(signature_of(run), task, str(key))  # type: ignore[attr-defined]
     run.__doc__, vars(run)["task"] = task.__doc__, task
     options: Any = {"queue": queue, "retry": _BY_CELERY, "timeout": task.time_limit or None, "limit": limit}
     handler = app.handler(name=name_of(task.name), **options)(run)
@@ -168,7 +169,7 @@ def _with_key(signature: inspect.Signature, task: Any, key: str) -> inspect.Sign
 
     If the task has no such argument, the signature stays unchanged, and registering the handler reports the mistake.
     """
-    own = inspect.signature(task.run).parameters
+    own = signature_of(task.run).parameters
     if key not in own and not any(each.kind is each.VAR_KEYWORD for each in own.values()):
         return signature
     given = own[key].default if key in own and own[key].default is not inspect.Parameter.empty else None

@@ -7,7 +7,6 @@ messages have the same id. If the job with that key is still alive, the next job
 from __future__ import annotations
 
 import hashlib
-import inspect
 import itertools
 import time
 from collections import Counter
@@ -22,6 +21,7 @@ from celery._state import _get_active_apps, get_current_app
 from rota.contrib.celery import messages
 from rota.sched.base.errors import Conflict, NotFound, Unreachable, UsageError
 from rota.sched.client import default
+from rota.sched.handlers.callables import signature_of
 from rota.sched.handlers.context import current_run
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.inheritance import ENVELOPE
@@ -150,7 +150,7 @@ def sending_app() -> Any:
 def parameters(task: Any) -> tuple[str, ...]:
     """The names of the arguments that a task takes by position."""
     try:
-        found = inspect.signature(task.run).parameters.values()
+        found = signature_of(task.run).parameters.values()
     except (TypeError, ValueError):
         return ()
     return tuple(each.name for each in found if each.kind in {each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD})
