@@ -6,7 +6,7 @@ from django.apps import AppConfig
 from django.core import checks
 from django.db import connections
 from django.db.backends.signals import connection_created
-from django.db.models.signals import pre_migrate
+from django.db.models.signals import post_migrate, pre_migrate
 from rota.contrib.django import clients, config, handler_transaction, submitting, tables
 from rota.contrib.django.checks import check_backends, check_databases, check_settings
 from rota.sched.base import private_parts, sizes
@@ -29,6 +29,7 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         checks.register(check_databases)
         checks.register(check_backends)
         pre_migrate.connect(tables.migrate, sender=self)
+        post_migrate.connect(tables.warn, sender=self)
         tables.extend_check()
         connection_created.connect(tables.extend_flush)
         connection_created.connect(handler_transaction.watch)

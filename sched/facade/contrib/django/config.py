@@ -175,7 +175,9 @@ def _url(vendor: str, database: Mapping[str, Any]) -> str | None:
         if name.startswith("file:"):
             return f"sqlite:///{name}{'&' if '?' in name else '?'}uri=true"
         return f"sqlite:///{Path(name).resolve()}"
-    query = {key: value for key, value in database["OPTIONS"].items() if key not in _NOT_FOR_LIBPQ}
+    query = {
+        key: value for key, value in database["OPTIONS"].items() if key not in _NOT_FOR_LIBPQ and value is not None
+    }
     query |= {key.lower(): database[key] for key in ("USER", "PASSWORD", "HOST", "PORT") if database[key]}
     if role := database["OPTIONS"].get("assume_role"):
         role = role.replace("\\", "\\\\").replace(" ", "\\ ")

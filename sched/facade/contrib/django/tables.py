@@ -22,6 +22,11 @@ from rota.sched.store.common.forbid_commit import causes
 _OF_TESTS = {"postgresql": ("rota.", table_names.POSTGRES_CONTENT), "sqlite": ("rota_", table_names.SQL_CONTENT)}
 """The prefix and the names of the tables that a test can fill."""
 _NO_PRIVILEGE = "42501"
+_WOULD_STRAY = """
+select quote_ident(current_database()) from pg_namespace where nspname = 'public' and has_schema_privilege(oid, 'create')
+  and session_user = 'rota' and current_schema() = 'rota' and current_setting('search_path') = '"$user", public'
+  and to_regclass('rota.django_migrations') is null
+"""
 
 
 def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> None:
@@ -30,7 +35,7 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
         return
     try:
         with closing(open_store(config.store_url(using))) as store:
-            version, warnings = store.migrate(), store.side_effects()
+            version = store.migrate()
     except RotaError as error:
         if not _is_forbidden(error):
             raise CommandError(f"Rota's tables were not migrated: {error}") from error
@@ -40,10 +45,30 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
     if connection.vendor == "sqlite" and config.is_for_tests(using) and not connection.is_in_memory_db():
         with connection.cursor() as cursor:  # `test --parallel` copies the file without its write-ahead log
             cursor.execute("pragma journal_mode = delete")
+    lines = [f"Rota's tables are at version {version}.", *_keep_search_path(connection)]
     if verbosity:
-        (stdout or sys.stdout).write(f"Rota's tables are at version {version}.\n")
-    for warning in warnings:
-        sys.stderr.write(f"Warning: {warning.text}: {warning.remedy}.\n")
+        (stdout or sys.stdout).write("".join(f"{line}\n" for line in lines))
+
+
+def _keep_search_path(connection: Any) -> list[str]:
+    """Keeps Django's tables out of Rota's schema, where Postgres would create them for a role named `rota`. Returns what it did."""
+    if connection.vendor != "postgresql":
+        return []
+    with connection.cursor() as cursor:
+        cursor.execute(_WOULD_STRAY)
+        if not (found := cursor.fetchone()):
+            return []
+        cursor.execute(statement := f"alter role rota in database {found[0]} set search_path = public, rota")
+        cursor.execute("set search_path = public, rota")
+    return [f"Ran `{statement}`, so that Postgres creates your tables in the schema public, and not in Rota's."]
+
+
+def warn(*, using: str, plan: object = None, **_: Any) -> None:
+    """Warns if Rota's schema is in the way. This runs after Django's migrations, so that its remedy includes their tables."""
+    if plan is not None and _has_tables(using):  # a flush sends the same signal, without a plan
+        with suppress(RotaError), closing(open_store(config.store_url(using))) as store:
+            for warning in store.side_effects():
+                sys.stderr.write(f"Warning: {warning.text}: {warning.remedy}.\n")
 
 
 def extend_check() -> None:
