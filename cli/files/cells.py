@@ -9,9 +9,13 @@ from __future__ import annotations
 
 import json
 import re
+from collections import defaultdict
 from contextlib import suppress
 from datetime import UTC, datetime
 from decimal import MAX_PREC, Context, Decimal
+from functools import reduce
+from itertools import islice
+from operator import getitem
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
@@ -20,7 +24,7 @@ from rota.sched.timing.schedule import when_from_json
 from rota.sched.timing.zones import zone
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 MARKS = {"point": ".", "comma": ","}
 ORDERS = ("dmy", "mdy")
@@ -44,6 +48,37 @@ _DATE = re.compile(r"(\d{1,4})([./-])(\d{1,2})\2(\d{1,4})(?:(?:T|,?\s+)(.+))?")
 _CLOCK = re.compile(r"(\d{1,2})(:\d\d)(:\d\d(?:\.\d+)?)?\s*(?:([AP])M)?(.*)", re.IGNORECASE)
 
 
+LOOK_AHEAD = 50_000
+"""The most rows that Rota searches for a date that shows the order of day and month."""
+
+
+class Digits(float):
+    """A number in a file's JSON, with its text. `with_decimals` and `plain` replace it."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+
+
+def plain(value: Any) -> Any:
+    """Returns a copy of JSON in which each `Digits` is a float."""
+    return json.loads(json.dumps(value))
+
+
+def with_decimals(schema: Mapping[str, Any], value: Any) -> Any:
+    """Like `plain`, but a number in the place of a Decimal becomes the text of its digits."""
+    whole = plain([value])
+    while (found := fault({"items": schema}, whole)) and found.wants_decimal:
+        number = _part([value], found.steps)
+        if type(number) not in {int, Digits} or isinstance(found.value, str):
+            break
+        _part(whole, found.steps[:-1])[found.steps[-1]] = getattr(number, "text", str(number))
+    return whole[0]
+
+
+def _part(value: Any, steps: Iterable[Any]) -> Any:
+    return reduce(getitem, steps, value)
+
+
 class Cells:
     """Reads the cells of one file. `decimal` and `dates` are the options of the command."""
 
@@ -58,6 +93,13 @@ class Cells:
         """The decimal mark of the first number that showed it, and that number."""
         self.separator: str | None = None
         """The file's separator. Countries with a decimal comma use semicolons."""
+        self.column = ""
+        """The column of the cell that is being read."""
+        self.later: Callable[[str], Iterable[object]] = lambda _: ()
+        """Returns the cells of a column in the rows after the current one."""
+        self._shown: defaultdict[str, dict[str, str]] = defaultdict(dict)
+        """For each column, the orders of day and month that its dates have shown, each with such a date."""
+        self._searched: set[str] = set()
 
     def value(self, cell: str, schema: Mapping[str, Any], tz: str | None = None) -> Any:
         """Returns a cell as JSON. `tz` is the zone of times without an offset. Raises UsageError if the cell is ambiguous."""
@@ -114,7 +156,8 @@ class Cells:
                 return _clock(text)
             case "array" | "object":
                 with suppress(ValueError, RecursionError):
-                    return json.loads(text)
+                    found = json.loads(text, parse_float=Digits)
+                    return found if schema.keys() == {"type"} else with_decimals(schema, found)
             case "null" if text.lower() == "null":
                 return None
         return text
@@ -165,13 +208,36 @@ class Cells:
             if len(day) < 4:
                 raise UsageError("has no four-digit year: format the column as YYYY-MM-DD")
             first, second, year = int(year), int(month), day
-            if self._order is None and mark != "." and first != second and max(first, second) <= 12:
-                raise UsageError("is an ambiguous date: give --dates dmy if the day comes first, or --dates mdy")
-            month_first = self._order == "mdy" if self._order else second > 12 and mark != "."
-            month, day = (first, second) if month_first else (second, first)
+            order = self._order or ("dmy" if mark == "." or first == second else self._order_of(text))
+            month, day = (first, second) if order == "mdy" else (second, first)
         if clock and (int(year), int(month)) == (1899, 12) and int(day) >= 30:
             raise UsageError("is a spreadsheet's time without a date: enter the date, too")
         return f"{year}-{month:0>2}-{day:0>2}" + (f"T{_clock(clock)}" if clock else "")
+
+    def _order_of(self, text: str) -> str:
+        """Returns the order of day and month in a date. If the date does not show it, the other dates of its column have to."""
+        shown, own = self._shown[self.column], _shown_order(text)
+        if own:
+            shown.setdefault(own, text)
+        elif self.column not in self._searched:
+            self._searched.add(self.column)
+            for cell in () if shown else islice(self.later(self.column), LOOK_AHEAD):
+                if order := _shown_order(date := str(cell).strip()):
+                    shown[order] = date
+                    break
+        if len(shown) > 1 and self.column in self._searched:
+            raise UsageError(f"is in a column with both {' and '.join(shown.values())}: write its dates as YYYY-MM-DD")
+        if not shown:
+            raise UsageError("is an ambiguous date: give --dates dmy if the day comes first, or --dates mdy")
+        return own or next(iter(shown))
+
+
+def _shown_order(text: str) -> str | None:
+    """The order of day and month in a date such as `25/01/2030`. None if the text does not show it."""
+    found = _DATE.fullmatch(text)
+    if found is None or found[2] == "." or len(found[4]) < 4 or not 12 < max(int(found[1]), int(found[3])) <= 31:
+        return None
+    return "dmy" if int(found[1]) > 12 else "mdy"
 
 
 def _with_month_name(text: str) -> str:

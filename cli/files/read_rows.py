@@ -9,6 +9,7 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.files import text_files
+from rota.cli.files.cells import Digits
 from rota.cli.render import output
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
@@ -79,7 +80,7 @@ class Rows:
         return self._table(head)
 
     def _objects(self, lines: Iterable[str]) -> Iterator[Row]:
-        decode = json.JSONDecoder(object_pairs_hook=_unique).decode
+        decode = json.JSONDecoder(object_pairs_hook=_unique, parse_float=Digits).decode
         for number, line in enumerate(lines, 1):
             if not (text := line.strip()):
                 continue

@@ -7,7 +7,7 @@ import shlex
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.cli.files.cells import canonical, formats_of, is_local
+from rota.cli.files.cells import canonical, formats_of, is_local, plain, with_decimals
 from rota.cli.files.read_rows import Cell, folded
 from rota.cli.options import DEFINITION, KINDS, advise_queue, defined
 from rota.cli.render import output
@@ -111,6 +111,7 @@ class RowJobs:
         options = {option: value for option, value in self._shared.items() if not (timed and option in KINDS)} | own
         args = self._arguments(row, layout, own.get("args", {}), options.get("tz"))
         refuse_far_too_large(args)
+        args = with_decimals(layout.schema, args)
         check_args(layout.schema, args, name)
         when, policy = self._defined(json.dumps({each: options[each] for each in options if each in DEFINITION}))
         self._advise_queue(options.get("queue"))
@@ -157,12 +158,13 @@ class RowJobs:
         return layout
 
     def _option(self, option: str, column: str, value: Any) -> Any:
+        self._cells.column = column
         if isinstance(value, Cell):
             value = self._cell(column, value.strip(), _NOT_TEXT.get(option, {}), None)
         if option in _NOT_TEXT:
             if wrong := fault(_NOT_TEXT[option], value):
                 raise UsageError(f"{wrong.text(column)} in JSON")
-            return value
+            return value if option == "args" else plain(value)
         if type(value) not in {str, int}:
             raise UsageError(f"{column} is {quoted(value)}: give text")
         try:
@@ -194,6 +196,7 @@ class RowJobs:
         return dict(args)
 
     def _cell(self, column: str, cell: str, schema: Mapping[str, Any], tz: str | None) -> Any:
+        self._cells.column = column
         try:
             return self._cells.value(cell, schema, tz)
         except UsageError as error:

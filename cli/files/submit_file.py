@@ -19,6 +19,7 @@ import time
 from contextlib import closing
 from dataclasses import asdict, dataclass, replace
 from functools import partial
+from itertools import tee
 from typing import TYPE_CHECKING, Any
 
 import typer
@@ -114,8 +115,15 @@ class _Source:
 
     def check(self, add: Callable[[Row], None]) -> None:
         """Passes each readable row to `add`. Raises UsageError if a row is bad, or if there is none."""
-        progress, empty = _Progress(), True
-        for row in self._rows:
+        progress, empty, rows = _Progress(), True, iter(self._rows)
+
+        def later(column: str) -> Iterator[object]:
+            nonlocal rows
+            rows, ahead = tee(rows)
+            return (row.values.get(column) for row in ahead)
+
+        self._cells.later = later
+        while row := next(rows, None):
             self._cells.separator, empty = self._rows.separator, False
             if row.problem:
                 self.reject(row.number, row.problem)

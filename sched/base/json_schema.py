@@ -249,6 +249,11 @@ class Fault(NamedTuple):
             return next(str(name) for name in self.schema["required"] if name not in self.value)
         return min(_unknown(self.schema, self.value))
 
+    @property
+    def wants_decimal(self) -> bool:
+        """Whether the part has the place of a Decimal."""
+        return any(each.get("format") == "decimal" for each in self.schema.get("anyOf", [self.schema]))
+
     def text(self, root: str) -> str:
         """Describes the fault with its value and the remedy. `root` is the name of the whole value."""
         path = root

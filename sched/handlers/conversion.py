@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from pydantic.json_schema import JsonSchemaValue
-    from rota.sched.base.json_schema import Fault
 
 
 # The next functions record in the JSON which fields of a pydantic model are unset, so a partial update stays partial.
@@ -119,7 +118,11 @@ class Converter:
     def dump(self, value: Any, path: str) -> Any:
         """Returns a value as JSON that shares nothing with it. Raises UsageError if JSON cannot express it."""
         whole: Any = [json.loads(json.dumps(as_json(value, path)))]
-        while (found := fault({"items": self._accepted}, whole)) is not None and _wants_decimal(found):
+        while (
+            (found := fault({"items": self._accepted}, whole)) is not None
+            and type(found.value) is int
+            and found.wants_decimal
+        ):
             _part(whole, found.steps[:-1])[found.steps[-1]] = str(found.value)
         if found and found.keyword in _OWN_JSON and hasattr(_part(value, found.steps[1:]), "model_fields_set"):
             wrong = found._replace(steps=found.steps[1:]).text(path).rpartition(": ")[0]
@@ -204,12 +207,6 @@ def by_class(value: Any, path: str) -> Any:
 @lru_cache(maxsize=256)
 def _of_class(kind: Any) -> Converter:
     return Converter(kind, "value")
-
-
-def _wants_decimal(found: Fault) -> bool:
-    """Whether a fault is a whole number in the place of a Decimal."""
-    branches = found.schema.get("anyOf", [found.schema])
-    return type(found.value) is int and any(each.get("format") == "decimal" for each in branches)
 
 
 def _part(value: Any, steps: tuple[str | int, ...]) -> Any:

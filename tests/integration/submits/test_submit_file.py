@@ -35,6 +35,7 @@ def typed(
     tags: list[str] | None = None,
     either: int | str = 0,
     key: str = "",
+    prices: list[Decimal] | None = None,
 ) -> None: ...
 
 
@@ -109,6 +110,7 @@ def test_each_form_of_a_file_gives_the_same_jobs(shop, form):
         ("whole", "1,234", ["--decimal", "point"], 1234),
         ("whole", "12\xa0345", [], 12345),
         ("price", "1.234,50", [], "1234.50"),
+        ("prices", "[19.90, 2]", [], ["19.90", "2"]),
         ("day", "1.2.2030", [], "2030-02-01"),
         ("day", "1/2/2030 0:00", ["--dates", "mdy"], "2030-01-02"),
         ("moment", "1/13/2030 9:05 PM", ["--tz", "Europe/Paris"], "2030-01-13T21:05:00+01:00"),
@@ -299,3 +301,30 @@ def test_an_import_names_the_schedule_that_a_changed_variable_leaves_behind(shop
 def test_a_cell_may_be_as_large_as_arguments(shop):
     assert shop.submit(f"invoice_id,customer\n1,{'x' * 1_000_000}\n", "bill").stdout == "stored 1 job\n"
     assert shop.args() == [{"invoice_id": 1, "customer": "x" * 1_000_000}]
+
+
+@pytest.mark.tier("core")
+def test_a_number_of_json_keeps_its_digits_for_a_decimal(shop):
+    exact = "0.10000000000000000001"
+    lines = f'{{"price": 19.90, "number": 1.50, "meta": {{"rate": 0.10}}}}\n{{"args": {{"prices": [{exact}, 20]}}}}'
+    done = shop.submit(lines, "typed")
+    assert shop.args() == [{"number": 1.5, "price": "19.90"}, {"prices": [exact, "20"]}], done.output
+    assert shop.submit("price,number\n19.90,1.5\n", "typed").stdout == "stored 0 jobs, 1 already stored\n"
+
+
+@pytest.mark.tier("core")
+@pytest.mark.parametrize(
+    ("cells", "result"),
+    [
+        (["01/02/2030", "03/04/2030", "25/04/2030"], ["2030-02-01", "2030-04-03", "2030-04-25"]),
+        (["4/25/2030", "1/2/2030"], ["2030-01-02", "2030-04-25"]),
+        (["25/04/2030", "04/26/2030"], ["2030-04-25", "2030-04-26"]),
+        (["25/04/2030", "01/02/2030", "04/26/2030"], "both 25/04/2030 and 04/26/2030"),
+        (["25/04/2030", "04/26/2030", "01/02/2030"], "both 25/04/2030 and 04/26/2030"),
+        (["01/02/2030", "2030-04-25", "25.04.2030"], "--dates dmy"),
+    ],
+)
+def test_one_date_of_a_column_settles_the_order_of_day_and_month(shop, cells, result):
+    done = shop.submit("day,moment\n" + "".join(f"{cell},12/31/2030 9:00\n" for cell in cells), "typed", "--tz", "UTC")
+    assert [args["day"] for args in shop.args()] == (result if isinstance(result, list) else [])
+    assert isinstance(result, list) or result in " ".join(done.output.split())
