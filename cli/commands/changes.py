@@ -14,7 +14,7 @@ from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import short
 from rota.sched.model.edits import PauseResult
-from rota.sched.model.limits.held import is_first_attempt, is_paused, is_untouched
+from rota.sched.model.limits.held import is_paused
 from rota.sched.model.names import find_handler
 
 if TYPE_CHECKING:
@@ -175,7 +175,7 @@ def _pause_or_resume(
         except NotFound:
             if ids:
                 raise
-            return asdict(PauseResult(target, paused=False, changed=False)), "has started or ended meanwhile"
+            return asdict(PauseResult(target, paused=False, changed=False)), "has ended meanwhile"
 
     _each(ids or _jobs_of(client, filters, verb), one)
 
@@ -202,12 +202,7 @@ def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
     seen: set[str] = set()
     resuming = verb == "resume"
     jobs = (row["id"] for row in client.jobs(**which) if row["paused"] == resuming)
-    runs = (
-        row["job_id"]
-        for row in client.runs(**which)
-        if (is_paused(row) or bool(row.get("paused_by"))) == resuming
-        and (resuming or is_untouched(row) or not is_first_attempt(row))
-    )
+    runs = (row["job_id"] for row in client.runs(**which) if (is_paused(row) or bool(row.get("paused_by"))) == resuming)
     for job_id in chain(jobs, runs):
         if job_id not in seen:
             seen.add(job_id)
@@ -231,7 +226,7 @@ def _pause_result(done: PauseResult) -> tuple[dict[str, Any], str]:
         text = "has started or ended"
     elif done.paused and not done.changed:
         text = f"was already {output.paused_text(done.by, done.at, done.reason)}"
-    return asdict(done), text
+    return asdict(done), f"{text}; its current attempt continues, and no further one begins" if done.continues else text
 
 
 @command("rota trigger nightly-refresh --reason 'requested by phone'", options=IDS)

@@ -19,7 +19,7 @@ from rota.cli.render import output
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import count_text, rfc3339, seconds
 from rota.sched.base.errors import RotaError, UsageError
-from rota.sched.timing.advice import advice
+from rota.sched.timing.advice import advice, exclusion_advice
 from rota.sched.timing.compare import ClockChange, clock_changes, outage
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import Fire, fires, jitter_of
@@ -99,6 +99,7 @@ def _show_fires(schedule: Schedule, after: datetime, count: int, job: str | None
     found = fires(schedule, after, count + 1)  # one more, because the next fire limits the jitter of the last
     dues = [] if job is None else _dues(schedule, job, found)[:count]
     found = found[:count]
+    sentences = [*advice(schedule), *exclusion_advice(schedule, after)]
     value = {
         "fires": [_second(fire.utc) for fire in found],
         "local": [fire.local.isoformat() for fire in found],
@@ -106,12 +107,12 @@ def _show_fires(schedule: Schedule, after: datetime, count: int, job: str | None
         "notes": [fire.note for fire in found],
         "tz": schedule.tz,
         "tz_database": asdict(zone_source()),
-        "advice": advice(schedule),
+        "advice": sentences,
         **({"due": dues} if dues else {}),
     }
     columns = [f"LOCAL ({schedule.tz})", "UTC", *(["DUE (UTC)"] if dues else []), "NOTE"]
     output.table(columns, ([*_times(fire), *dues[n : n + 1], fire.note] for n, fire in enumerate(found)), "never")
-    output.report(value, *advice(schedule))
+    output.report(value, *sentences)
 
 
 def _dues(schedule: Schedule, job: str, found: list[Fire]) -> list[str]:
@@ -128,7 +129,7 @@ def _show_changes(schedule: Schedule, after: datetime, count: int) -> None:
     changes = clock_changes(schedule, after, count)
     none = [] if changes else [f"the clock of {schedule.tz} does not change in the next three years"]
     value = {"tz": schedule.tz, "changes": [_change_as_json(change) for change in changes]}
-    output.report(value, *none, *advice(schedule))
+    output.report(value, *none, *advice(schedule), *exclusion_advice(schedule, after))
     for change in changes:
         there = change.at.astimezone(zone(schedule.tz))
         before = (there.replace(tzinfo=None) - change.moved).strftime("%H:%M")

@@ -21,6 +21,7 @@ from rota.sched.model import request as requests
 from rota.sched.model.celery_tasks import changed_names, has_task
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.policy import OWN, Policy, given
+from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.policies import warn_about
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -74,6 +75,7 @@ class PauseResult:
         schedule.
     waits: whether the job waits for other jobs, its members.
     members: the number of members that were paused or resumed with the job. None if the request did not include them.
+    continues: the job runs once, and its attempt has begun or is on its way to a worker. The pause stops only later attempts.
     """
 
     id: str
@@ -84,6 +86,7 @@ class PauseResult:
     reason: str | None = None
     waits: bool = False
     members: int | None = None
+    continues: bool = False
 
 
 Held = PauseResult
@@ -322,6 +325,8 @@ def revised(job_id: str, old: Definition, update: Update, now: datetime) -> Defi
         policy=_revised_policy(old.policy, update.parts),
     )
     requests.check_expect(new.policy, new.when)
+    if new.when != old.when:
+        warn_of_exclusions(new.when, now)
     return new
 
 

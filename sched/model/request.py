@@ -12,6 +12,7 @@ import json
 import sys
 from collections.abc import Iterable
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, TypedDict, Unpack, get_args
 
@@ -31,11 +32,12 @@ from rota.sched.model.policy import NO_POLICY, OWN, Policy, given, policy
 from rota.sched.model.submission import Submission as Submission  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import check_known
+from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from datetime import date, datetime
+    from datetime import date
 
     from rota.sched.model.policy import Duration, Retry
     from rota.sched.timing.policies import DstGap, DstOverlap, Overlap
@@ -117,6 +119,8 @@ def new_job(
     if app is not None:
         own = replace(own, app=app)
     check_expect(own, when)
+    if isinstance(when, Schedule) and when.exclude:
+        warn_of_exclusions(when, datetime.now(UTC))
     order = order_fields(options.get("order_key"), options.get("release_on_dead"), when)
     whole, identity = _with_context(own, call, when, options.get("meta")), ("", tenant, name, key, scope)
     job = NewJob(

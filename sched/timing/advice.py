@@ -1,17 +1,23 @@
-"""Warnings about schedules that are valid, but may not do what the user intended. Pure."""
+"""Warnings about schedules that are valid, but may not do what the user intended."""
 
 from __future__ import annotations
 
+from datetime import date
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from rota.sched.timing.cron import Cron, parse
+from rota.sched.base.deprecation import warn_user
+from rota.sched.timing.cron import Cron, days_of, parse
+from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.zones import zone
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
-
-    from rota.sched.timing.schedule import Schedule
+    from datetime import datetime
 
 _WEEKS = {"1-7": 1, "8-14": 2, "15-21": 3, "22-28": 4}
+_WEEKLY = 4
+"""An expression that fires on fewer days of a month counts as monthly."""
 
 
 def advice(schedule: Schedule) -> list[str]:
@@ -24,6 +30,29 @@ def advice(schedule: Schedule) -> list[str]:
     return [*surprises, *_without_effect(schedule, cron), *_reversed_sign(schedule.tz)]
 
 
+def exclusion_advice(schedule: Schedule, now: datetime) -> list[str]:
+    """Returns a sentence if `exclude` has run out, or if it removes a run that comes only once or twice a month."""
+    if schedule.cron is None or not schedule.exclude:
+        return []
+    cron, today = parse(schedule.cron), now.astimezone(zone(schedule.tz)).date()
+    if not (coming := [day for day in map(date.fromisoformat, schedule.exclude) if day >= today]):
+        return [f"exclude has no date after {schedule.exclude[-1]}, so it skips nothing any more: add the coming dates"]
+    lost = [day for day in coming if day.day in (days := days_of(cron, day.year, day.month)) and len(days) < _WEEKLY]
+    if not lost:
+        return []
+    dates = _listed(lost if len(lost) <= 3 else [*lost[:2], f"{len(lost) - 2} later dates"])
+    remedy = "if such a month needs its run, take the date out of exclude, or submit a job for another day"
+    return [
+        f"exclude skips the run of {schedule.cron!r} on {dates}, and no other day of the month replaces it: {remedy}"
+    ]
+
+
+def warn_of_exclusions(when: object, now: datetime) -> None:
+    """Warns whoever submits, declares or changes a schedule."""
+    for sentence in exclusion_advice(when, now) if isinstance(when, Schedule) else ():
+        warn_user(sentence)
+
+
 def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
     """Warns about steps that do not divide their field evenly: `*/45` fires at minutes 0 and 45, not every 45 minutes."""
     minute, hour = fields[-5:-3]
@@ -34,12 +63,13 @@ def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
                 f"{field} in the {name} field fires at {name} {_listed(values)}: "
                 f"for a run every {step} {name}s, use an interval ({step}{name[0]}) instead of a cron expression"
             )
-    if minute == "*" and _step(hour) > 1:
-        once = " ".join([*fields[:-5], "0", *fields[-4:]])
-        yield (
-            f"* {hour} fires every minute during hour {_listed(cron.hours)}: for one run in each of these hours, "
-            f"write {once!r}"
-        )
+    for at, unit, larger, values in ((-5, "minute", "hour", cron.hours), (-6, "second", "minute", cron.minutes)):
+        if fields[at : at + 1] == ["*"] and all(b - a > 1 for a, b in pairwise(values)):  # a range is probably meant
+            once = " ".join([*fields[:at], "0", *fields[at + 1 :]])
+            yield (
+                f"* {fields[at + 1]} fires every {unit} during {larger} {_listed(values)}: for one run in each of these {larger}s, "
+                f"write {once!r}"
+            )
 
 
 def _step(field: str) -> int:
@@ -48,7 +78,7 @@ def _step(field: str) -> int:
     return int(step) if star == "*" and step.isdigit() else 1
 
 
-def _listed(values: Sequence[int]) -> str:
+def _listed(values: Sequence[object]) -> str:
     *first, last = map(str, values)
     return f"{', '.join(first)} and {last}" if first else last
 

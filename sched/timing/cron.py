@@ -167,13 +167,12 @@ def next_match(cron: Cron, after: datetime, without: frozenset[date] = frozenset
     year, month, today = after.year, after.month, after.day
     last_year = min(after.year + YEARS, 9999)
     while year <= last_year:
-        if month in cron.months:
-            for day in _days(cron.dates, cron.weekdays, year, month):
-                if day < today or (without and date(year, month, day) in without):
-                    continue
-                found = _next_time(cron, after) if day == today else (cron.hours[0], cron.minutes[0], cron.seconds[0])
-                if found is not None:
-                    return datetime(year, month, day, *found)  # noqa: DTZ001
+        for day in days_of(cron, year, month):
+            if day < today or (without and date(year, month, day) in without):
+                continue
+            found = _next_time(cron, after) if day == today else (cron.hours[0], cron.minutes[0], cron.seconds[0])
+            if found is not None:
+                return datetime(year, month, day, *found)  # noqa: DTZ001
         today = 0
         year, month = (year, month + 1) if month < 12 else (year + 1, 1)
     return None
@@ -193,9 +192,13 @@ def _next_time(cron: Cron, after: datetime) -> tuple[int, int, int] | None:
     return None
 
 
+def days_of(cron: Cron, year: int, month: int) -> tuple[int, ...]:
+    """Returns the matching days of a month, in order."""
+    return _days(cron.dates, cron.weekdays, year, month) if month in cron.months else ()
+
+
 @lru_cache(maxsize=65_536)
 def _days(dates: Field, weekdays: Field, year: int, month: int) -> tuple[int, ...]:
-    """Returns the matching days of a month, in order."""
     first, length = monthrange(year, month)
     days = range(1, length + 1)
     by_date = {length if day == LAST else day for day in dates.values}

@@ -12,6 +12,7 @@ from datetime import date, datetime, timedelta
 from typing import Any, Literal, TypedDict, Unpack, get_args
 
 from rota.sched.base.arguments import check_count, check_text, quoted
+from rota.sched.base.deprecation import warn_user
 from rota.sched.base.durations import delay_seconds, rfc3339, seconds, utc, wall_time
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.cron import parse
@@ -129,7 +130,8 @@ class Schedule:
 
 def _requested(value: dict[str, Any]) -> Schedule:
     """Creates a schedule from a user's request. Unlike `Schedule.from_json`, it warns about deprecated policies."""
-    schedule = Schedule.from_json(value)
+    given_empty = isinstance(value, dict) and value.get("exclude") == ()  # `Schedule` takes that for its default
+    schedule = Schedule.from_json({**value, "exclude": []} if given_empty else value)
     warn_about(schedule.overlap, schedule.catchup_limit)
     return schedule
 
@@ -144,6 +146,10 @@ def _dates(values: Iterable[date | str]) -> tuple[str, ...]:
     if isinstance(values, str | bytes) or not isinstance(values, Iterable):
         raise UsageError(f"exclude is {quoted(values)}: give a list of dates")
     found = {_date(value) for value in values}
+    if not found and values != ():
+        warn_user(
+            "exclude is empty, so it skips no date: leave it out, or give dates, as in holidays.US(years=range(2030, 2040))"
+        )
     if len(found) > 1000:
         raise UsageError(f"exclude has {len(found)} dates: give at most 1000")
     return tuple(sorted(found))

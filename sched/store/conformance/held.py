@@ -166,3 +166,16 @@ def test_a_resumed_retry_gets_the_limits_that_have_changed_during_its_pause(hous
     gate.announce(Limit("bank-eu", running=1))
     house.change(run.key.job_id, Resume(_ME))
     assert [each.key for each in gate.begin()] == [run.key]
+
+
+def test_the_pause_of_a_running_job_stops_its_retry(house: House) -> None:
+    gate, first, _ = _behind_one(house)
+    paused = house.change(first.key.job_id, Pause(_ME))
+    assert (paused.paused, paused.changed, paused.continues) == (True, True, True)
+    gate.end(first, kind="retry", seconds=30, error=_ERROR)
+    (second,) = gate.begin()
+    gate.end(second)
+    house.bed.pass_time(31)
+    assert gate.claim() == []
+    house.change(first.key.job_id, Resume(_ME))
+    assert [retry.key for retry in gate.begin()] == [first.key]

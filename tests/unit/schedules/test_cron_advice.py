@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 import pytest
+from rota import App, Call
 from rota.cli.files.crontab import read_crontab
+from rota.cli.main import app as command_line
 from rota.sched.base.errors import UsageError
-from rota.sched.timing.advice import advice
+from rota.sched.timing.advice import advice, exclusion_advice
 from rota.sched.timing.schedule import cron
+from rota.testing import Sandbox
+from typer.testing import CliRunner
 
 
 @pytest.mark.parametrize(
@@ -14,6 +20,9 @@ from rota.sched.timing.schedule import cron
     [
         ("* */24 * * *", "fires every minute during hour 0:", "write '0 */24 * * *'"),
         ("0 * */2 * * *", "fires every minute during hour 0, 2, 4,", "write '0 0 */2 * * *'"),
+        ("* 9 * * *", "fires every minute during hour 9:", "write '0 9 * * *'"),
+        ("* 9,17 * * mon", "fires every minute during hour 9 and 17:", "write '0 9,17 * * mon'"),
+        ("* */30 * * * *", "fires every second during minute 0 and 30:", "write '0 */30 * * * *'"),
         ("*/45 * * * *", "fires at minute 0 and 45:", "a run every 45 minutes, use an interval (45m)"),
         ("*/90 * * * *", "fires at minute 0:", "a run every 90 minutes, use an interval (90m)"),
         ("0 */7 * * *", "fires at hour 0, 7, 14 and 21:", "a run every 7 hours, use an interval (7h)"),
@@ -25,7 +34,10 @@ def test_a_misleading_step_gets_one_sentence_of_advice(expression, does, instead
     assert instead in sentence
 
 
-@pytest.mark.parametrize("expression", ["*/15 * * * *", "0 */24 * * *", "*/60 9-17 * * *", "* 9 * * *", "@hourly"])
+@pytest.mark.parametrize(
+    "expression",
+    ["*/15 * * * *", "0 */24 * * *", "*/60 9-17 * * *", "* 9-17 * * *", "0-59 9 * * *", "* * * * * *", "@hourly"],
+)
 def test_a_step_that_does_what_it_says_gets_no_advice(expression):
     assert advice(cron(expression)) == []
 
@@ -40,3 +52,43 @@ def test_an_impossible_date_is_rejected_with_a_hint_on_manual_schedules():
         UsageError, match="only runs by hand, give it any valid time, then `rota pause` and `rota trigger`"
     ):
         cron("0 0 31 2 *")
+
+
+@pytest.mark.parametrize(
+    ("expression", "exclude", "says"),
+    [
+        ("0 9 LW * *", ["2030-12-31", "2030-12-25"], "on 2030-12-31, and no other day"),
+        ("0 9 15W,LW * *", ["2030-06-14"], "on 2030-06-14, and"),
+        ("0 9 1 * *", ["2030-01-01", "2031-01-01"], "on 2031-01-01, and"),
+        ("0 9 * * mon#1", ["2030-09-02"], "on 2030-09-02, and"),
+        ("0 9 * * *", ["2029-12-25", "2030-05-31"], "no date after 2030-05-31"),
+        ("0 9 * * *", ["2030-06-01"], None),
+        ("0 9 * * mon", ["2030-09-02"], None),
+        ("0 9 15W * *", ["2030-06-15"], None),
+    ],
+)
+def test_exclusions_that_lose_a_month_or_have_run_out_get_advice(expression, exclude, says):
+    found = exclusion_advice(cron(expression, exclude=exclude), datetime(2030, 6, 1, 12, tzinfo=UTC))
+    assert [says in each for each in found] == [True] * bool(says)
+
+
+@pytest.mark.parametrize("empty", [[], (), {}, set(), iter(())])
+def test_an_empty_exclude_gets_a_warning(empty):
+    with pytest.warns(UserWarning, match="exclude is empty"):
+        assert cron("0 9 * * *", exclude=empty) == cron("0 9 * * *")
+
+
+def test_each_way_to_give_a_schedule_advises_of_its_exclusions():
+    app, call, lossy = App("pay"), Call("pay", {}, "pay"), cron("0 9 LW * *", exclude=["2230-12-31"])
+    with Sandbox(app) as box:
+        box.client.submit(call, cron("0 9 LW * *"), name="plain")
+        for give in (
+            lambda: app.schedule("declared", call, lossy),
+            lambda: box.client.submit(call, lossy),
+            lambda: box.client.update("plain", exclude=lossy.exclude),
+        ):
+            with pytest.warns(UserWarning, match="skips the run of '0 9 LW . .' on 2230-12-31"):
+                give()
+    assert (
+        "on 2230-12-31" in CliRunner().invoke(command_line, ["preview", lossy.cron, "--exclude", "2230-12-31"]).output
+    )

@@ -96,13 +96,16 @@ def pause_runs(store: Holding, job_id: str, change: Pause | Resume) -> Steps[Pau
     ]
     runs = yield from store.rows("run", Filter(job=job_id, limit=None))
     earlier = [(run["paused_by"], run["paused_at"], run["paused_reason"]) for run in runs if run.get("paused_by")]
-    if not (change.members or earlier) and all(map(held.is_first_attempt, runs)):
-        return None
     who = earlier[0] if earlier else (change.by, rfc3339((yield from store.clock())), change.reason or None)
     noted = yield from store.note_pause(job_id, who)
     yield from store.write_held(job_id, [held.paused(run, *who) for run in going])
     changed = bool(going) or (noted and not earlier)
-    return PauseResult(job_id, True, changed, *who) if changed or earlier or any(map(held.is_paused, runs)) else None
+    continues = any(run["state"] == "running" or held.is_first_attempt(run) for run in runs)
+    return (
+        PauseResult(job_id, True, changed, who[0], who[1], who[2], continues=continues)
+        if changed or earlier or any(map(held.is_paused, runs))
+        else None
+    )
 
 
 def pause_ticks(store: Holding, job_id: str) -> Steps[None]:
