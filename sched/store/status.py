@@ -25,6 +25,10 @@ STALLED_SECONDS = 30.0
 DEGRADED = {
     "no_scheduler": ("no scheduler is running, so no job starts", "start one with `rota scheduler`"),
     "no_worker": ("no worker is running, so nothing is executed", "start one with `rota worker`"),
+    "read_only": (
+        "the store is read-only or a standby, so no job is stored or run",
+        "run `rota doctor`, which says why",
+    ),
     "lease": ("a member cannot reach the store and has stopped starting and publishing runs", "read its log"),
     "silent_connection": (
         "a connection of a member has stopped answering without being closed",
@@ -190,6 +194,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     keep: float | None,
     clashes: Iterable[Clash],
     waiting: Collection[str] | None = None,
+    read_only: bool = False,
     **counted: Any,
 ) -> StatusView:
     """Combines the members' figures with the totals that the store has `counted`.
@@ -200,6 +205,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     days, keep: the days of history, the oldest first, and how long a day is kept.
     waiting: the queues that have waiting or retrying runs. Messages in other queues without consumers are leftovers,
     and do not count unless a job is due there. With None, all messages count.
+    read_only: the session may not write. If a member is live, that concerns only the reader's role or server.
     """
     live = [m["stats"] for m in members if m["state"] == "live"]
     rows = [_member(m, now[:10]) for m in members]
@@ -237,6 +243,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     )
     words = {word for figures in live for word in figures.get("degraded", [])}
     words |= {"handler_clash"} if any(clash.queues for clash in clashes) else set()
+    words |= {"read_only"} if read_only and not live else set()
     causes = {
         code: f"{m['kind']} {m['id']}: {cause}"
         for m in members

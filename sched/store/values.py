@@ -114,6 +114,15 @@ class Swept:
 
 ALWAYS_ON = ("run.dead", "job.overdue")
 """Events that are rare enough to be always on. A store with events adds them in the transaction of the change."""
+MOST_EVENTS = 1_000_000
+"""The most unpublished events that a store keeps, about 200 MB. Housekeeping deletes the oldest ones above this number."""
+
+
+def dropped_events(count: int) -> list[str]:
+    """The lines for the log after housekeeping has deleted this many events."""
+    return [f"events: more than {MOST_EVENTS:,} wait to be published, so the oldest {count:,} are dropped"] * bool(
+        count
+    )
 
 
 class Event(NamedTuple):

@@ -153,3 +153,12 @@ def test_unused_queues_are_deleted(house: House) -> None:
     house.bed.pass_time(8 * 86_400)
     house.keep_house(86_400.0, "used", "unused", "paused", "served")
     assert set(house.open_queues()) == every_queue - {"unused", "served"}
+
+
+def test_the_queue_of_a_removed_handler_is_deleted(house: House) -> None:
+    kept, idle = HandlerRow("send", "shop", "mail", {}), HandlerRow("sum", "books", "monthly", {})
+    house.run(house.store.announce([kept, idle, HandlerRow("fax", "shop", "faxes", {})], []))
+    house.bed.pass_time(8 * 86_400)
+    house.run(house.store.announce([kept], []))
+    house.keep_house(86_400.0, "mail", "monthly", "faxes")
+    assert set(house.open_queues()) == {"mail", "monthly"}

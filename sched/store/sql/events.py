@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between
+from rota.sched.store import values
 from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import ALWAYS_ON, Event, EventView
@@ -42,3 +43,11 @@ def next_events(member: int, published: Sequence[int] = ()) -> Steps[list[Event]
         return []
     rows = yield Query(sa.select(*columns).order_by(t.event.c.number).limit(PORTION))
     return [Event(*row) for row in rows]
+
+
+@transaction()
+def drop_excess() -> Steps[list[str]]:
+    """Deletes the oldest events if too many wait. Returns lines for the log."""
+    number = t.event.c.number
+    last = yield Query(sa.select(number).order_by(number.desc()).offset(values.MOST_EVENTS).limit(1))
+    return values.dropped_events(len((yield Query(sa.delete(t.event).where(number <= last[0][0]))))) if last else []

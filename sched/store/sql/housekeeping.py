@@ -13,6 +13,7 @@ from rota.sched.store.sql import mailboxes, steps
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.sql.clock_changes import follow_clock
+from rota.sched.store.sql.events import drop_excess
 from rota.sched.store.sql.on_conflict import LIVE_OR_DEAD
 from rota.sched.store.sql.overdue import check_expected
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
 
 SERVED_SECONDS = 7 * 86_400.0
-"""A queue without jobs is kept this long after a worker last served it."""
+"""A queue without jobs is kept this long after a worker last served it, or after its app has lost its handler."""
 PORTION = 1000
 """The most ended runs that one transaction deletes."""
 MEMBER_SECONDS = 2 * 86_400.0
@@ -33,7 +34,11 @@ MEMBER_SECONDS = 2 * 86_400.0
 
 
 async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
-    lines = [*await link.run(follow_clock(store)), *await link.run(check_expected(store))]
+    lines = [
+        *await link.run(follow_clock(store)),
+        *await link.run(check_expected(store)),
+        *await link.run(drop_excess()),
+    ]
     unused = await link.run(_unused(store))
     gone = await link.run(_forget_queues(store, await drop(unused))) if unused else []
     if gone:
@@ -81,7 +86,12 @@ def _unused(store: Base) -> Steps[list[str]]:
     """The queues without jobs, runs and workers."""
     served = sa.select(t.served.c.queue).where(t.served.c.seen_at > shifted((yield from store.now()), -SERVED_SECONDS))
     live = sa.select(t.run.c.queue).where(LIVE_OR_DEAD)
-    used = (served, live, sa.select(t.job.c.queue), sa.select(t.handler.c.queue))
+    handlers = yield Query(
+        sa.select(t.handler.c.app, t.handler.c.seen_at, t.handler.c.queue).order_by(t.handler.c.seen_at)
+    )
+    latest = {app: seen_at for app, seen_at, _ in handlers}
+    declared = {queue for app, seen_at, queue in handlers if seen_at > shifted(latest[app], -SERVED_SECONDS)}
+    used: list[Any] = [served, live, sa.select(t.job.c.queue), declared]
     idle = (~t.queue.c.paused, *(t.queue.c.name.not_in(names) for names in used))
     return sorted(name for (name,) in (yield Query(sa.select(t.queue.c.name).where(*idle))))
 

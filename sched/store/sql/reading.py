@@ -250,12 +250,17 @@ def status(store: Base) -> Steps[StatusView]:
         waiting={queue for (queue,) in (yield Query(waiting))},
         limits=(yield from limits_in_use(store)),
         blocked_keys=(yield from blocked_lines(store)),
+        read_only=not schedulers and (yield from _is_read_only(store)),
     )
 
 
 _READ_ONLY = sa.text(
     "show variables where variable_name in ('read_only', 'innodb_read_only', 'tx_read_only', 'transaction_read_only')"
 )
+
+
+def _is_read_only(store: Base) -> Steps[bool]:
+    return store.dialect in MYSQL and any(row[1] not in {"OFF", "0"} for row in (yield Query(_READ_ONLY)))
 
 
 @transaction()
@@ -265,7 +270,7 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
     text = f"{store.masked_url}, {store.dialect}, schema {version}"
     if remedy := t.remedy_for(version):
         return [Check("store", "failed", f"{text}, which does not fit version {__version__}", remedy)]
-    if store.dialect in MYSQL and any(row[1] not in {"OFF", "0"} for row in (yield Query(_READ_ONLY))):
+    if (yield from _is_read_only(store)):
         return [
             read_only_check(f"{text}, is read-only", "put the primary into ROTA_STORE, or wait for the failover to end")
         ]

@@ -273,6 +273,11 @@ def test_doctor_sees_the_limit_of_the_workers_role_from_another_one(place, few):
         assert doctor(place.url)["connections"].text.startswith("the connection limit of role few_")
 
 
+def is_read_only(url):
+    with Client.open(url) as client:
+        return "read_only" in client.status().degraded
+
+
 @on(POSTGRES)
 def test_doctor_names_a_read_only_database_in_place_of_the_missing_members(place):
     database = sa.make_url(place.url).database
@@ -280,7 +285,9 @@ def test_doctor_names_a_read_only_database_in_place_of_the_missing_members(place
     checks = doctor(place.url, "store")
     assert failures(checks) == ["store"]
     assert "is read-only" in checks["store"].text
+    assert is_read_only(place.url)
     place.house.sql(checks["store"].remedy.split("`")[1])
+    assert not is_read_only(place.url)
     assert doctor(place.url)["store"].state == "ok"
 
 
@@ -290,6 +297,7 @@ def test_doctor_only_warns_if_its_own_role_is_read_only_and_members_work(place, 
     assert doctor(few)["store"].state == "failed"
     place.house.join("worker")
     assert doctor(few)["store"].state == "warning"
+    assert not is_read_only(few)
 
 
 def test_doctor_names_a_standby(make_postgres):
@@ -303,10 +311,12 @@ def test_doctor_names_a_standby(make_postgres):
         checks = doctor(url, "store")
         assert failures(checks) == ["store"]
         assert "is a standby" in checks["store"].text
+    assert is_read_only(server.url)
 
 
 @on(MARIADB)
 def test_doctor_names_a_read_only_mariadb(place):
-    checks = doctor(f"{place.url}?init_command=set session transaction read only")
+    checks = doctor(url := f"{place.url}?init_command=set session transaction read only")
+    assert is_read_only(url)
     assert failures(checks) == ["store"]
     assert "is read-only" in checks["store"].text

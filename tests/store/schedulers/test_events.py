@@ -17,6 +17,8 @@ from rota.sched.timing.schedule import Schedule
 if TYPE_CHECKING:
     from tests.store.conftest import PostgresHouse
 
+from tests.store.stores import on_every_store
+
 pytestmark = pytest.mark.tier("core")
 
 ERROR = json.dumps({"attempt": 1, "type": "TimeoutError", "message": "no answer"})
@@ -121,13 +123,16 @@ def test_events_that_are_off_cost_nothing(house):
     assert waiting(house) == []
 
 
-def test_the_oldest_events_are_dropped_if_too_many_wait(house, monkeypatch):
-    monkeypatch.setattr(events, "DROP", events.DROP.replace(str(events.MOST), "3"))
-    house.sql(
-        "insert into rota.event (number, type, queue) select n, 'queue.paused', 'mail' from generate_series(1, 5) n"
-    )
+@on_every_store
+def test_the_oldest_events_are_dropped_if_too_many_wait(place, monkeypatch):
+    monkeypatch.setattr("rota.sched.store.values.MOST_EVENTS", 3)
+    house, scheduler, worker = place.house, place.house.join(), place.house.join("worker")
+    house.submit(*(house.job() for _ in range(5)))
+    for begun in house.begin(worker, *house.claim(scheduler)):
+        house.run(house.store.settle([End(begun.key, begun.fence, "dead", "broken")]))
+    before = house.run(house.store.next_events(scheduler))
     assert any("the oldest 2 are dropped" in line for line in house.keep_house())
-    assert house.sql("select min(number) from rota.event") == [(3,)]
+    assert house.run(house.store.next_events(scheduler)) == before[2:]
 
 
 def test_a_new_day_of_history_has_the_triggers(house):

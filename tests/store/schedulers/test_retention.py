@@ -287,3 +287,14 @@ def test_the_list_of_yesterday_has_a_run_once_although_its_result_comes_meanwhil
             house.run(house.store.settle([End(run.key, run.fence, "completed", result=f'"{"x" * 300}"')]))
         assert sorted(seen) == sorted(runs)
         assert {row["result"] for row in client.runs(day=THEN.date())} == {"x" * 300}
+
+
+def test_the_shortest_history_keep_applies_whichever_scheduler_comes_first(house):
+    old_day(house)
+    assert again(house, 36_500 * DAY) == []
+    assert house.keep_house(KEEP) == ["history: day 20200101 ended more than 2w ago: dropped"]
+    again(house, 36_500 * DAY)
+    assert results(house)["keep_s"] == KEEP
+    house.bed.pass_time(120)
+    again(house, 36_500 * DAY)
+    assert results(house)["keep_s"] == 36_500 * DAY

@@ -93,3 +93,9 @@ def test_each_liveness_probe_waits_for_the_import_of_a_large_app():
     text = (FILES / "kubernetes" / "rota.yaml").read_text()
     probes = re.findall(r"startupProbe: .*/live.*periodSeconds: (\d+).*failureThreshold: (\d+)", text)
     assert [int(period) * int(times) for period, times in probes] == [600] * text.count("livenessProbe:")
+
+
+def test_systemd_restarts_a_worker_whatever_its_exit_code():
+    """A worker exits with 2 if it cannot import its app, which may only be waiting for a server."""
+    rules = [line for line in (UNITS / "rota-worker@.service").read_text().splitlines() if line.startswith("Restart")]
+    assert rules == ["Restart=always", "RestartSec=5s"]

@@ -209,7 +209,8 @@ DAYS = f"""(
 ) x where day <= today order by day"""
 
 NOW = f"""
-select {tick("clock_timestamp()")}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention'), (select name from rota.broker_in_use)
+select {tick("clock_timestamp()")}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention'), (select name from rota.broker_in_use),
+  current_setting('transaction_read_only')::boolean
 """
 DAY_PAGE = 1000
 """The most rows in a page of a day's history, while workers may still update its rows (see `_page`)."""
@@ -251,7 +252,7 @@ def status(store: Base) -> Steps[StatusView]:
 
     Reads jobs and runs only from their low watermarks on, and so skips deleted rows that an old snapshot keeps.
     """
-    ((now, keep, broker),) = yield Query(NOW)
+    ((now, keep, broker, read_only),) = yield Query(NOW)
     members = yield from _read(_MEMBER, MEMBERS)
     for each in members:
         each["state"] = member_state(each["state"], each["beat_s"], each["lease_s"])
@@ -298,6 +299,7 @@ def status(store: Base) -> Steps[StatusView]:
         days=days,
         keep=keep,
         broker=broker,
+        read_only=read_only,
         clashes=clashes,
         waiting={queue for state, _, _, names in alive if state not in {"running", SLEEPING} for queue in names},
         limits=(yield from limits_in_use(store)),

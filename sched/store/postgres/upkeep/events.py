@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rota.sched.store import values
 from rota.sched.store.postgres.fragments import array, tick
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import ALWAYS_ON, Event, EventView
@@ -19,11 +20,6 @@ if TYPE_CHECKING:
 
 BATCH = 500
 """The most events that a scheduler publishes at a time."""
-MOST = 1_000_000
-"""The most unpublished events that the store keeps, about 200 MB.
-
-Housekeeping deletes the oldest ones above this number.
-"""
 
 _PAUSED, _RESUMED = "new.paused and not old.paused", "old.paused and not new.paused"
 TRIGGERS = {
@@ -80,9 +76,9 @@ order by number limit {BATCH}
 """
 PUBLISHED = "delete from rota.event where number = any(%s::bigint[])"
 
-DROP = f"""
+DROP = """
 with gone as (
-  delete from rota.event where number <= (select number from rota.event order by number desc offset {MOST} limit 1) returning 1
+  delete from rota.event where number <= (select number from rota.event order by number desc offset %s limit 1) returning 1
 )
 select count(*)::int from gone
 """
@@ -121,7 +117,5 @@ def event_view() -> Steps[EventView]:
 @transaction()
 def drop_excess() -> Steps[list[str]]:
     """Deletes the oldest events if too many wait. Returns lines for the log."""
-    ((dropped,),) = yield Query(DROP)
-    return (
-        [f"events: more than {MOST:,} wait to be published, so the oldest {dropped:,} are dropped"] if dropped else []
-    )
+    ((dropped,),) = yield Query(DROP, [values.MOST_EVENTS])
+    return values.dropped_events(dropped)

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 # which stores the row again. Without a worker the job could not run anyway.
 
 SERVED = "interval '7 days'"
-"""A queue is kept this long after a worker last served it. A handler's default queue is kept as long as the handler."""
+"""A queue is kept this long after a worker last served it. A handler's default queue is kept until its app has lacked the handler for this long."""
 
 
 def _unused(which: str) -> str:
@@ -37,7 +37,9 @@ def _unused(which: str) -> str:
     return f"""
 with idle as materialized (
   select q.name from rota.queue q
-  where {which} and not q.paused and (select 1 from rota.handler h where h.queue = q.name limit 1) is null
+  where {which} and not q.paused
+    and (select 1 from rota.handler h where h.queue = q.name
+      and h.seen_at > (select max(a.seen_at) from rota.handler a where a.app = h.app) - {SERVED} limit 1) is null
     and (select 1 from rota.served s where s.queue = q.name and s.seen_at > clock_timestamp() - {SERVED} limit 1) is null
     and (select 1 from rota.dead d where d.queue = q.name limit 1) is null
     and (select 1 from rota.job j where j.queue = q.name and j.paused limit 1) is null
@@ -75,14 +77,16 @@ def _forget(names: Sequence[str]) -> Steps[list[str]]:
 
 
 RECENT_SECONDS = 30
-"""Skip dropping old data if another scheduler did it within this time."""
+"""Skip dropping old data if a scheduler with the same `history_keep` did it within this time."""
+SHORTER_SECONDS = 150
+"""The same for a scheduler with a shorter one, which applies as long as that scheduler does a round each minute."""
 
 # Schedulers lock these rows to coordinate their work. An operator or a restored backup may have removed them.
 ROWS = "insert into rota.duty (name) values ('recovery'), ('retention'), ('turns') on conflict do nothing"
 ROUND = f"""
 select exists (select from rota.job j where {OLD_RULES}),
   exists (select from rota.job where policy ? 'expect') or exists (select from rota.expected),
-  extract(epoch from clock_timestamp() - max(ran_at))::float8
+  extract(epoch from clock_timestamp() - max(ran_at))::float8, max((told ->> 'keep_s')::float8)
 from rota.duty where name = 'retention' or name = 'recovery' and ran_at > clock_timestamp()
 """
 
@@ -94,11 +98,12 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
     skipped if another scheduler has just done it. If a scheduler dies halfway, the next round of any scheduler does the
     rest.
     """
-    old_rules, expecting, since = await link.run(_last_round())
+    old_rules, expecting, since, last_keep = await link.run(_last_round())
     lines = await apply_zone_rules(link) if old_rules else []
     if since < -STEP_SECONDS:
         lines += await follow_clock(link, -since)
-    if not 0 <= since < RECENT_SECONDS:
+    recent = 0 if last_keep is None or keep < last_keep else RECENT_SECONDS if keep == last_keep else SHORTER_SECONDS
+    if not 0 <= since < recent:
         if expecting:  # before old successes are dropped
             lines += await link.run(transaction()(find_overdue)(store))
         lines += await drop_queues(link, drop)
@@ -110,13 +115,14 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
 
 
 @transaction()
-def _last_round() -> Steps[tuple[bool, bool, float]]:
-    """Returns three facts that decide what this round has to do.
+def _last_round() -> Steps[tuple[bool, bool, float, float | None]]:
+    """Returns four facts that decide what this round has to do.
 
     They are whether older zone rules computed the next time of any schedule, whether any schedule has an `expect` and
-    so can be overdue, and the seconds since the last round. The seconds are below 0 if the clock was set back.
+    so can be overdue, the seconds since the last round, and that round's `history_keep`. The seconds are below 0 if the
+    clock was set back.
     """
     yield Query(ROWS)
     yield Query(rates.FORGET)
-    ((old_rules, expecting, since),) = yield Query(ROUND, {"release": zone_source().iana})
-    return old_rules, expecting, since
+    ((old_rules, expecting, since, keep),) = yield Query(ROUND, {"release": zone_source().iana})
+    return old_rules, expecting, since, keep
