@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import fcntl
-import os
-import sys
-import tempfile
 from dataclasses import dataclass
 from enum import IntEnum
 from multiprocessing.connection import Connection
+
+from rota.workers.runtime.shared_files import new_file
 
 
 class Lock(IntEnum):
@@ -37,10 +36,7 @@ class Locks:
 
     @classmethod
     def for_children(cls) -> Locks:
-        if sys.platform == "linux":  # a container may have no writable folder
-            return cls(Connection(os.memfd_create("rota locks")))
-        with tempfile.TemporaryFile() as file:
-            return cls(Connection(os.dup(file.fileno())))
+        return cls(Connection(new_file()))
 
     @property
     def shared(self) -> bool:

@@ -11,7 +11,6 @@ import mmap
 import os
 import re
 import signal
-import tempfile
 from contextlib import suppress
 from itertools import dropwhile
 from traceback import FrameSummary
@@ -19,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from rota.workers.attempts.log_buffer import END, ROOM, LogBuffer, parse
 from rota.workers.attempts.tracebacks import calls_handler
+from rota.workers.runtime.shared_files import new_file
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -44,7 +44,7 @@ class LastWords:
         self.size, self._room = size, -(-ROOM * size // mmap.PAGESIZE) * mmap.PAGESIZE
         self._logs_end = slots * self._room
         self._map: mmap.mmap | None = None
-        self.descriptor = _new_file() if descriptor is None else descriptor
+        self.descriptor = new_file() if descriptor is None else descriptor
         if descriptor is None:
             self.forget_stack()
 
@@ -110,15 +110,6 @@ class LastWords:
     def forget_stack(self) -> None:
         os.ftruncate(self.descriptor, self._logs_end)
         os.lseek(self.descriptor, self._logs_end, os.SEEK_SET)  # all processes share this position
-
-
-def _new_file() -> int:
-    """Opens a temporary file. On Linux it is in memory, because a container may have no writable folder."""
-    if hasattr(os, "memfd_create"):
-        with suppress(OSError):
-            return os.memfd_create("rota")
-    with tempfile.TemporaryFile() as file:
-        return os.dup(file.fileno())
 
 
 def _plain(text: str) -> str:

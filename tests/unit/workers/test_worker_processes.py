@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 from rota.workers.processes import worker_processes
+from rota.workers.processes.locks import Locks
 from rota.workers.processes.worker_processes import MOST_RETIRED, State
 
 
@@ -95,3 +96,9 @@ def test_retired_processes_do_not_pile_up(caplog):
     place.retired[0].exitcode = 0
     place.tend()
     assert place.successor is not None
+
+
+def test_processes_share_their_locks_on_a_python_without_memfd_create(monkeypatch):
+    monkeypatch.delattr("os.memfd_create", raising=False)
+    with Locks.for_children().file as file:
+        assert file.fileno() > 2
