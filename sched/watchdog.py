@@ -29,6 +29,7 @@ import asyncio
 import logging
 import math
 import os
+import re
 import threading
 import time
 from collections import defaultdict
@@ -61,8 +62,12 @@ SLOWEST_RATE, UNCOUNTED_BYTES = 8_000, 500_000
 """A request may still be on its way until it would have arrived at SLOWEST_RATE bytes a second.
 
 A tunnel can hold a whole request, and no server shows that it has received a part. If the kernel does not count the
-bytes, the request counts as UNCOUNTED_BYTES.
+bytes, and `Watch.request` is unknown, the request counts as UNCOUNTED_BYTES.
 """
+END_TRIES = 5
+"""The most tries to end the session of a lost connection. A try may reach another server."""
+NO_ANSWER = re.compile("timed out|timeout expired|No route to host|Network is unreachable")
+"""The drivers' errors for an address at which nothing answers."""
 PING_SECONDS = 5.0
 _TICK_SECONDS = 0.25
 _LINGER_TICKS = 8
@@ -96,6 +101,8 @@ class Watch:
     """
 
     socket: Any = None
+    request: object = None
+    """The current request, if the connection knows it. Its text shows its size."""
     timeout = 0.0
     """The longest timeout in the connection's URL, in seconds. No deadline of the watchdog is shorter."""
     _before: Traffic | None = None
@@ -129,7 +136,9 @@ class Watch:
         if self.socket is None:
             return 0.0
         now, before = traffic(self.socket), self._before
-        return min(REFUSED_SECONDS, (now.sent - before.sent if now and before else UNCOUNTED_BYTES) / SLOWEST_RATE)
+        if now and before:
+            return min(REFUSED_SECONDS, (now.sent - before.sent) / SLOWEST_RATE)
+        return (UNCOUNTED_BYTES if self.request is None else len(str(self.request))) / SLOWEST_RATE
 
     def waits(self) -> None:
         """Records that the connection is waiting. If it was already waiting, the start of the wait stays the same."""
@@ -218,7 +227,7 @@ class _Watchdog:
         self.problems = Stalls()
         self.on_problem: Callable[[str, str], None] | None = None
         self.on_silence: set[Callable[[], object]] = set()
-        self._orphans: list[tuple[Server, Any]] = []
+        self._orphans: list[tuple[Server, Any, int]] = []
         self._calls: dict[Server, threading.Thread] = {}
         self.alert_until = 0.0
         self._lock = threading.Lock()
@@ -238,7 +247,7 @@ class _Watchdog:
         for callback in self.on_silence.copy():
             callback()
         if wait.denied and watch.server is not None and watch.session is not None:
-            self._orphans.append((watch.server, watch.session))
+            self._orphans.append((watch.server, watch.session, END_TRIES))
             self._start()
 
     def _start(self) -> None:
@@ -285,15 +294,25 @@ class _Watchdog:
 
     def _end_orphans(self) -> None:
         for orphan in self._orphans.copy():
-            if self._call(_end, *orphan):
+            if self._call(self._end, *orphan):
                 self._orphans.remove(orphan)
 
-    def _call(self, function: Callable[[Server, Any], None], server: Server, about: Any) -> bool:
+    def _end(self, server: Server, session: Any, tries: int) -> None:
+        try:
+            server.end(session)
+        except Unreachable as error:
+            if tries == 1 or error.late:
+                log.warning("cannot end the session of a lost connection, which may still hold locks: %s", error)
+            else:
+                self._orphans.append((server, session, tries - 1))
+                self._start()
+
+    def _call(self, function: Callable[..., None], server: Server, *about: Any) -> bool:
         """Uses a server, unless an earlier call still does. A slow call goes on aside, so that other checks need not wait."""
         self._calls = {each: thread for each, thread in self._calls.items() if thread.is_alive()}
         if server in self._calls:
             return False
-        thread = threading.Thread(target=function, args=(server, about), name="rota-check", daemon=True)
+        thread = threading.Thread(target=function, args=(server, *about), name="rota-check", daemon=True)
         with suppress(RuntimeError):  # no thread can start while Python exits
             thread.start()
             self._calls[server] = thread
@@ -316,13 +335,6 @@ def _ask(server: Server, waits: list[tuple[Watch, _Wait]]) -> None:
                 report(SILENT, f"{watch.name} gets no answer, and its server seems to be gone: {answer}", AFTER)
         elif wait.answered(time.monotonic(), working=answer or asked - wait.since < watch.travel_seconds()):
             watch.condemn(wait, "the server is not working on its request")
-
-
-def _end(server: Server, session: Any) -> None:
-    try:
-        server.end(session)
-    except Unreachable as error:
-        log.warning("cannot end the session of a lost connection, which may still hold locks: %s", error)
 
 
 def unproven(why: str, *, gone: bool = False) -> Unreachable:

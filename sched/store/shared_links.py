@@ -4,8 +4,8 @@ A link is a connection to the store. Requests normally take turns on one link. B
 that a user's transaction has locked, for any length of time. So if no link has become free for SHARE_SECONDS, the next
 request opens another link. Only one idle link stays open.
 
-Requests that wait for locks must not take all links. So only PATIENT_LINKS of a client's links wait for locks, if the
-store can limit that wait. On a further link, a request that meets a lock raises LockedError, and `plans.py` repeats it.
+Requests that wait for locks must not take all links. So only PATIENT_LINKS of a client's links wait for locks.
+On a further link, a request that meets a lock raises LockedError, and `plans.py` repeats it.
 
 Each process gets its own links. A child keeps a reference to those of its parent, and neither uses nor closes them.
 """
@@ -25,7 +25,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from rota.sched.base.errors import Unreachable
-from rota.sched.store.optional import LockWaits, lacks
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
@@ -40,7 +39,7 @@ U = TypeVar("U")
 SHARE_SECONDS = 0.1
 MOST_LINKS = 32
 PATIENT_LINKS = 3
-_LOCK_SECONDS = 0.005
+_LOCK_SECONDS = 0.001
 
 
 class LockedError(Unreachable):
@@ -88,13 +87,13 @@ class _Links(Generic[T]):
         deadline = min(txn.deadline, began + seconds)
         txn = txn if time.monotonic() - began < 0.001 else replace(txn, deadline=deadline)
         crowded = len(self._busy) > PATIENT_LINKS and self._is_client
-        if not crowded or txn.lock_seconds < math.inf or lacks(self._store, LockWaits):
+        if not crowded or txn.lock_seconds < math.inf:
             yield txn
             return
         try:
             yield self._store.without_lock_waits(replace(txn, lock_seconds=_LOCK_SECONDS))
         except Unreachable as error:
-            if not self._store.is_contention(error):
+            if not self._store.is_contention(error.__cause__ or error):
                 raise
             locked = LockedError(
                 "another open transaction has locked a key or job of this request: end it, and try again"

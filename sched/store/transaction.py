@@ -56,7 +56,7 @@ class Transaction(Generic[T]):
     generic: one plan suits all values of its parameters, so the database plans each statement only once.
     last: it ends a handler's transaction, which rolls back after any error. So on the caller's connection it needs no
     savepoint.
-    lock_seconds: the longest wait for a lock. Only `without_lock_waits` of a store applies it.
+    lock_seconds: the longest wait for a lock. A store applies it in its links, or in `without_lock_waits`.
     """
 
     name: str

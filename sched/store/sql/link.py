@@ -12,6 +12,7 @@ could write to a log that the parent has deleted. So a fork waits for the lock, 
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import re
 import threading
@@ -26,6 +27,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.store.common.connection_limit import refusal_in, refused
+from rota.sched.store.sql.drivers import MYSQL
+from rota.sched.store.transaction import Query
 from sqlalchemy import exc
 
 if TYPE_CHECKING:
@@ -44,6 +47,8 @@ _LEAST = 0.1
 So a long transaction can finish after its deadline, as long as the server answers each statement promptly.
 """
 
+_HASTY = "rota_hasty"
+"""The key in `Connection.info` that says whether the session has the shortest wait for locks."""
 _DEADLINE: ContextVar[float] = ContextVar("deadline")
 """The deadline of the link that is connecting."""
 
@@ -97,6 +102,16 @@ def _limited(driver: Any, steps: Steps[T], deadline: float) -> Steps[T]:
         steps.close()
 
 
+def _with_lock_limit(connection: sa.Connection, txn: Transaction[T]) -> Steps[T]:
+    """Applies `lock_seconds` as far as the server can: MariaDB can refuse to wait, and MySQL waits for at least a second."""
+    hasty = txn.lock_seconds < math.inf
+    if connection.dialect.name in MYSQL and hasty != connection.info.get(_HASTY, False):
+        least = 0 if getattr(connection.dialect, "is_mariadb", False) else 1
+        yield Query(f"set innodb_lock_wait_timeout = {least if hasty else 'default'}")
+        connection.info[_HASTY] = hasty
+    return (yield from txn.steps())
+
+
 def _left(deadline: float) -> float:
     return max(_LEAST, deadline - time.monotonic())
 
@@ -105,7 +120,8 @@ TRIES = 8
 """The most tries of a transaction that collides with another one."""
 READS = "rota_reads"
 """The key in `Connection.info` that says whether the next transaction only reads."""
-_COLLISIONS = {1205, 1213, 1020}
+_LOCK_TIMEOUT = 1205
+_COLLISIONS = {_LOCK_TIMEOUT, 1213, 1020}
 """MySQL's errors for a lock timeout, a deadlock, and a row that has changed."""
 _MISSING = {1146, 1054}
 """MySQL's errors for a missing table and a missing column."""
@@ -197,6 +213,7 @@ class Link:
         raise _late(f"the store was busy for {self.seconds:g} s (database is locked): is a transaction kept open?")
 
     def _run(self, txn: Transaction[T], deadline: float) -> T:
+        hasty = txn.lock_seconds < math.inf
         for tries in range(1, TRIES + 1):
             kept, self._committing = self._connection is not None, False
             try:
@@ -210,7 +227,7 @@ class Link:
                     raise late from error
                 # The connection may have been closed since its last use. Nothing is written before the commit.
                 closed = kept and error.connection_invalidated and not self._committing
-                if tries == TRIES or not (closed or _collided(error)):
+                if tries == TRIES or not (closed or _collided(error)) or (hasty and _code(error) == _LOCK_TIMEOUT):
                     raise translate(error) from error
             finally:
                 if self._connection is not None and self._connection.invalidated:
@@ -221,7 +238,7 @@ class Link:
         connection = self._connection or self._open(deadline)
         connection.info[READS] = txn.reads
         with connection.begin() as transaction:
-            value = drive(connection, limited(connection, txn.steps(), deadline))
+            value = drive(connection, limited(connection, _with_lock_limit(connection, txn), deadline))
             if txn.dry:
                 transaction.rollback()
             self._committing = not txn.dry

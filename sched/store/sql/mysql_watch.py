@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import sqlalchemy as sa
 from rota.sched.base.errors import Unreachable
 from rota.sched.store.sql.link import CONNECT_SECONDS, connect
-from rota.sched.watchdog import Watch, unproven
+from rota.sched.watchdog import NO_ANSWER, Watch, unproven
 from sqlalchemy import exc
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ class ProcessList:
             with connect(self._engine(), math.inf) as connection:
                 yield connection
         except exc.DBAPIError as error:
-            raise unproven(str(error.orig), gone="timed out" in str(error.orig)) from error
+            raise unproven(str(error.orig), gone=bool(NO_ANSWER.search(str(error.orig)))) from error
 
 
 def watch(engine: sa.Engine, purpose: str, server: ProcessList) -> None:
@@ -164,6 +164,7 @@ def _blocking(base: Any) -> type:
 
         def _write_bytes(self, data: bytes) -> Any:
             self.watch.sends()
+            self.watch.request = data
             self.watch.waits()
             try:
                 return super()._write_bytes(data)
@@ -182,6 +183,7 @@ def _awaiting(base: Any) -> type:
 
         def _write_bytes(self, data: bytes) -> Any:
             self.watch.sends()
+            self.watch.request = data
             return super()._write_bytes(data)
 
     return Connection

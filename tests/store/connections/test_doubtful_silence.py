@@ -12,11 +12,11 @@ import sqlalchemy as sa
 from rota.sched import watchdog
 from rota.sched.base.errors import Unreachable
 from rota.sched.store import open_store
-from rota.sched.store.transaction import ping
+from rota.sched.store.transaction import Query, ping, transaction
 from servers import MariaDB, Postgres
 
 from tests.conftest import BOUND, own
-from tests.field.relay import Tunnel
+from tests.field.relay import LostCommits, Tunnel
 from tests.sql_servers import engine_of
 from tests.store.connections.test_silent_connections import FORMS, count_questions, findings, in_block
 from tests.store.stores import POSTGRES, on, on_servers
@@ -189,3 +189,32 @@ async def test_a_request_that_a_tunnel_still_holds_is_not_cut_off(place, form, m
         await in_block(ctx, form, f"insert into charge values (1, length('{'x' * 300_000}'))")
     assert (place.sql("select cents from charge"), findings(caplog)) == ([300_000], [])
     assert asked
+
+
+def test_a_small_request_on_a_socket_without_counters_gets_no_time_to_travel(store_url, monkeypatch):
+    monkeypatch.setattr(watchdog, "traffic", lambda _: None)
+    with (
+        Tunnel(store_url) as tunnel,
+        closing(open_store(tunnel.url)) as store,
+        closing(store.link("heartbeat")) as link,
+    ):
+        link.run(ping())
+        (lost,) = tunnel.silence(server_too=True)
+        link.run(ping())
+        until(lambda: lost.closed)
+
+
+def test_a_statement_that_is_repeated_after_a_lost_answer_stays_unknown(store_url):
+    @transaction(single=True, again=True)
+    def write():
+        yield Query("insert into rota.queue (name) values (%s) on conflict do nothing", ["new"])
+
+    with (
+        LostCommits(store_url, {"write": "insert into"}, 1) as relay,
+        closing(open_store(relay.url).link("client")) as link,
+    ):
+        database = link.connection().info.dbname
+        link.connection().execute(f"alter database {database} set default_transaction_read_only = on")
+        with pytest.raises(Unreachable, match="read-only") as raised:
+            link.run(write())
+    assert raised.value.unknown

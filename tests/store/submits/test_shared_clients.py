@@ -13,9 +13,10 @@ from rota import AsyncClient, Client, Conflict, Unreachable
 from rota.sched.client import shared_commits
 from rota.sched.client.default import Clients
 from rota.sched.model.job import Call
+from rota.sched.store import shared_links
 from rota.sched.store.shared_links import MOST_LINKS, still_waiting
 
-from tests.store.stores import POSTGRES, on
+from tests.store.stores import POSTGRES, on, on_servers
 from tests.waiting import BOUND, until, until_async
 
 pytestmark = pytest.mark.tier("core")
@@ -131,14 +132,16 @@ async def test_a_sender_that_is_cancelled_in_the_line_stores_nothing_and_holds_u
         assert [(await asyncio.wait_for(second, BOUND / 2)).id] == place.sql("select id::text from rota.job")
 
 
-@on(POSTGRES)
+@on_servers
 @pytest.mark.parametrize("kind", ["tasks", "tasks of the default client"])
-async def test_more_senders_of_a_held_key_than_there_are_connections_hold_up_nobody(place, kind):
+async def test_more_senders_of_a_held_key_than_there_are_connections_hold_up_nobody(place, kind, monkeypatch):
+    met, limited = [], shared_links.LockedError
+    monkeypatch.setattr(shared_links, "LockedError", lambda text: met.append(text) or limited(text))
     with closing(Client(place.store)) as blocking, place.engine.connect() as user:
         awaited = AsyncClient(place.store) if kind == "tasks" else Clients.of(blocking).awaited
         blocking.submit(CALL, key="held", connection=user)
         clicks = [asyncio.create_task(awaited.submit(CALL, key="held")) for _ in range(MOST_LINKS + 2)]
-        await until_async(lambda: place.sql(f"{OPEN} and wait_event_type = 'Lock'") >= [3])
+        await until_async(lambda: len(met) > MOST_LINKS)
         assert not (await awaited.submit(CALL, key="free")).duplicate
         assert not any(each.done() for each in clicks)
         user.commit()
@@ -196,3 +199,13 @@ def test_an_error_in_a_later_batch_says_that_the_earlier_ones_are_stored(place, 
         with pytest.raises(Unreachable, match="the first 1,000 jobs are stored") as raised:
             client.submit_many([CALL] * 1001)
     assert raised.value.unknown
+
+
+@on(POSTGRES)
+def test_a_link_keeps_its_connection_after_it_has_met_a_lock(place):
+    with closing(place.store.link("client")) as link, place.engine.connect() as user:
+        before = link.connection()
+        user.exec_driver_sql("lock table rota.queue")
+        with pytest.raises(Unreachable):
+            link.run(place.store.without_lock_waits(place.store.status()))
+        assert link.connection() is before

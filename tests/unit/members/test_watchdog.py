@@ -7,7 +7,9 @@ import itertools
 import os
 import socket
 import threading
+import time
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from rota.sched import watchdog
@@ -41,7 +43,7 @@ class Process:
         monkeypatch.setattr(self.dog, "_start", lambda: None)
         monkeypatch.setattr(watchdog, "_watchdog", self.dog)
         for module in ("rota.sched.watchdog", "rota.sched.base.stalls"):
-            monkeypatch.setattr(f"{module}.time", SimpleNamespace(monotonic=lambda: self.now))
+            monkeypatch.setattr(f"{module}.time", SimpleNamespace(monotonic=lambda: self.now, sleep=time.sleep))
 
     def waiting(self, name="writes", **options):
         watch = Watch(name, options.pop("server", self.server), lambda: self.cut.append(name), **options)
@@ -236,3 +238,10 @@ def test_a_slow_check_does_not_delay_other_servers(process, monkeypatch):
     process.run(10)
     login.set()
     assert process.cut == ["broker"]
+
+
+def test_the_end_of_a_lost_session_is_repeated_if_it_reaches_another_server(process):
+    process.server.end = Mock(side_effect=[Unreachable("another server"), None])
+    process.waiting()
+    process.run(10)
+    assert process.server.end.call_count == 2

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 import psycopg
 from psycopg import errors
 from rota.sched.base.errors import Unreachable
-from rota.sched.watchdog import ANSWER_SECONDS, unproven
+from rota.sched.watchdog import ANSWER_SECONDS, NO_ANSWER, unproven
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -94,8 +94,9 @@ class Backends:
     def working(self, sessions: Sequence[Backend | None]) -> list[bool | Unreachable]:
         """Returns for each backend whether it is working.
 
-        None stands for a connection that is only asking for its backend, and counts as not working. Such a connection
-        cannot just be waiting in a pooler's queue: this query was sent after it, and has got an answer.
+        None stands for a connection that is only asking for its backend, and counts as not working. It cannot be
+        waiting in this pooler's queue, because this query was sent after it, and has got an answer. If it waits at
+        another pooler, a cut costs only its place in that queue: its transaction has not begun.
         """
         busy = "is not false and coalesce(wait_event, '') not in ('ClientRead', 'ClientWrite')"
         return self._ask(
@@ -126,7 +127,7 @@ class Backends:
             return [old if isinstance(old, bool) else new for old, new in zip(answers, _answers(results), strict=True)]
         except (psycopg.Error, OSError) as error:
             why = str(error).strip().partition("\n")[0] or "no answer in time"
-            raise unproven(why, gone=isinstance(error, errors.ConnectionTimeout)) from error
+            raise unproven(why, gone=bool(NO_ANSWER.search(why))) from error
 
 
 def _answers(results: list[PGresult]) -> list[bool | Unreachable]:

@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from psycopg.pq.abc import PGresult
     from rota.sched.store.postgres.connections.hosts import Hosts
     from rota.sched.store.transaction import Steps, Transaction
+    from rota.sched.watchdog import Watch
 
 T = TypeVar("T")
 IDLE_SECONDS = 1.0
@@ -132,6 +133,8 @@ class _Link:
     """Runs the statements that commit on their own. If a statement repeats, the cursor keeps its converters of values."""
     _incoming: selectors.BaseSelector
     _used_at = 0.0
+    _may_commit = False
+    """Whether the current transaction has also been sent on a connection that is lost."""
 
     def __init__(self, hosts: Hosts, purpose: str, seconds: float, kind: type[Connection | AsyncConnection]) -> None:
         self._hosts = hosts
@@ -149,6 +152,17 @@ class _Link:
         return self._connection is not None and not self._connection.closed
 
     def _transact(self, txn: Transaction[T], deadline: float) -> Work[T]:
+        self._may_commit = False
+        try:
+            return (yield from self._with_retries(txn, deadline))
+        except Unreachable as error:
+            error.unknown |= self._may_commit
+            raise
+        finally:
+            if self._connection is not None:
+                self._connection.watch.request = ""
+
+    def _with_retries(self, txn: Transaction[T], deadline: float) -> Work[T]:
         days_missing = False
         for tries in range(1, _TRIES + 1):
             try:
@@ -163,7 +177,8 @@ class _Link:
                 if isinstance(error, errors.ReadOnlySqlTransaction) and self._hosts.several and tries == 1:
                     yield from self._drop()  # nothing was written, and another host may accept it
                     continue
-                yield from (self._drop() if isinstance(error, _LOST) else self._rollback())
+                lost = isinstance(error, _LOST) and not isinstance(error, errors.LockNotAvailable)
+                yield from (self._drop() if lost else self._rollback())
                 raise translate(error, sent=True) from error
             except Exception as error:
                 yield from self._rollback()
@@ -208,13 +223,9 @@ class _Link:
             if not kept or not harmless:
                 raise
             yield from self._drop()
-            try:
-                yield from self._open(deadline)
-            except Unreachable as error:
-                error.unknown = autocommit and txn.again  # such a statement was sent without a test
-                raise
+            self._may_commit = autocommit and txn.again  # such a statement was sent without a test
             return (yield from self._once(txn, deadline))
-        value = yield from driving(connection, txn.steps())
+        value = yield from driving(connection, txn.steps(), connection.watch)
         connection.committing = True
         yield connection.execute("rollback" if txn.dry else "commit", prepare=False)
         return value
@@ -232,7 +243,7 @@ class _Link:
         """Runs a transaction without a transaction block."""
         if (choices := self._session.planner_choices(txn)) is not None:
             yield connection.execute(choices, prepare=False)
-        return (yield from driving(self._cursor, txn.steps()))
+        return (yield from driving(self._cursor, txn.steps(), connection.watch))
 
     def _open(self, deadline: float = math.inf) -> Work[Any]:
         """Opens the connection if necessary. Its waits end at `deadline`."""
@@ -242,6 +253,7 @@ class _Link:
             try:
                 self._connection = yield from self._hosts.connect(self._kind, self._purpose, deadline, autocommit=True)
                 self._connection.deadline = min(deadline, time.monotonic() + self._seconds)
+                self._connection.watch.request = ""
                 yield from self._hosts.examine(self._connection)
                 self._session = Session(self._connection, self._purpose)
                 self._cursor, self._incoming = self._connection.cursor(), Selector()
@@ -346,11 +358,13 @@ class Link(_Link):
             run_now(self._drop())
 
 
-def driving(connection: Any, steps: Steps[T]) -> Work[T]:
+def driving(connection: Any, steps: Steps[T], watch: Watch | None = None) -> Work[T]:
     """Runs steps on a connection. The caller begins and ends the transaction."""
     try:
         query = next(steps)
         while True:
+            if watch is not None:
+                watch.request = query
             cursor = yield connection.execute(query.sql, query.params)
             query = steps.send((yield cursor.fetchall()) if cursor.rownumber is not None else [])
     except StopIteration as done:
