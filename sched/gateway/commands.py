@@ -375,6 +375,7 @@ def changed(done: Cancelled | Edited | PauseResult | Triggered) -> dict[str, Any
         case PauseResult():
             result = {"job_id": done.id, "paused": done.paused, "changed": done.changed, "by": done.by}
             result |= {} if done.members is None else {"members": done.members}
+            result |= {"continues": True} if done.continues else {}
         case Triggered():
             result = {"job_id": done.key.job_id, "run": str(done.key)}
     return {"ok": True, **result}

@@ -461,6 +461,24 @@ def test_retries_are_attempts_of_one_run_and_other_errors_get_none(celery, start
     assert outcomes(box.advance("10m")) == ["retry"] * 3 + ["dead"]
 
 
+def test_the_pause_of_a_running_task_stops_a_retry_that_is_another_job(celery, start):
+    @celery.task(bind=True, shared=False)
+    def remind(self, n):
+        celery.calls.append(n)
+        if not n:
+            box.client.pause(f"key:{self.request.id}", reason="wrong customer")
+            raise self.retry(args=[1], countdown=0)
+
+    box = start()
+    remind.delay(0)
+    box.advance("1h")
+    (job,) = box.client.jobs()
+    assert (celery.calls, job["paused_reason"]) == ([0], "wrong customer")
+    box.client.resume(job["id"])
+    box.run_due()
+    assert celery.calls == [0, 1]
+
+
 def test_revoke_finds_a_retry_after_the_key_of_the_first_job_has_expired(celery, start):
     @celery.task(bind=True, shared=False)
     def remind(self, n):

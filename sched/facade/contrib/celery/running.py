@@ -157,12 +157,13 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
 
 
 def _send_rest(sender: Sender, own: Sequence[Sent]) -> None:
+    own = sending.held_back(sender.ctx.job_id, own)
     if sender.pending:
         commits.commit(sender.ctx, [*sender.later, *own])
     elif sender.later or own:
         sending.submit([*sender.later, *own], repeated=sender.repeats)
     if own:
-        sending.pass_on_revoke(sender.ctx.job_id, sender.task_id)
+        sending.pass_on_changes(sender.ctx.job_id, sender.task_id)
 
 
 def _read(task: Any, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:

@@ -13,7 +13,7 @@ from collections import Counter
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
@@ -46,6 +46,7 @@ MOST_TWINS = 20
 Further ones are discarded only by the workers that have received the revoke.
 """
 QUICK_SECONDS = 3.0
+PAUSE_SECONDS = 5.0
 
 
 @dataclass(frozen=True)
@@ -287,10 +288,30 @@ def is_revoked(task_id: str) -> bool:
     return any(row["handler"] == REVOKED for row in _rows(task_id))
 
 
-def pass_on_revoke(job_id: str, task_id: str) -> None:
-    """Revokes the job that continues a task, such as a retry, if the task's current job was cancelled while it ran."""
-    if any(run["cancel_reason"] for run in default.clients_of(None).blocking.get(job_id).runs):
+def _pause_of(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
+    return next(
+        ({"by": run["paused_by"], "reason": run["paused_reason"]} for run in runs if run.get("paused_by")), None
+    )
+
+
+def held_back(job_id: str, own: Sequence[Sent]) -> Sequence[Sent]:
+    """If a task's job is paused, this delays the job that continues it, so that `pass_on_changes` comes before its start."""
+    if not (own and _pause_of(default.clients_of(None).blocking.get(job_id).runs)):
+        return own
+    earliest = datetime.now(UTC) + timedelta(seconds=PAUSE_SECONDS)
+    return [replace(sent, eta=max(sent.eta or earliest, earliest)) for sent in own]
+
+
+def pass_on_changes(job_id: str, task_id: str) -> None:
+    """Revokes or pauses the job that continues a task, such as a retry, if that has happened to the task's running job."""
+    client = default.clients_of(None).blocking
+    runs = client.get(job_id).runs
+    if any(run["cancel_reason"] for run in runs):
         revoke(task_id, terminate=False)
+    elif pause := _pause_of(runs):
+        for other in {row.get("job_id") or row["id"] for row in _rows(task_id)} - {job_id}:
+            with suppress(NotFound):  # it has ended
+                client.pause(other, **pause)
 
 
 def purge(queue: str) -> int:
