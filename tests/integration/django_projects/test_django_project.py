@@ -81,9 +81,9 @@ def test_migrate_keeps_the_tables_of_a_role_named_rota_out_of_rotas_schema(empty
     (tmp_path / "plain.py").write_text(f"from django_till.settings import *\n{options}")
     path = f"{tmp_path}{os.pathsep}{till.env['PYTHONPATH']}"
     output = till.manage("migrate", "--run-syncdb", DJANGO_SETTINGS_MODULE="plain", PYTHONPATH=path)
-    assert ("set search_path = public, rota" in output, "Warning" in output) == (True, False)
+    assert ("set search_path = public" in output, "Warning" in output) == (True, False)
     assert till.sql("select distinct schemaname from pg_tables where tablename like 'django%'") == ["public"]
-    assert till.sql("select current_schema()") == ["public"]
+    assert till.sql("show search_path") == ["public"]
 
 
 def test_migrate_goes_on_if_the_user_may_not_migrate_rotas_tables(store_url, tmp_path):

@@ -25,7 +25,6 @@ _NO_PRIVILEGE = "42501"
 _WOULD_STRAY = """
 select quote_ident(current_database()) from pg_namespace where nspname = 'public' and has_schema_privilege(oid, 'create')
   and session_user = 'rota' and current_schema() = 'rota' and current_setting('search_path') = '"$user", public'
-  and to_regclass('rota.django_migrations') is null
 """
 
 
@@ -51,15 +50,20 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
 
 
 def _keep_search_path(connection: Any) -> list[str]:
-    """Keeps Django's tables out of Rota's schema, where Postgres would create them for a role named `rota`. Returns what it did."""
+    """Keeps Django's tables out of Rota's schema, where Postgres would create them for a role named `rota`.
+
+    A project that already has tables there gets only a warning. Returns lines that say what this has done.
+    """
     if connection.vendor != "postgresql":
         return []
+    from rota.sched.store.postgres.reading.doctor import STRAYS  # noqa: PLC0415 - each process of a project imports this module
+
     with connection.cursor() as cursor:
-        cursor.execute(_WOULD_STRAY)
+        cursor.execute(f"{_WOULD_STRAY} and not exists ({STRAYS})")
         if not (found := cursor.fetchone()):
             return []
-        cursor.execute(statement := f"alter role rota in database {found[0]} set search_path = public, rota")
-        cursor.execute("set search_path = public, rota")
+        cursor.execute(statement := f"alter role rota in database {found[0]} set search_path = public")
+        cursor.execute("set search_path = public")
     return [f"Ran `{statement}`, so that Postgres creates your tables in the schema public, and not in Rota's."]
 
 

@@ -136,7 +136,7 @@ where rolname = 'rota' and rolname <> current_user and rolcanlogin and not rolsu
     and s.setrole in (0, r.oid) and s.setdatabase in (0, (select oid from pg_database where datname = current_database())))
 """
 
-_STRAYS = f"""select quote_ident(relname) from pg_class
+STRAYS = f"""select quote_ident(relname) from pg_class
 where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not relispartition and relname !~ '^({OWN_TABLES})$' order by 1"""
 
 
@@ -175,7 +175,7 @@ def search_path_checks() -> Steps[list[Check]]:
     """
     if not (affected := (yield Query(_AFFECTED))):
         return []
-    (database, role), strays = affected[0], [name for (name,) in (yield Query(_STRAYS))]
+    (database, role), strays = affected[0], [name for (name,) in (yield Query(STRAYS))]
     text = (
         f"the search_path of role {role} begins with the schema rota, so Rota's tables, such as `member` and `job`, hide yours of "
         "the same names, and your new tables are created in that schema"
