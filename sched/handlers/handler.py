@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import json
 from contextlib import suppress
-from functools import update_wrapper
+from functools import cached_property, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, TypedDict, TypeVar
 
 from rota.sched.base import storable
@@ -93,11 +93,20 @@ class Handler(Generic[P, R]):
         self.is_async = inspect.iscoroutinefunction(called(function))
         """Whether a worker calls the function in its event loop, and not in a thread."""
         self._wants_context = wants_context(function)
-        self._arguments = Arguments(function, name)
-        self.schema = self._arguments.schema
+        self._as_defined = Arguments(function, name)
         self.returns = Returns(function, self.name)
         if limit is not None:
-            _check_limit(limit, name, self._arguments.signature)
+            _check_limit(limit, name, self._as_defined.signature)
+
+    @cached_property
+    def _arguments(self) -> Arguments:
+        """From Python 3.14 on, an annotation can name a class that is defined below the handler. It exists at the first use."""
+        return Arguments(self.function, self.name) if self._as_defined.looks_ahead else self._as_defined
+
+    @cached_property
+    def schema(self) -> dict[str, Any]:
+        """The JSON Schema of the handler's arguments."""
+        return self._arguments.schema
 
     @property
     def options(self) -> dict[str, Any]:

@@ -117,6 +117,7 @@ class Arguments:
     signature: the parameters that a job can pass.
     schema: their JSON Schema. An argument without an annotation accepts any value.
     simple: the class of each argument that is annotated as plain `str` or `int`, for the fast path.
+    looks_ahead: an unquoted annotation has a name that does not exist yet.
     """
 
     def __init__(self, function: Callable[..., Any], handler: str) -> None:
@@ -124,6 +125,10 @@ class Arguments:
         self._plain: dict[str, dict[str, Any]] = {}
         self._converters: dict[str, Converter] = {}
         whole = parameters(function, handler)
+        self.looks_ahead = any(
+            _hint(function, each) is _Unknown and not isinstance(each.annotation, str)
+            for each in whole.parameters.values()
+        )
         self.signature = whole.replace(parameters=[each for each in whole.parameters.values() if self._add(each)])
         kept = self.signature.parameters
         self._more = next((name for name in kept if kept[name].kind is inspect.Parameter.VAR_KEYWORD), "")

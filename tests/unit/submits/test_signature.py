@@ -363,3 +363,6 @@ def test_lazy_annotations_may_name_types_that_only_type_checkers_know():
     names, source = {}, "def send(run: Context, n: int, order: Order | None = None) -> Receipt: ..."
     exec(compile(source, "shop.py", "exec", dont_inherit=True), names)
     assert schema_of(names["send"])["properties"] == {"n": {"type": "integer"}, "order": {}}
+    handler = Handler(names["send"], "billing")
+    names["Order"] = str  # it is defined below the handler
+    assert handler.schema["properties"]["order"] == {"anyOf": [{"type": "string"}, {"type": "null"}]}
