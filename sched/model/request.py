@@ -120,7 +120,7 @@ def new_job(
         own = replace(own, app=app)
     check_expect(own, when)
     if isinstance(when, Schedule) and when.exclude:
-        warn_of_exclusions(when, datetime.now(UTC))
+        warn_of_exclusions(name or f"of {call.handler}", when, datetime.now(UTC))
     order = order_fields(options.get("order_key"), options.get("release_on_dead"), when)
     whole, identity = _with_context(own, call, when, options.get("meta")), ("", tenant, name, key, scope)
     job = NewJob(

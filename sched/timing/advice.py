@@ -31,14 +31,21 @@ def advice(schedule: Schedule) -> list[str]:
 
 
 def exclusion_advice(schedule: Schedule, now: datetime) -> list[str]:
-    """Returns a sentence if `exclude` has run out, or if it removes a run that comes only once or twice a month."""
+    """Returns a sentence if `exclude` has run out, or if it removes a monthly run or all runs of a month."""
     if schedule.cron is None or not schedule.exclude:
         return []
-    cron, today = parse(schedule.cron), now.astimezone(zone(schedule.tz)).date()
-    if not (coming := [day for day in map(date.fromisoformat, schedule.exclude) if day >= today]):
-        return [f"exclude has no date after {schedule.exclude[-1]}, so it skips nothing any more: add the coming dates"]
-    lost = [day for day in coming if day.day in (days := days_of(cron, day.year, day.month)) and len(days) < _WEEKLY]
-    if not lost:
+    cron, tz = parse(schedule.cron), zone(schedule.tz)
+    first = max(now, schedule.start or now).astimezone(tz).date()
+    last = schedule.end.astimezone(tz).date() if schedule.end else date.max
+    excluded = set(map(date.fromisoformat, schedule.exclude))
+    if max(excluded) < first:
+        return [f"exclude has no date after {max(excluded)}, so it skips nothing any more: add the coming dates"]
+
+    def is_lost(day: date) -> bool:
+        days = {day.replace(day=each) for each in days_of(cron, day.year, day.month)}
+        return first <= day <= last and day in days and (len(days) < _WEEKLY or days <= excluded)
+
+    if not (lost := sorted(filter(is_lost, excluded))):
         return []
     dates = _listed(lost if len(lost) <= 3 else [*lost[:2], f"{len(lost) - 2} later dates"])
     remedy = "if such a month needs its run, take the date out of exclude, or submit a job for another day"
@@ -47,10 +54,10 @@ def exclusion_advice(schedule: Schedule, now: datetime) -> list[str]:
     ]
 
 
-def warn_of_exclusions(when: object, now: datetime) -> None:
+def warn_of_exclusions(name: str, when: object, now: datetime) -> None:
     """Warns whoever submits, declares or changes a schedule."""
     for sentence in exclusion_advice(when, now) if isinstance(when, Schedule) else ():
-        warn_user(sentence)
+        warn_user(f"schedule {name}: {sentence}")
 
 
 def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
@@ -64,10 +71,12 @@ def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
                 f"for a run every {step} {name}s, use an interval ({step}{name[0]}) instead of a cron expression"
             )
     for at, unit, larger, values in ((-5, "minute", "hour", cron.hours), (-6, "second", "minute", cron.minutes)):
-        if fields[at : at + 1] == ["*"] and all(b - a > 1 for a, b in pairwise(values)):  # a range is probably meant
+        if fields[at : at + 1] in (["*"], ["*/1"]) and all(
+            b - a > 1 for a, b in pairwise(values)
+        ):  # a range is probably meant
             once = " ".join([*fields[:at], "0", *fields[at + 1 :]])
             yield (
-                f"* {fields[at + 1]} fires every {unit} during {larger} {_listed(values)}: for one run in each of these {larger}s, "
+                f"{fields[at]} {fields[at + 1]} fires every {unit} during {larger} {_listed(values)}: for one run in each of these {larger}s, "
                 f"write {once!r}"
             )
 

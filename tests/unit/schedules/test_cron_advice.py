@@ -21,6 +21,7 @@ from typer.testing import CliRunner
         ("* */24 * * *", "fires every minute during hour 0:", "write '0 */24 * * *'"),
         ("0 * */2 * * *", "fires every minute during hour 0, 2, 4,", "write '0 0 */2 * * *'"),
         ("* 9 * * *", "fires every minute during hour 9:", "write '0 9 * * *'"),
+        ("*/1 9 * * *", "fires every minute during hour 9:", "write '0 9 * * *'"),
         ("* 9,17 * * mon", "fires every minute during hour 9 and 17:", "write '0 9,17 * * mon'"),
         ("* */30 * * * *", "fires every second during minute 0 and 30:", "write '0 */30 * * * *'"),
         ("*/45 * * * *", "fires at minute 0 and 45:", "a run every 45 minutes, use an interval (45m)"),
@@ -62,6 +63,7 @@ def test_an_impossible_date_is_rejected_with_a_hint_on_manual_schedules():
         ("0 9 1 * *", ["2030-01-01", "2031-01-01"], "on 2031-01-01, and"),
         ("0 9 * * mon#1", ["2030-09-02"], "on 2030-09-02, and"),
         ("0 9 * * *", ["2029-12-25", "2030-05-31"], "no date after 2030-05-31"),
+        ("0 9 25-28 * *", [f"2030-12-{day}" for day in range(25, 29)], "on 2030-12-25, 2030-12-26 and 2 later dates"),
         ("0 9 * * *", ["2030-06-01"], None),
         ("0 9 * * mon", ["2030-09-02"], None),
         ("0 9 15W * *", ["2030-06-15"], None),
@@ -70,6 +72,12 @@ def test_an_impossible_date_is_rejected_with_a_hint_on_manual_schedules():
 def test_exclusions_that_lose_a_month_or_have_run_out_get_advice(expression, exclude, says):
     found = exclusion_advice(cron(expression, exclude=exclude), datetime(2030, 6, 1, 12, tzinfo=UTC))
     assert [says in each for each in found] == [True] * bool(says)
+
+
+@pytest.mark.parametrize("bound", [{"start": "2031-01-01"}, {"end": "2030-12-30"}])
+def test_an_excluded_date_outside_the_schedule_loses_nothing(bound):
+    schedule = cron("0 9 LW * *", exclude=["2030-12-31", "2031-12-25"], **bound)
+    assert exclusion_advice(schedule, datetime(2030, 6, 1, tzinfo=UTC)) == []
 
 
 @pytest.mark.parametrize("empty", [[], (), {}, set(), iter(())])

@@ -308,6 +308,7 @@ def paths(schema, path=()):
             yield from paths(kind, (*path, name))
 
 
+@pytest.mark.filterwarnings("ignore:exclude is empty")
 @pytest.mark.parametrize("kind", [name for name in schemas.NAMES if name.startswith("job.")])
 def test_each_field_of_a_command_refuses_an_empty_value(box, kind):
     valid = BODIES.get(kind, {"id": "hourly", "run_now": True} if kind == "job.update" else {"id": "hourly"})
