@@ -479,6 +479,23 @@ def test_the_pause_of_a_running_task_stops_a_retry_that_is_another_job(celery, s
     assert celery.calls == [0, 1]
 
 
+@pytest.mark.parametrize("canvas", [chain, group])
+def test_the_pause_of_a_running_task_stops_its_replacement(celery, start, canvas):
+    @celery.task(bind=True, shared=False)
+    def split(self):
+        box.client.pause(f"key:{self.request.id}")
+        return self.replace(canvas(celery.note.si(1), celery.note.si(2)))
+
+    box = start()
+    split.delay()
+    box.advance("1m")
+    assert noted(celery) == []
+    for job in list(box.client.jobs(state="paused")):
+        box.client.resume(job["id"])
+    box.advance("1m")
+    assert noted(celery) == [1, 2]
+
+
 def test_revoke_finds_a_retry_after_the_key_of_the_first_job_has_expired(celery, start):
     @celery.task(bind=True, shared=False)
     def remind(self, n):

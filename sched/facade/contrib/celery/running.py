@@ -157,13 +157,14 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
 
 
 def _send_rest(sender: Sender, own: Sequence[Sent]) -> None:
-    own = sending.held_back(sender.ctx.job_id, own)
+    continuing = sending.held_back(sender.ctx.job_id, [*filter(sender.is_continued_by, sender.later), *own])
+    rest = [*(sent for sent in sender.later if not sender.is_continued_by(sent)), *continuing]
     if sender.pending:
-        commits.commit(sender.ctx, [*sender.later, *own])
-    elif sender.later or own:
-        sending.submit([*sender.later, *own], repeated=sender.repeats)
-    if own:
-        sending.pass_on_changes(sender.ctx.job_id, sender.task_id)
+        commits.commit(sender.ctx, rest)
+    elif rest:
+        sending.submit(rest, repeated=sender.repeats)
+    if continuing:
+        sending.pass_on_changes(sender.ctx.job_id, {sent.task_id for sent in continuing})
 
 
 def _read(task: Any, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:

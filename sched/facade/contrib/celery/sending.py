@@ -32,7 +32,7 @@ from rota.sched.model.submission import Submission
 from rota.sched.timing.schedule import Once, at
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
     from rota.sched.model.job import JobRef
     from rota.sched.store.protocol import Store
@@ -88,7 +88,7 @@ class Sender:
 
     request: the fields of Celery's request.
     own: the deferred messages that have the task's own id: its retry, or its replacement.
-    later: the messages that were deferred because the task had uncommitted writes.
+    later: the messages that were deferred because the task had uncommitted writes, or because they replace it.
     result: the task's return value, in a tuple. None until the task has returned.
     kept: like `result`, but the value is None if Celery ignores the result.
     resumes: the task's writes may have committed, so another attempt has to finish the run if this one fails.
@@ -120,6 +120,10 @@ class Sender:
         """Whether an earlier execution of the task may have sent the same messages."""
         return bool(self.request["delivery_info"]["redelivered"] or self.attempt.checkpoint)
 
+    def is_continued_by(self, sent: Sent) -> bool:
+        """Whether a message is the task's retry, or is part of its replacement."""
+        return sent.task_id == self.task_id or bool(messages.headers_of(sent.call.args).get("replaced_task_nesting"))
+
     def in_its_place(self, sent: Sent) -> Sent:
         """Lets the job that continues this task keep the task's position among the jobs of its order key.
 
@@ -129,7 +133,7 @@ class Sender:
         run = self.attempt.run
         if run.order_key is None or sent.order_key not in (None, run.order_key):
             return sent
-        if sent.task_id != self.task_id and not messages.headers_of(sent.call.args).get("replaced_task_nesting"):
+        if not self.is_continued_by(sent):
             return sent
         return replace(sent, order_key=Continuing.of(run.order_key, run.key.job_id))
 
@@ -211,7 +215,7 @@ def send(*batch: Sent) -> None:
         return
     batch = tuple(map(sender.in_its_place, batch))
     others = [sent for sent in batch if sent.task_id != sender.task_id]
-    if sender.pending:
+    if sender.pending or any(map(sender.is_continued_by, others)):
         sender.later += others
     else:
         submit(others, repeated=sender.repeats)
@@ -295,21 +299,22 @@ def _pause_of(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
 
 
 def held_back(job_id: str, own: Sequence[Sent]) -> Sequence[Sent]:
-    """If a task's job is paused, this delays the job that continues it, so that `pass_on_changes` comes before its start."""
+    """If a task's job is paused, this delays the jobs that continue it, so that `pass_on_changes` comes first."""
     if not (own and _pause_of(default.clients_of(None).blocking.get(job_id).runs)):
         return own
     earliest = datetime.now(UTC) + timedelta(seconds=PAUSE_SECONDS)
     return [replace(sent, eta=max(sent.eta or earliest, earliest)) for sent in own]
 
 
-def pass_on_changes(job_id: str, task_id: str) -> None:
-    """Revokes or pauses the job that continues a task, such as a retry, if that has happened to the task's running job."""
+def pass_on_changes(job_id: str, task_ids: Collection[str]) -> None:
+    """Revokes or pauses the jobs that continue a task, such as a retry, if that has happened to the task's running job."""
     client = default.clients_of(None).blocking
     runs = client.get(job_id).runs
     if any(run["cancel_reason"] for run in runs):
-        revoke(task_id, terminate=False)
+        for task_id in task_ids:
+            revoke(task_id, terminate=False)
     elif pause := _pause_of(runs):
-        for other in {row.get("job_id") or row["id"] for row in _rows(task_id)} - {job_id}:
+        for other in {row.get("job_id") or row["id"] for task_id in task_ids for row in _rows(task_id)} - {job_id}:
             with suppress(NotFound):  # it has ended
                 client.pause(other, **pause)
 
