@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from unittest.mock import Mock
 
 import psycopg
 import pytest
@@ -12,6 +13,7 @@ import sqlalchemy as sa
 from rota.sched import watchdog
 from rota.sched.base.errors import Unreachable
 from rota.sched.store import open_store
+from rota.sched.store.postgres.connections.backends import Backends
 from rota.sched.store.transaction import Query, ping, transaction
 from servers import MariaDB, Postgres
 
@@ -218,3 +220,10 @@ def test_a_statement_that_is_repeated_after_a_lost_answer_stays_unknown(store_ur
         with pytest.raises(Unreachable, match="read-only") as raised:
             link.run(write())
     assert raised.value.unknown
+
+
+def test_a_check_that_gets_the_lost_session_from_a_pooler_does_not_take_itself_for_the_request(store_url):
+    with connected(store_url) as (_, connection):
+        driver = connection.connection.driver_connection
+        backends = Backends(Mock(side_effect=psycopg.OperationalError), lambda sql: driver.wait(driver.ask(sql)))
+        assert backends.working([driver.backend]) == [False]

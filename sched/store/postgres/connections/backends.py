@@ -64,10 +64,13 @@ class Backend(NamedTuple):
 
     @property
     def row(self) -> str:
-        """SQL for its row of pg_stat_activity. The last condition is null if the server hides the start time."""
+        """SQL for its row of pg_stat_activity. The last condition is null if the server hides the start time.
+
+        A pooler may have given the backend to this very query.
+        """
         start = "xact_start" if self.holding == "lent" else "backend_start"
         same = f"extract(epoch from {start}) <= {self.known_at:f}"
-        return f"from pg_stat_activity where pid = {self.process:d} and usename = session_user and ({same})"
+        return f"from pg_stat_activity where pid = nullif({self.process:d}, pg_backend_pid()) and usename = session_user and ({same})"
 
     def on_its_server(self, condition: str) -> str:
         """SQL that evaluates a condition only on the backend's server. Elsewhere, it returns a key of `_UNPROVEN`.
