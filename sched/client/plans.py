@@ -78,18 +78,23 @@ def surely(
 def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
     """Yields `carry_out(step)` for each step of a plan.
 
-    Sends each result back into the plan, or throws the RotaError.
+    Sends each result back into the plan, or throws the RotaError. If the plan raises Unreachable after a step has
+    committed, the request was carried out in part, so this sets the error's `unknown`.
     """
     resume: Callable[[Any], Any] = plan.send
-    value = None
+    value, committed = None, False
     while True:
         try:
             step = resume(value)
         except StopIteration as done:
             answer: T = done.value
             return answer
+        except Unreachable as error:
+            error.unknown |= committed
+            raise
         try:
             resume, value = plan.send, (yield from _when_unlocked(step, carry_out))
+            committed |= isinstance(step, Transaction) and not (step.reads or step.dry)
         except RotaError as error:
             resume, value = plan.throw, error
         except BaseException:
@@ -133,7 +138,7 @@ def submitting(
                 )
             except Unreachable as error:
                 if refs:
-                    error.args, error.unknown = (f"the first {len(refs):,} jobs are stored, but then {error}",), True
+                    error.args = (f"the first {len(refs):,} jobs are stored, but then {error}",)
                 raise
     elif jobs:
         refs = yield connection, all_or_none(submit_jobs(store, jobs, own_transaction=False))

@@ -101,13 +101,13 @@ class _Links(Generic[T]):
             locked.deadline = deadline
             raise locked from error
 
-    def give_back(self, link: T) -> bool:
+    def give_back(self, link: T, *, usable: bool = True) -> bool:
         """Returns a link to the pool.
 
         The result is False if the pool does not keep the link, and the caller has to close it.
         """
         del self._busy[id(link)]
-        if kept := not self._idle and id(link) not in self._closing:
+        if kept := usable and not self._idle and id(link) not in self._closing:
             self._idle.append(link)
         self._closing.discard(id(link))
         return kept
@@ -202,11 +202,12 @@ class SharedAsyncLink:
 
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
         self._seconds, self._freed = seconds, asyncio.Event()
+        self._closing: set[asyncio.Task[None]] = set()
         make = partial(store.async_link, purpose, seconds)
         self._own = PerProcess(lambda: (_Links(make, store, purpose), asyncio.Lock()))
 
     async def run(self, txn: Transaction[T]) -> T:
-        (links, line), began = self._own.get(), time.monotonic()
+        (links, line), began, cancelled = self._own.get(), time.monotonic(), False
         async with line:  # needs no timeout: the requests ahead have earlier deadlines
             while (link := links.take()) is None:
                 self._freed = asyncio.Event()
@@ -216,12 +217,20 @@ class SharedAsyncLink:
         try:
             with links.limited(txn, began, self._seconds) as limited:
                 return await link.run(limited)
+        except asyncio.CancelledError:
+            cancelled = True
+            raise
         finally:
             self._freed.set()
-            if not links.give_back(link):
+            kept = links.give_back(link, usable=not cancelled)
+            if cancelled:  # a link that works in a thread goes on with the transaction, and closes only after it
+                self._closing.add(closing := asyncio.create_task(link.close()))
+                closing.add_done_callback(self._closing.discard)
+            elif not kept:
                 await link.close()
 
     async def close(self) -> None:
         """Closes the connections of this process. The next `run` opens one again."""
         for link in self._own.get()[0].close():
             await link.close()
+        await asyncio.gather(*self._closing)

@@ -285,8 +285,9 @@ class AsyncLink:
         self._thread: ThreadPoolExecutor | None = None
 
     async def run(self, txn: Transaction[T]) -> T:
+        """The wait for the thread counts towards the time limit."""
         self._thread = self._thread or ThreadPoolExecutor(1, "store")
-        txn = replace(txn, deadline=time.monotonic() + self._link.seconds)  # the wait for the thread counts
+        txn = replace(txn, deadline=min(txn.deadline, time.monotonic() + self._link.seconds))
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._link.run, txn)
 
     async def close(self) -> None:

@@ -15,6 +15,7 @@ from rota.sched.client.default import Clients
 from rota.sched.model.job import Call
 from rota.sched.store import shared_links
 from rota.sched.store.shared_links import MOST_LINKS, still_waiting
+from rota.sched.store.transaction import transaction
 
 from tests.store.stores import POSTGRES, on, on_servers
 from tests.waiting import BOUND, until, until_async
@@ -209,3 +210,27 @@ def test_a_link_keeps_its_connection_after_it_has_met_a_lock(place):
         with pytest.raises(Unreachable):
             link.run(place.store.without_lock_waits(place.store.status()))
         assert link.connection() is before
+
+
+@on_servers
+async def test_a_cancelled_request_that_waits_for_a_key_holds_up_nobody(place):
+    async with AsyncClient(place.store) as client:
+        await client.submit(CALL)
+        with closing(Client(place.store)) as blocking, place.engine.connect() as user:
+            blocking.submit(CALL, key="held", connection=user)
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(client.submit(CALL, key="held"), 0.3)
+            assert not (await client.submit(CALL, key="free")).duplicate
+
+
+@on(POSTGRES)
+def test_a_request_that_is_carried_out_in_part_has_an_unknown_outcome(place):
+    def plan():
+        yield transaction(reads=reads)(lambda: (yield from ()))()
+        raise still_waiting()
+
+    with closing(Client(place.store)) as client:
+        for reads in (True, False):
+            with pytest.raises(Unreachable) as raised:
+                client._do(plan())
+            assert raised.value.unknown != reads
