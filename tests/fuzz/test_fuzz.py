@@ -8,6 +8,7 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
+import pytest
 from client_door import ClientDoor
 from command_door import CommandDoor
 from door import Fault
@@ -29,6 +30,7 @@ def faults(door, kinds=None):
     return found
 
 
+@pytest.mark.filterwarnings("ignore:exclude is empty")
 def test_the_client_rejects_malformed_arguments_with_a_clear_error(module_store_url):
     with closing(ClientDoor(module_store_url, [])) as door:
         assert faults(door) == []

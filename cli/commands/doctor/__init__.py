@@ -169,7 +169,12 @@ def _members(status: StatusView) -> Iterator[Check]:
         text = f"{count_text(len(status.overdue), 'schedule is', 'schedules are')} overdue: {names}{more}"
         yield Check("overdue", "warning", text, "`rota explain NAME` says why")
     for problem in status.degraded:
-        if problem not in {"parked", "history_late", "handler_clash"}:  # other checks report these in detail
+        if problem not in {
+            "parked",
+            "history_late",
+            "handler_clash",
+            "read_only",
+        }:  # other checks report these in detail
             yield Check(problem, "failed", *status.problem(problem))
 
 
