@@ -3,6 +3,8 @@
 A row maps columns to SQL expressions. ENDS lists the rows by table and by the state that each must reach.
 """
 
+import sys
+
 JUST_NOW = "now() - interval '1 minute'"
 _ANY = {"part": "0", "queue": "'demo'", "scheduled_for": JUST_NOW, "handler": "'noop'", "args": "'{}'"}
 _PAST = {"attempt": "1", "losses": "0", "due_at": "now()", "claimed_at": "now()"}
@@ -69,9 +71,10 @@ GOOD_JOBS = {
     "tick is the last possible one": {**schedule('{"every": 60}'), "scheduled_for": "'9999-12-31 23:59:59.9+00'"},
     "created at infinity": {"created_at": "'infinity'"},
 }
-DEAD_JOBS = {
-    "args are 3000 deep": {"args": f"""('{{"a": ' || {DEEP} || '}}')::jsonb"""},
-}
+_DEEP_ARGS = {"args are 3000 deep": {"args": f"""('{{"a": ' || {DEEP} || '}}')::jsonb"""}}
+DEAD_JOBS = {}
+# From 3.13 on, Python can parse them, and the job waits for a handler that takes the argument.
+(DEFERRED_JOBS if sys.version_info >= (3, 13) else DEAD_JOBS).update(_DEEP_ARGS)
 UNKNOWN_JOBS = {
     "handler is unknown": {"handler": "'missing'"},
     "handler is empty": {"handler": "''"},

@@ -69,7 +69,7 @@ class Project:
     def outcome(self, result):
         with Client.open(self.fleet.store) as client:
             return self.fleet.until(
-                "the end of the run", lambda: not (view := client.get(result.id)).runs and view.state
+                "the end of the run", lambda: not ((view := client.get(result.id)).job or view.runs) and view.state
             )
 
 

@@ -18,6 +18,7 @@ for module, names in {
 }.items():
     for name in names.split():
         vars(module).pop(name, None)
+os.process_cpu_count = os.cpu_count  # as Python 3.13 defines it without sched_getaffinity
 """
 PROGRAM = """
 import rota, rota.plugin

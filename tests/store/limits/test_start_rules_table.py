@@ -144,8 +144,7 @@ def test_the_documentation_shows_the_table():
 def test_a_retry_keeps_its_time_through_a_pause_that_ends_before_it(place):
     with closing(Client(place.house.store, "ann")) as client:
         cell = Cell(place.house, client, "retry", None, once=True)
-        with pytest.raises(NotFound):
-            client.pause(cell.job)
+        assert (client.pause(cell.job).continues, client.resume(cell.job).changed) == (True, True)
         cell.end(cell.run, "retry", seconds=600.0)
         assert [client.pause(cell.job, reason=why).changed for why in ("wait", "again")] == [True, False]
         reason = client.explain(cell.job)[0]

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing
 
 import pytest
 from rota import App, Client, Limit, cron, every, testing
 from rota.cli.main import app as command
-from rota.sched.base.errors import NotFound, Unreachable
+from rota.sched.base.errors import Unreachable
 from rota.sched.client.apply import applying
 from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.limits import PauseLimit, SetLimit, UnsetLimit
@@ -46,15 +46,15 @@ def test_a_held_run_on_postgres_is_listed_with_a_ready_at_as_in_released_version
     assert run["ready_at"] is not None
 
 
-def test_a_pause_that_races_with_admission_either_wins_or_is_refused(house):
+def test_a_pause_that_races_with_admission_either_wins_or_says_that_the_attempt_continues(house):
     gate, jobs = held_jobs(house, 40)
     gate.change(PauseLimit("bank", 0, ""))
 
     def pause_all():
         with closing(house.store.link("pauses")) as link:
             for job in jobs:
-                with suppress(NotFound):
-                    yield link.run(house.store.change(job, Pause("ops"))).id
+                if not (paused := link.run(house.store.change(job, Pause("ops")))).continues:
+                    yield paused.id
 
     with ThreadPoolExecutor(1) as pool:
         pausing, started = pool.submit(list, pause_all()), []
