@@ -87,8 +87,9 @@ def _clear_the_way(world: World, apps: list[str]) -> None:
         world.remove_worker(worker, killed=False)
     for app in apps:
         world.start_worker(VERSIONS[app][-1])
-    for job in steps_of_operators.living(world):
-        if job.paused:
+    pending = [run.job for run in model.runs("pending")]  # the last run of a schedule outlives it
+    for job in model.jobs.values():
+        if job.paused and (job.alive or job in pending):
             steps_of_operators.resume(world, job)
     while model.paused_queues:
         world.client.resume_queue(model.paused_queues.pop())
