@@ -79,7 +79,10 @@ def schema(store):
             return {(name, part) for name, text in texts for part in parts(text)}
         names = connection.exec_driver_sql("show tables").scalars().all()
         texts = {name: connection.exec_driver_sql(f"show create table {name}").one()[1] for name in names}
-        return {(name, line.rstrip(",")) for name, text in texts.items() for line in text.splitlines()}
+        lines = {(name, line.rstrip(",")) for name, text in texts.items() for line in text.splitlines()}
+        return {
+            (name, line.replace("(-(1))", "'-1'")) for name, line in lines
+        }  # MySQL keeps a default as it was written
 
 
 def test_a_new_store_equals_one_that_has_had_all_migrations(new_url):
@@ -87,7 +90,7 @@ def test_a_new_store_equals_one_that_has_had_all_migrations(new_url):
         new.migrate()
         with migrated._engine.begin() as connection:
             migrate.run_migrations(connection)
-        assert schema(new) == schema(migrated)
+        assert not (differ := schema(new) ^ schema(migrated)), sorted(differ)
         assert rows(new, t.store) == rows(migrated, t.store)
         assert [row[1:] for row in rows(new)["rota_store"]] == [row[1:] for row in rows(migrated)["rota_store"]]
 

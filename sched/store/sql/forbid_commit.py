@@ -22,7 +22,8 @@ _NOT_SUPPORTED = 1235
 """The error of a Galera cluster, which has no XA transactions."""
 _RESET_CONNECTION = 0x1F
 _KEEP_XA = "xa_detach_on_prepare = off"
-"""Without it, MySQL refuses temporary tables in an XA transaction."""
+"""Without it, MySQL refuses temporary tables in an XA transaction. Setting it needs SESSION_VARIABLES_ADMIN."""
+_NO_PRIVILEGE = 1227
 _SET_TRANSACTION = re.compile(r"\s*set\s+(session\s+)?transaction\b", re.IGNORECASE)
 
 
@@ -103,8 +104,12 @@ def _set_up(connection: sa.Connection) -> list[str]:
     ).one()
     settings = "set names {} collate {}, sql_mode = '{}', autocommit = 0".format(*names)
     if not dialect.is_mariadb and dialect.server_version_info >= (8, 0, 29):
-        connection.exec_driver_sql(f"set {_KEEP_XA}")
-        settings += f", {_KEEP_XA}"
+        try:
+            connection.exec_driver_sql(f"set {_KEEP_XA}")
+            settings += f", {_KEEP_XA}"
+        except exc.DBAPIError as error:
+            if error.orig is None or error.orig.args[:1] != (_NO_PRIVILEGE,):
+                raise
     use, own = f"use {dialect.identifier_preparer.quote_identifier(database)}", getattr(driver, "init_command", None)
     return [use, *filter(None, [own]), settings, "set session transaction isolation level read committed"]
 
