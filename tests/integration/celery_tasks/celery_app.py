@@ -82,6 +82,9 @@ def stubborn(self):
         os.kill(os.getpid(), signal.SIGKILL)
     if tries < 4:
         raise Reject(requeue=True) if tries == 2 else self.retry(countdown=0)
+    # On RabbitMQ, Celery sends a retry before it stores the state RETRY, which could then overwrite this try's SUCCESS.
+    while self.AsyncResult(self.request.id).state != "RETRY":
+        time.sleep(0.02)
 
 
 @shared_task(name="shop.part", acks_late=True, reject_on_worker_lost=True)
