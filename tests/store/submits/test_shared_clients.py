@@ -135,6 +135,7 @@ async def test_a_sender_that_is_cancelled_in_the_line_stores_nothing_and_holds_u
 
 @on_servers
 @pytest.mark.parametrize("kind", ["tasks", "tasks of the default client"])
+@pytest.mark.tier("rest")
 async def test_more_senders_of_a_held_key_than_there_are_connections_hold_up_nobody(place, kind, monkeypatch):
     met, limited = [], shared_links.LockedError
     monkeypatch.setattr(shared_links, "LockedError", lambda text: met.append(text) or limited(text))
@@ -151,6 +152,7 @@ async def test_more_senders_of_a_held_key_than_there_are_connections_hold_up_nob
 
 
 @on(POSTGRES)
+@pytest.mark.tier("rest")
 async def test_senders_of_a_held_key_give_up_at_their_timeout_and_know_whether_their_job_can_be_stored(place):
     async with AsyncClient(place.store, timeout=2) as client:
         with closing(Client(place.store)) as blocking, place.engine.connect() as user:
@@ -188,6 +190,7 @@ async def test_a_task_does_not_wait_for_the_leader_of_another_event_loop(place):
 
 
 @on(POSTGRES)
+@pytest.mark.tier("rest")
 def test_an_error_in_a_later_batch_says_that_the_earlier_ones_are_stored(place, monkeypatch):
     with closing(Client(place.store)) as client:
         run = client._link.run

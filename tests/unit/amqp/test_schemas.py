@@ -164,6 +164,7 @@ anything = st.recursive(
 
 
 @given(st.sampled_from(schemas.NAMES), anything)
+@pytest.mark.tier("rest")
 def test_any_value_is_either_valid_or_a_usage_error(name, value):
     fits = Draft202012Validator(schemas.schema(name)).is_valid(value)
     with nullcontext() if fits else pytest.raises(UsageError):

@@ -480,6 +480,7 @@ def test_the_pause_of_a_running_task_stops_a_retry_that_is_another_job(celery, s
 
 
 @pytest.mark.parametrize("canvas", [chain, group])
+@pytest.mark.tier("rest")
 def test_the_pause_of_a_running_task_stops_its_replacement(celery, start, canvas):
     @celery.task(bind=True, shared=False)
     def split(self):

@@ -65,6 +65,7 @@ def test_a_run_with_an_unknown_argument_waits_for_an_hour_and_spends_no_attempt(
     assert len(dead["errors"]) == 2
 
 
+@pytest.mark.tier("rest")
 def test_the_hour_counts_from_the_first_worker_and_again_after_a_redrive():
     with Sandbox(app) as sandbox:
         job = sandbox.client.submit(Call("send", {"invoice": 1, "language": "de"}, "shop"))
