@@ -109,7 +109,7 @@ ACTIONS: dict[str, Action] = {
     "redrive-from": Action(
         "redrive",
         "Redrive from here",
-        "This dead run repeats this step and all later ones, including their writes. Their waits need new signals.",
+        "This dead run repeats this step and those that began after it, including their writes. Their waits need new signals. Nothing is undone.",
         (),
         ["from-step"],
     ),

@@ -304,9 +304,9 @@ class Pipeline:
         """Turns the results and exceptions of handlers into ends of attempts."""
         now = time.monotonic()
         ended = [each for each in ended if each[0].ownership != "released"]
-        for attempt, value, error in ended:
+        for attempt, value, raised in ended:
             average(self.stats.run_seconds, attempt.delivered.queue, attempt.took)
-            attempt.handler_ended(error)
+            error = attempt.handler_ended(raised)
             if value is None and error is None and attempt.plain:  # a shortcut that saves a short run 10% of its time
                 self._outbox.append((attempt, End(attempt.run.key, attempt.run.fence, "succeeded")))
                 self._filled.set()

@@ -481,6 +481,8 @@ class Worker:
         log.info("draining: %s running, %s waiting", len(pipeline.running), pipeline.waiting)
         rest = min(3.0, self._settings.drain_timeout / 2)  # reserved for handing back runs
         pipeline.slots.open = False
+        pipeline.pools.stopping = lambda: True
+        pipeline.executor.isolated.stop()
         await self._consumer.cancel()
         pipeline.messages.return_waiting()
         pipeline.return_unstarted()

@@ -107,8 +107,7 @@ class SimulatedWorker:
 
         defers: the caller can deliver a message again later, as a broker does. Otherwise each retry waits in the store.
         """
-        attempt.handler_ended(error)
-        attempt.error = error
+        attempt.error = error = attempt.handler_ended(error)
         end = judge(attempt, value, error, 0.5)
         if attempt.pending:
             assert self._pools is not None

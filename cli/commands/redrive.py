@@ -61,7 +61,9 @@ WHICH = {
         **RATE,
         "args": text("Replace all arguments of the runs with this JSON object.", "JSON", callback=json_object),
         "set_arg": NEW_ARG,
-        "from_step": text("Repeat this step and all later ones. Default: continue after the last step.", "NAME"),
+        "from_step": text(
+            "Repeat this step and those that began after it. Default: continue after the last step.", "NAME"
+        ),
     },
 )
 def redrive(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.cli.render import output
 from rota.cli.render.output import brief
-from rota.cli.render.steps import left_out, signal_lines, step_lines, steps_of
+from rota.cli.render.steps import left_out, signal_lines, step_lines, steps_of, whole_duration
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
 from rota.sched.client.explain.needs import waits_text
@@ -242,6 +242,7 @@ def _run(title: str, run: Row, state: str, more: Iterable[str], *, whole: bool, 
     """Describes a run. With `whole`, also its arguments. With `trace`, also its logs, and the traceback of its latest error."""
     key, ended = output.run_id(run["job_id"], run["scheduled_for"]), run.get("ended_at") or run.get("died_at")
     took = f", took {output.duration(seconds_between(run['begun_at'], ended))}" if ended and run["begun_at"] else ""
+    took = took if (span := whole_duration(run)) is None else f", took {output.duration(span)} since it was due"
     attempt = "" if state == "sleeping" else f", attempt {run['attempt']}"
     yield f"{title} {key}: {state}{attempt}{took}, {run['handler']} on {run['queue']}"
     if why := reason(run):

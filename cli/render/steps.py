@@ -9,8 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.cli.render.output import brief, duration, when
-from rota.sched.base.durations import seconds_between, size_text
-from rota.sched.model.steps import FOREVER, SHOWN, SHOWN_BYTES
+from rota.sched.base.durations import count_text, seconds_between, size_text
+from rota.sched.client.explain.reasons import is_sleep
+from rota.sched.model.steps import CANCELLED, FOREVER, SHOWN, SHOWN_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -20,8 +21,19 @@ if TYPE_CHECKING:
 
 def steps_of(view: JobView, run: Row) -> list[Row]:
     """The steps of one run in their order. `over` says whether the run has ended or died."""
-    own = (step | {"over": "state" not in run} for step in view.steps if step["scheduled_for"] == run["scheduled_for"])
-    return sorted(own, key=lambda step: step["number"])
+    own = [step | {"over": "state" not in run} for step in view.steps if step["scheduled_for"] == run["scheduled_for"]]
+    own.sort(key=lambda step: step["number"])
+    match run["errors"]:  # a step that has timed out has no row
+        case [*_, {"step": name, "type": kind, "message": text, "at": at}] if all(s["step_name"] != name for s in own):
+            row = {"step_name": name, "begun_at": at, "error": f"{kind}: {text}", "unstored": True}
+            own.append(dict.fromkeys(("ended_at", "signals", "attempts")) | row)
+    return own
+
+
+def whole_duration(run: Row) -> float | None:
+    """The seconds from a run's scheduled time to its end, if it has slept or was redriven. Otherwise None."""
+    end, longer = run.get("ended_at") or run.get("died_at"), run["lineage"] or any(map(is_sleep, run["errors"] or []))
+    return max(0.0, seconds_between(run["scheduled_for"], end)) if end and longer and not run.get("backfill") else None
 
 
 def wakes_at(run: Row) -> str | None:
@@ -30,12 +42,18 @@ def wakes_at(run: Row) -> str | None:
 
 
 def step_took(step: Row) -> str:
-    """The duration of a step or wait. Empty until it has ended."""
-    return duration(max(0.0, seconds_between(step["begun_at"], step["ended_at"]))) if step["ended_at"] else ""
+    """The duration of a step or wait. Empty unless it has a result."""
+    ended = step["ended_at"] and not step["error"]
+    return duration(max(0.0, seconds_between(step["begun_at"], step["ended_at"]))) if ended else ""
 
 
 def step_text(step: Row, most: int = 200) -> str:
-    """Says what a step has returned, what a wait waits for, or how it has ended."""
+    """Says what a step has returned or raised, what a wait waits for, or how it has ended."""
+    if step["error"]:
+        times = f" {count_text(step['attempts'], 'time')}" if step["attempts"] else ""
+        acted = "; its handler has acted on that, so each resume raises it again" if step["ended_at"] else ""
+        failed = f"failed{times}, with {step['error'][:most]}{acted}"
+        return "was cancelled by its handler" if step["error"] == CANCELLED else failed
     if step["signals"] is None:
         return f"returned {_value(step, 'result', most)}"
     if step["signal_name"]:
@@ -72,7 +90,7 @@ def left_out(view: JobView) -> list[str]:
 
 def step_lines(steps: Sequence[Row]) -> Iterator[str]:
     for step in steps:
-        took = f", took {step_took(step)}" if step["ended_at"] else ""
+        took = f", took {step_took(step)}" if step_took(step) else ""
         yield f"  step {step['step_name']!r} began at {when(step['begun_at'])} UTC{took}: {step_text(step)}"
 
 

@@ -66,7 +66,9 @@ def duration(seconds: float | None) -> str:
 
 
 def took(run: Row) -> str:
-    """The duration of the last attempt of an ended run."""
+    """The duration of an ended run's last attempt. That of a run which has slept or was redriven includes those times."""
+    if (whole := steps.whole_duration(run)) is not None:
+        return rough_text(whole)
     end = run.get("ended_at") or run.get("died_at")
     return rough_text(max(0.0, seconds_between(run["begun_at"], end))) if end and run["begun_at"] else ""
 

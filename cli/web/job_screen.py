@@ -18,7 +18,7 @@ from rota.sched.model.backfill import PORTION, UNKNOWN, passed_ticks, times_sinc
 from rota.sched.model.declared_schedules import stored_schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from rota.cli.web.connections import Desk, Reader
     from rota.sched.model.backfill import Gap
@@ -133,8 +133,8 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
     attempt, owner = run["attempt"], run["owner"]
     slept = any(map(is_sleep, run["errors"] or []))
     # `ctx.sleep` and `ctx.wait_for` move `due_at` and `claimed_at` to the end of the wait. A step can move `due_at`,
-    # too. The timeline then starts at the scheduled time, which never moves.
-    moved = slept or bool(steps and run["begun_at"] and run["due_at"] > run["begun_at"])
+    # too, and a redrive does. The timeline then starts at the scheduled time, which never moves.
+    moved = slept or bool(run["lineage"]) or bool(steps and run["begun_at"] and run["due_at"] > run["begun_at"])
     origin = run["scheduled_for"] if moved else run["due_at"]
     found = [Moment(origin, "scheduled" if moved else "due")]
     if run.get("backfill"):
@@ -145,9 +145,10 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
         found.append(Moment(run["claimed_at"], _CLAIMED))
     if run["begun_at"]:
         where = f" on worker {owner}" if owner else ""
-        waits = run.get("state") in {"waiting", "held", "retrying"}
-        which = "the latest attempt" if slept or waits or not attempt else f"attempt {attempt}"
+        idle = run.get("state") in {"waiting", "held", "retrying"}
+        which = "the latest attempt" if slept or idle or not attempt else f"attempt {attempt}"
         found.append(Moment(run["begun_at"], f"{which} began{where}"))  # a snoozed attempt does not keep its number
+    found += _breaks(run, steps)
     # The store reads its clock twice, so an error can have a later time than the end or retry that it causes.
     failed = ""
     for error in run["errors"] or []:
@@ -163,6 +164,17 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
         found.append(Moment(end if outcome == "succeeded" else max(end, failed), outcome, bad=outcome == "dead"))
     found.sort(key=lambda each: each.at)
     return [(each, _after(seconds_between(origin, each.at))) for each in found]
+
+
+def _breaks(run: Row, steps: Sequence[Row]) -> Iterator[Moment]:
+    """The earlier deaths of a run with their redrives, and the begins and ends of its waits."""
+    for redrive in run["lineage"] or []:
+        yield Moment(redrive["died_at"], f"dead: {redrive['reason']}", bad=True)
+        yield Moment(redrive["at"], f"redriven by {redrive['by']}")
+    for wait in (step for step in steps if step["signals"] is not None):
+        yield Moment(wait["begun_at"], f"wait {wait['step_name']!r} began")
+        if wait["ended_at"]:
+            yield Moment(wait["ended_at"], f"wait {wait['step_name']!r} ended")
 
 
 def _wake(run: Row) -> list[Moment]:

@@ -6,16 +6,18 @@ under the first tick. This module also finds that row for the other ticks of the
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import shifted
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.job import JobRef
+from rota.sched.model.steps import SLEEPING
 from rota.sched.store.common.order import keeping_order, place_in_line
 from rota.sched.store.common.steps import keeping_steps, shown
 from rota.sched.store.optional import KeptSteps, lacks
@@ -61,7 +63,15 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
     stored, signals = yield shown(keeping_steps(store), view.id, ticks)
-    return replace(view, steps=stored, signals=signals)
+    return replace(view, runs=[*map(_with_progress, view.runs)], steps=stored, signals=signals)
+
+
+def _with_progress(run: Any) -> Any:
+    """Gives a sleeping run the progress that its handler had reported when it fell asleep."""
+    match run["errors"]:
+        case [*_, {"type": "Sleep", "progress": str(report), "at": at}] if run["state"] == SLEEPING:
+            return run | {"progress": json.loads(report) | {"at": at}}
+    return run
 
 
 def _skipped(store: Store, view: JobView, tick: str) -> Plan[Row | None]:

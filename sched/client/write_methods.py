@@ -403,17 +403,23 @@ class WriteMethods(Base):
             Refused: the job has ended, is a schedule, or has 10,000 signals. A dead run keeps the signal for its redrive.
             Conflict: the key belongs to another signal of the job.
         """
+        from rota.sched.base.errors import Refused
         from rota.sched.client.show import named, naming
-        from rota.sched.model.steps import new_signal
+        from rota.sched.handlers.steps import new_signal
         from rota.sched.store.common.steps import keeping_steps, send_signal
 
         signal = new_signal(name, value, key, self.name)
         job, tick = yield from naming(self.store, str(target) if isinstance(target, RunKey) else named(target))
         send = send_signal(keeping_steps(self.store), job, tick, signal)
         remedy = "send it again with the same key" if key else "`rota show` lists the signals of the job"
-        sent: Signalled = (
-            (yield from plans.surely(lambda _: send, remedy)) if connection is None else (yield connection, send)
-        )
+        sent: Signalled
+        if connection is not None:
+            sent = yield connection, send
+        else:
+            try:
+                sent = yield from plans.surely(lambda _: send, remedy)
+            except Refused:  # the job may have ended just before the commit, and passed its key on to a successor
+                sent = yield from plans.surely(lambda _: send, remedy)
         return sent if key else sent._replace(duplicate=False)
 
     @request
@@ -443,7 +449,7 @@ class WriteMethods(Base):
             members_of: select the dead members of this job at all depths, instead of runs or filters.
             args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument.
             set_arg: new values for some arguments, by name. The others stay. (`arg` is a filter here.)
-            from_step: repeat the step with this name, and all later ones. Default: continue after the last step.
+            from_step: repeat this step, and those that began after it. Default: continue after the last step.
             per_second: the rate at which the runs start. Default: all at once.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called after each batch, with the result of the batch and the total number of dead runs

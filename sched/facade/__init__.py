@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.exceptions import RetryAfter as RetryAfter
     from rota.sched.handlers.exceptions import Snooze as Snooze
     from rota.sched.handlers.exceptions import Suspend as Suspend
+    from rota.sched.handlers.steps import step as step
     from rota.sched.model.backfill import Backfilled as Backfilled
     from rota.sched.model.dead import DeadResult as DeadResult
     from rota.sched.model.edits import Cancelled as Cancelled
@@ -93,6 +94,7 @@ _HOMES = {
     "apps.app": "App",
     "handlers.context": "Context RunFilter current_run",
     "handlers.exceptions": "Cancel NoRetry NoSignal RetryAfter Snooze Suspend",
+    "handlers.steps": "step",
     "model.backfill": "Backfilled",
     "model.dead": "DeadResult",
     "model.edits": "Cancelled Edited Held PauseResult Triggered",

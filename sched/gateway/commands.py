@@ -31,6 +31,7 @@ from rota.sched.client.redrive import check_supported, dead_filter, how_to_redri
 from rota.sched.gateway import schemas
 from rota.sched.gateway.schemas import BODY_LIMIT
 from rota.sched.handlers.signature import check_args
+from rota.sched.handlers.steps import new_signal
 from rota.sched.model.access import Sender
 from rota.sched.model.dead import SPARED
 from rota.sched.model.edits import (
@@ -51,7 +52,7 @@ from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
 from rota.sched.model.needs import check_size
 from rota.sched.model.request import Options, Submission, new_job
-from rota.sched.model.steps import NAME_LIMIT, check_name, new_signal
+from rota.sched.model.steps import NAME_LIMIT, check_name
 from rota.sched.store.common.steps import keeping_steps, send_signal
 from rota.sched.timing.schedule import when_from_json
 

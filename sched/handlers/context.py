@@ -81,6 +81,8 @@ class Context(Protocol):
         Even then the run is repeated if this attempt does not count: after a snooze, a lost worker, or an error that a
         breaker covers. A run can also die earlier, for example from an exception that is not retried. To act exactly
         once on each death, use `on_dead`.
+
+        In a step with its own retries, and while the handler handles a step's error, this refers to that step's attempts.
         """
 
     @property
@@ -149,11 +151,11 @@ class Context(Protocol):
         """Calls a function, and stores its result under a name. Later attempts of the run get that result without the call.
 
         The function's calls of `write` and `follow`, and its writes in a `transaction`, commit together with its
-        result. If the function raises, nothing is stored. The result has the type of the function's return annotation,
-        and at most 1 MiB of JSON.
+        result. The result is converted like an argument, by the function's return annotation, and has at most 1 MiB of
+        JSON. If the function raises and the handler goes on to another step or wait, later attempts get that error.
 
         Raises:
-            NoRetry: the run has used the name before, the result cannot be stored, or a stored result does not fit the annotation.
+            NoRetry: the run has used the name before, or the result cannot be stored. Catching it does not keep the run alive.
             Superseded: the run was taken from this attempt.
         """
 
@@ -171,7 +173,7 @@ class Context(Protocol):
 
         Args:
             name: the name of this sleep among the steps of the run.
-            duration: seconds, a timedelta, or text such as "14d". It counts from the first call.
+            duration: seconds, a timedelta, or text such as "14d". It counts from the first call. A negative one counts as zero.
         """
 
     async def asleep(self, name: str, duration: Duration) -> None:

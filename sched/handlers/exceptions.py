@@ -32,7 +32,7 @@ class NoSignal(NoRetry):
 
 
 class Suspend(BaseException):
-    """`ctx.sleep` and `ctx.wait_for` raise this to end an attempt until the wait is over. Do not catch it: the run sleeps anyway."""
+    """A wait or a step raises this to end an attempt, after which the run resumes. Do not catch it: the attempt ends anyway."""
 
 
 class UnknownArgument(NoRetry):

@@ -11,9 +11,10 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import loads
 from rota.sched.handlers import plain_json
+from rota.sched.handlers.annotations import plain_schema
 from rota.sched.handlers.callables import innermost
 from rota.sched.handlers.round_trip import loses
-from rota.sched.handlers.signature import plain_schema, return_hint
+from rota.sched.handlers.signature import return_hint
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

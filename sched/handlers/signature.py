@@ -1,23 +1,25 @@
 """Reads a handler's signature: binds arguments to names, and derives their JSON Schema. Pure.
 
-Most arguments are plain JSON (`rota.sched.handlers.plain_json`). `rota.sched.handlers.conversion` converts the others.
+`rota.sched.handlers.annotations` converts each single value.
 """
 
 from __future__ import annotations
 
 import inspect
+import re
+import sys
 import types
 import typing
 from collections import abc
-from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, Literal, Union
+from functools import lru_cache, partial
+from typing import TYPE_CHECKING, Annotated, Any
 
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.json_schema import as_json, check_json, fault, is_simple, linked, rounded
+from rota.sched.base.json_schema import as_json, fault, is_simple, linked, rounded
 from rota.sched.base.sizes import refuse_far_too_large
-from rota.sched.handlers import plain_json
+from rota.sched.handlers.annotations import SIMPLE, Conversion, Unknown
 from rota.sched.handlers.callables import innermost, signature_of
 from rota.sched.handlers.context import Context
 from rota.sched.handlers.exceptions import UnknownArgument
@@ -25,26 +27,6 @@ from rota.sched.handlers.round_trip import has_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
-
-    from rota.sched.handlers.conversion import Converter
-
-
-class _Unknown:
-    """Stands for an annotation that uses a name that does not exist at run time."""
-
-
-_LISTS = {list, abc.Sequence, abc.Collection, abc.Iterable}
-_OBJECTS = {dict, abc.Mapping}
-_SIMPLE: dict[Any, dict[str, Any]] = {
-    int: {"type": "integer"},
-    float: {"type": "number"},
-    str: {"type": "string"},
-    bool: {"type": "boolean"},
-    type(None): {"type": "null"},
-    **{kind: {"type": "array"} for kind in _LISTS},
-    **{kind: {"type": "object"} for kind in _OBJECTS},
-    **{kind: {} for kind in (Any, object, _Unknown)},
-}
 
 
 def wants_context(function: Callable[..., Any]) -> bool:
@@ -78,7 +60,7 @@ def _is_context(function: Callable[..., Any], parameter: inspect.Parameter) -> b
     hint = _hint(function, parameter)
     if typing.get_origin(hint) is Annotated:
         hint = typing.get_args(hint)[0]
-    if hint is not _Unknown:
+    if hint is not Unknown:
         return hint is Context
     # The name does not exist at run time, most often because Context is imported under TYPE_CHECKING.
     return _as_written(parameter).rsplit(".", 1)[-1] == "Context"
@@ -89,7 +71,7 @@ def _as_written(parameter: inspect.Parameter) -> str:
 
 
 def _hint(function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
-    """The annotation as an object. Any if there is none, _Unknown if it uses a name that does not exist at run time.
+    """The annotation as an object. Any if there is none, Unknown if it uses a name that does not exist at run time.
 
     Resolves one parameter at a time, so that such a name does not hide the other annotations.
     """
@@ -100,13 +82,53 @@ def _hint(function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
     try:
         return typing.get_type_hints(holder, globalns=names, include_extras=True)[parameter.name]
     except Exception:  # noqa: BLE001 - an annotation can be any expression, and Rota works without it
-        return _Unknown
+        return Unknown
+
+
+def _result(function: Callable[..., Any]) -> inspect.Parameter:
+    annotation = signature_of(function).return_annotation
+    return inspect.Parameter("result", inspect.Parameter.KEYWORD_ONLY, annotation=annotation)
 
 
 def return_hint(function: Callable[..., Any]) -> Any:
     """The return annotation as an object, as `_hint` resolves it."""
-    annotation = signature_of(function).return_annotation
-    return _hint(function, inspect.Parameter("result", inspect.Parameter.KEYWORD_ONLY, annotation=annotation))
+    return _hint(function, _result(function))
+
+
+def result_conversion(function: Callable[..., Any]) -> Conversion:
+    """Converts what the function of a step returns. Takes plain JSON if JSON cannot express the annotation."""
+    inner, written = innermost(function), ""
+    try:
+        if isinstance(inner, type):
+            hint: Any = inner
+        else:
+            hint, written = return_hint(function), _as_written(_result(function))
+    except (TypeError, ValueError):  # a builtin may have no signature
+        hint = Any
+    if hint is Unknown and str(getattr(inner, "__module__", "")).startswith("rota."):
+        hint = _own_hint(written)
+    if typing.get_origin(hint) in {abc.Awaitable, abc.Coroutine} and typing.get_args(hint):
+        hint = typing.get_args(hint)[-1]
+    try:
+        return _conversion(hint, written)
+    except TypeError:  # the annotation has a part without a hash
+        return _conversion.__wrapped__(hint, written)
+
+
+def _own_hint(written: str) -> Any:
+    """The result type of one of Rota's methods. Their modules import such types only for type checkers."""
+    if found := re.fullmatch(r"(?:Plan\[)?(list\[)?(\w+)\]*", written):
+        hint = getattr(sys.modules["rota"], found[2], Any)
+        return types.GenericAlias(list, hint) if found[1] else hint
+    return Any
+
+
+@lru_cache(maxsize=4096)
+def _conversion(hint: Any, written: str) -> Conversion:
+    try:
+        return Conversion(hint, "result", written)
+    except UsageError:
+        return Conversion()
 
 
 class Arguments:
@@ -122,17 +144,17 @@ class Arguments:
 
     def __init__(self, function: Callable[..., Any], handler: str) -> None:
         self._function, self._handler = function, handler
-        self._plain: dict[str, dict[str, Any]] = {}
-        self._converters: dict[str, Converter] = {}
+        self._conversions: dict[str, Conversion] = {}
         whole = parameters(function, handler)
         self.looks_ahead = any(
-            _hint(function, each) is _Unknown and not isinstance(each.annotation, str)
+            _hint(function, each) is Unknown and not isinstance(each.annotation, str)
             for each in whole.parameters.values()
         )
         self.signature = whole.replace(parameters=[each for each in whole.parameters.values() if self._add(each)])
         kept = self.signature.parameters
         self._more = next((name for name in kept if kept[name].kind is inspect.Parameter.VAR_KEYWORD), "")
-        schemas = self._plain | {name: each.schema for name, each in self._converters.items()}
+        schemas = {name: each.schema for name, each in self._conversions.items()}
+        converters = {name: each.converter for name, each in self._conversions.items() if each.converter}
         named = [name for name in kept if name != self._more]
         self.schema: dict[str, Any] = {
             "type": "object",
@@ -140,10 +162,11 @@ class Arguments:
             "required": [name for name in named if kept[name].default is inspect.Parameter.empty],
             "additionalProperties": (schemas[self._more] or True) if self._more else False,
         }
-        if definitions := {key: value for each in self._converters.values() for key, value in each.definitions.items()}:
+        if definitions := {key: value for each in converters.values() for key, value in each.definitions.items()}:
             self.schema["$defs"] = definitions
         self._accepted, self._required = linked(self.schema), set(self.schema["required"])
-        self.simple = {name: kind for name in named for kind in (int, str) if self._plain.get(name) == _SIMPLE[kind]}
+        plain = [name for name in named if name not in converters]
+        self.simple = {name: kind for name in plain for kind in (int, str) if schemas[name] == SIMPLE[kind]}
 
     def _add(self, parameter: inspect.Parameter) -> bool:
         """Chooses how to convert a parameter's values. Returns False if jobs cannot pass the parameter.
@@ -153,13 +176,8 @@ class Arguments:
         name, hint = parameter.name, _hint(self._function, parameter)
         if isinstance(hint, typing.ParamSpecKwargs) or "Unpack" in str(typing.get_origin(hint)):
             hint = Any  # `**more: Unpack[...]` and `**more: P.kwargs` do not annotate single values
-        if (schema := plain_schema(hint)) is not None:
-            self._plain[name] = schema
-            return True
-        from rota.sched.handlers.conversion import Converter  # noqa: PLC0415 - imports pydantic, which takes 50 ms
-
         try:
-            self._converters[name] = Converter(hint, name)
+            self._conversions[name] = Conversion(hint, name, _as_written(parameter))
         except UsageError as error:
             if isinstance(inner := inspect.unwrap(self._function), partial) and name in inner.keywords:
                 return False
@@ -167,7 +185,7 @@ class Arguments:
             if parameter.default is parameter.empty and parameter.kind is not parameter.VAR_KEYWORD:
                 raise UsageError(f"{where} is annotated with {error}") from error.__cause__
             deprecation.warn(where, f"it is annotated with {error}")
-            self._plain[name] = {}
+            self._conversions[name] = Conversion()
         return True
 
     def surely_valid(self, args: dict[str, Any]) -> bool:
@@ -194,31 +212,14 @@ class Arguments:
         if self.surely_valid(given):
             return given
         refuse_far_too_large(given)
-        values = {name: self._as_json(name, value) for name, value in given.items()}
+        values = {name: self._of(name).as_json(value, self._path(name)) for name, value in given.items()}
         check_args(self._accepted, values, self._handler, exact=False)  # the next steps compare the numbers
-        for name, value in values.items():
-            if converter := self._converters.get(self._taker(name)):
-                converter.check(given[name], value, self._path(name))
-            else:
-                values[name] = self._plainly(plain_json.dump, name, value)
-        return values
-
-    def _as_json(self, name: str, value: Any) -> Any:
-        path = self._path(name)
-        if converter := self._converters.get(self._taker(name)):
-            value = converter.dump_argument(value, path)
-        try:
-            check_json(value, path)
-        except UsageError:
-            parameter = self.signature.parameters.get(name)
-            if parameter is None or _hint(self._function, parameter) is not _Unknown:
-                raise
-            as_json(value, path)  # raises if an annotation would not help
-            raise UsageError(
-                f"{path} is {quoted(value)}, but its annotation {_as_written(parameter)!r} does not exist at run time: "
-                "import the name above the handler and outside of `if TYPE_CHECKING`, or pass plain JSON"
-            ) from None
-        return value
+        return {
+            name: None
+            if self._takes_none(name, value)
+            else self._of(name).checked(given[name], value, self._path(name))
+            for name, value in values.items()
+        }
 
     def load(self, args: Mapping[str, Any]) -> dict[str, Any]:
         """Returns stored arguments with the annotated types. Raises UnknownArgument for one that does not fit."""
@@ -231,15 +232,15 @@ class Arguments:
             raise UnknownArgument(f"the job does not fit its handler: {error}") from None
 
     def _load(self, name: str, value: Any) -> Any:
-        if converter := self._converters.get(self._taker(name)):
-            return converter.load(value, self._path(name))
-        return self._plainly(plain_json.load, name, value)
+        return None if self._takes_none(name, value) else self._of(name).load(value, self._path(name))
 
-    def _plainly(self, convert: Callable[[Mapping[str, Any], Any, str], Any], name: str, value: Any) -> Any:
-        taker = self._taker(name)
-        if value is None and self.signature.parameters[taker].default is None:
-            return None  # `note: str = None` takes None
-        return convert(self._plain[taker], value, self._path(name))
+    def _takes_none(self, name: str, value: Any) -> bool:
+        """Whether a value is the None of a parameter such as `note: str = None`."""
+        plain = value is None and self._of(name).converter is None
+        return plain and self.signature.parameters[self._taker(name)].default is None
+
+    def _of(self, argument: str) -> Conversion:
+        return self._conversions[self._taker(argument)]
 
     def _taker(self, argument: str) -> str:
         """The name of the parameter that takes an argument. Empty if there is none."""
@@ -247,24 +248,6 @@ class Arguments:
 
     def _path(self, argument: str) -> str:
         return f"argument {self._handler}.{argument}"
-
-
-def plain_schema(hint: Any) -> dict[str, Any] | None:
-    """The schema of an annotation. {} accepts anything. None if the annotation is not plain JSON."""
-    origin, inner = typing.get_origin(hint), typing.get_args(hint)
-    bare = origin if origin and not inner else hint  # for example, typing.List is a list
-    if isinstance(bare, type) and bare in _SIMPLE:
-        return dict(_SIMPLE[bare])
-    if origin in {Union, types.UnionType}:
-        options = [plain_schema(each) for each in inner]
-        return None if None in options else {} if {} in options else {"anyOf": options}
-    if origin is Literal and all(type(each) in {str, int, bool, type(None)} for each in inner):
-        return {"enum": list(inner)}
-    if origin in _LISTS and (items := plain_schema(inner[0])) is not None:
-        return {"type": "array", "items": items}
-    if origin in _OBJECTS and inner[0] is str and (members := plain_schema(inner[1])) is not None:
-        return {"type": "object", "additionalProperties": members}
-    return None
 
 
 def check_args(schema: Mapping[str, Any], args: Mapping[str, Any], handler_name: str, *, exact: bool = True) -> None:

@@ -158,9 +158,9 @@ class End(NamedTuple):
         NO_RESULT means that the handler returned None. With `failed_after_commit`, the run becomes dead.
     pardon: undoes a loss. A scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
         store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
-    step: the attempt continues. The step named `reason` has this `result` and `number`, and took `seconds`. The store
-        resets the run's count of attempts. With `redispatch`, it also restarts the run's time limit for retries
-        (`retry_for`). It rejects a step that it already has.
+    step: the attempt continues. The step named `reason` has this `result`, `number`, `turn` and `after_turn`, and took
+        `seconds`. The store resets the run's count of attempts. With `redispatch`, it also restarts the run's time
+        limit for retries (`retry_for`). It rejects a step that it already has.
 
     The other fields:
 
@@ -177,7 +177,8 @@ class End(NamedTuple):
         A dead run needs its policy, but history keeps none.
     goes_on: the handler's transaction has completed the run, but the handler is still running and can still fail. So
         `wait`, and the jobs that need this one, wait until the handler returns.
-    sleeps: for a snooze, the names of steps that wait, as a JSON list. The run sleeps until one of these waits ends.
+    sleeps: for a snooze, the names of steps that wait, as a JSON list. The run sleeps until one of these waits ends,
+        and no longer than `seconds` if that is not 0.
     """
 
     key: RunKey
@@ -197,6 +198,8 @@ class End(NamedTuple):
     goes_on: bool = False
     number: int = 0
     sleeps: str | None = None
+    turn: int = 0
+    after_turn: int = 0
 
     @property
     def dies(self) -> bool:

@@ -35,7 +35,7 @@ TIES = {
 In requests, and in the rows that users see, these fields are part of the policy. `to_columns` and `from_columns`
 convert between the two forms.
 """
-_NOTES = (*TIES, "meta")
+_NOTES = (*TIES, "meta", "outcomes")
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +117,8 @@ class Policy:
         `poll` has succeeded, the next death in the chain calls `on_dead` again.
     needs: `success` if the job waits until all the jobs that it needs have succeeded, or `end` if any outcome will do.
         Only a job that is still waiting has this (`rota.sched.model.needs`).
+    outcomes: the run has stored an error, a cancellation or a timer (`rota.sched.model.steps`). A worker of version 0.5
+        would ignore those and take another path. It cannot read this field, and so leaves the run to a newer worker.
     """
 
     retry: Mapping[str, Any] | None = None
@@ -130,6 +132,7 @@ class Policy:
     dead: str | None = None
     needs: str | None = None
     dead_handler: str | None = None
+    outcomes: bool | None = None
 
     def __bool__(self) -> bool:
         return self is not NO_POLICY and self != NO_POLICY

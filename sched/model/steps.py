@@ -3,6 +3,13 @@
 A step is a named, stored result of a part of a handler. A wait is a step that ends with a signal or a timeout. A sleep
 is a wait without signals.
 
+A row whose name begins with a space is not a result or a wait. Users cannot give such a name, so no worker of an
+earlier release reads the row as one. It is one of these:
+
+- A *call* of a step that has no result (`call_name`). It has the step's checkpoint, and its latest error. Once the
+  handler has acted on that error, or on the call's cancellation, the row has ended, and is the outcome of the call.
+- A timer of asyncio that has fired (`timer_name`).
+
 While a run waits it is *asleep*: its state is `retrying`, it has no message, and both `retry_at` and `claimed_at` are
 its future wake-up time. The schedulers' search for lost runs reads only runs that were claimed in the past, so it skips
 sleeping runs.
@@ -10,15 +17,15 @@ sleeping runs.
 
 from __future__ import annotations
 
-import json
-from typing import Any, Literal, NamedTuple
+import hashlib
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import Conflict, NotFound, Refused, UsageError
-from rota.sched.base.ids import new_job_id, short
-from rota.sched.base.json_schema import check_json
-from rota.sched.base.least_size import least_size
-from rota.sched.base.storable import for_jsonb
+from rota.sched.base.ids import short
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
 
 MOST_STEPS, MOST_SIGNALS, MOST_AWAITED = 10_000, 10_000, 100
 """The most steps of a run, the most signals of a job, and the most signals that one wait names."""
@@ -29,6 +36,8 @@ FOREVER = "9999-12-01T00:00:00.000000Z"
 """The end of a wait without a timeout."""
 SLEEPING = "sleeping"
 """The state that lists show for a run that is asleep."""
+CANCELLED = "cancelled"
+"""The error that a job's view shows for a step or wait which the handler has cancelled."""
 SHOWN, SHOWN_BYTES = 100, 2000
 """`Client.get` returns at most SHOWN of a job's latest steps and signals, and omits values above SHOWN_BYTES."""
 
@@ -36,10 +45,16 @@ SHOWN, SHOWN_BYTES = 100, 2000
 class Step(NamedTuple):
     """A stored step. Times are RFC 3339 text, and `result` is JSON text.
 
-    number: its place among the steps of its run.
+    number: its place in the order in which the run's steps have begun.
     ended_at: None while it waits.
     until, signals: the timeout of a wait, and the signals that end it earlier. None for a step that calls a function.
     signal_name: the signal that has ended the wait. Its value is the result.
+    turn: its place in the order in which the handler gets the outcomes. None in a row of version 0.5.
+    after_turn: the highest turn that the handler had got when the step began. Later outcomes cannot have affected it.
+    call_of: in the row of a call, the name of its step.
+    error, attempts: the latest error of a call, as masked text, and how often the function has failed. A stored error
+        has its data in `result`. A call that has ended without an error was cancelled.
+    checkpoint: the checkpoint of a call.
     """
 
     step_name: str
@@ -50,6 +65,52 @@ class Step(NamedTuple):
     until: str | None = None
     signals: list[str] | None = None
     signal_name: str | None = None
+    turn: int | None = None
+    after_turn: int | None = None
+    call_of: str | None = None
+    error: str | None = None
+    attempts: int | None = None
+    checkpoint: str | None = None
+
+    @property
+    def is_timer(self) -> bool:
+        return self.step_name[0] == " " and self.call_of is None
+
+    @property
+    def seen_at(self) -> int:
+        """Its turn, or its number if it has none."""
+        return self.number if self.turn is None else self.turn
+
+
+def call_name(name: str, occurrence: int) -> str:
+    """The name of the row of a call. A handler may call a step again after an error, so calls are counted by name."""
+    return f" {occurrence} {hashlib.sha256(name.encode()).hexdigest()[:32]}"
+
+
+def timer_name(number: int) -> str:
+    return f" timer {number}"
+
+
+def in_turns(steps: Iterable[Step]) -> list[Step]:
+    """The outcomes that a resume returns, in their order. A row without a turn follows those that ended before it."""
+    latest, places = 0, {}
+    outcomes = [step for step in steps if step.ended_at and (step.error or step.call_of is None)]
+    for step in sorted(outcomes, key=lambda step: (step.ended_at, step.number)):
+        latest = max(latest, step.turn or 0)
+        places[step.step_name] = (latest if step.turn is None else step.turn, step.turn is None, step.is_timer)
+    return sorted(outcomes, key=lambda step: (places[step.step_name], step.ended_at, step.number))
+
+
+def repeated(steps: Collection[Step], name: str) -> list[str]:
+    """The rows that a redrive from a step deletes: its own, and those that began after the handler got its outcome."""
+    own = [step for step in steps if name in {step.step_name, step.call_of}]
+    first = min((step for step in own if step.ended_at), key=lambda step: step.number, default=None)
+    later = [
+        step
+        for step in steps
+        if first and step.number > first.number and (step.after_turn is None or step.after_turn >= first.seen_at)
+    ]
+    return sorted({step.step_name for step in (*own, *later)})
 
 
 class Wait(NamedTuple):
@@ -57,6 +118,8 @@ class Wait(NamedTuple):
 
     seconds: the timeout. None if there is none.
     renews: the end of the wait restarts the run's time limit for retries (`retry_for`).
+    turn, after_turn: as in `Step`.
+    over: the worker itself has waited for the whole timeout. That matters in a sandbox, whose clock stands still.
     """
 
     name: str
@@ -64,6 +127,9 @@ class Wait(NamedTuple):
     signals: list[str]
     seconds: float | None
     renews: bool = False
+    turn: int | None = None
+    after_turn: int | None = None
+    over: bool = False
 
 
 class NewSignal(NamedTuple):
@@ -98,17 +164,6 @@ def check_name(name: object, what: str) -> str:
     if not name or name != str(name).strip():
         raise UsageError(f"{what} is {quoted(name)}: give text that is not empty, and has no spaces at its ends")
     return str(name)
-
-
-def new_signal(name: str, value: Any, key: str | None, by: str) -> NewSignal:
-    """Raises UsageError if the name, the value or the key is invalid."""
-    what = f"the value of signal {check_name(name, 'the name of the signal')!r}"
-    if (size := least_size(value, VALUE_LIMIT)) <= VALUE_LIMIT:
-        check_json(value, what)
-        size = len((text := json.dumps(value, ensure_ascii=False, sort_keys=True)).encode())
-    if size > VALUE_LIMIT:
-        raise UsageError(f"{what} has {size} bytes or more, the limit is {VALUE_LIMIT}: send a reference to the data")
-    return NewSignal(name, for_jsonb(text), new_job_id() if key is None else check_name(key, "key"), by)
 
 
 def signalled(verdict: Verdict, job_id: str, tick: str | None, signal: NewSignal) -> Signalled:

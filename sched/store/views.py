@@ -61,7 +61,9 @@ all other cases it is None.
 """
 
 
-STEP_COLUMNS = "scheduled_for step_name number begun_at ended_at result bytes until signals signal_name"
+STEP_COLUMNS = (
+    "scheduled_for step_name number begun_at ended_at result bytes until signals signal_name call_of error attempts"
+)
 SIGNAL_COLUMNS = "scheduled_for signal_name value bytes key sent_at sent_by taken_by"
 """The keys of a job's steps and signals."""
 
@@ -258,6 +260,7 @@ class JobView:
         these. `dead` has up to five ids, the blocking ones first. `open` has the id of one direct member in each state that is open.
     steps: the latest 100 steps of these runs, with the keys scheduled_for, step_name, number, begun_at, ended_at, result and bytes. A
         wait also has `signals`, `until` if it has an end, and the `signal_name` that has ended it. A result over 2,000 bytes is None.
+        A step that has failed has its latest `error` and its `attempts`. It has an `ended_at` once the handler has acted on the error.
     signals: the latest 100 signals, with signal_name, value, bytes, key, sent_at, sent_by, and the wait that it was `taken_by`.
     order: None unless the job is in the line of an order key. It then has the `order_key`, the id of the `first` job of the line, the
         numbers of jobs `ahead` of it and `behind` it, and its `release_on_dead`. Numbers above 1,000 are estimates.

@@ -8,8 +8,9 @@ An *end* is the worker's report to the store on an attempt: usually its outcome,
 from __future__ import annotations
 
 import json
+import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, TypeVar
 
 from rota.sched.base.storable import loads, loads_by_name
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from rota.sched.broker.work import Work
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.attempts import Begun, EndKind
-    from rota.sched.model.steps import Step
+    from rota.sched.model.policy import Retry
     from rota.sched.store.transaction import Transaction
 
 T = TypeVar("T")
@@ -64,6 +65,34 @@ class Block(Protocol):
     def drive(self, txn: Transaction[Any]) -> Any: ...
     def replace_checkpoint(self, text: str) -> None: ...
     def check_inside(self) -> None: ...
+
+
+class Halt(NamedTuple):
+    """The end of an attempt that a step or wait has decided. Nothing that the handler does afterwards changes it."""
+
+    end: End
+    error: BaseException | None = None
+
+
+class FailedStep(NamedTuple):
+    """What an error has to do with the steps of its run.
+
+    name: the step that has raised it, or that was running when the attempt timed out.
+    retry, attempts, age: the step's own policy, how often it has failed, and the seconds since its first failure.
+    last: the step gets no further attempt.
+    stored: the error is the step's outcome, because the handler has acted on it.
+    then: the step or wait with which the handler has acted on it.
+    trace: the traceback of an error that an earlier attempt has stored.
+    """
+
+    name: str | None = None
+    retry: Retry | None = None
+    attempts: int = 0
+    age: float = 0.0
+    last: bool = False
+    stored: bool = False
+    then: str | None = None
+    trace: str | None = None
 
 
 @dataclass(eq=False, slots=True)
@@ -116,7 +145,9 @@ class Attempt:
     unreadable: why this worker cannot read the job's policy. The worker then leaves the run to a newer worker.
     to_await: the names and coroutines of the steps and waits that the handler has to await.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
-    asleep: the waits (`ctx.sleep`, `ctx.wait_for`) for which the handler was suspended.
+    halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
+    steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
+    failed_step: what the handler's error has to do with its steps.
     log: the lines that the handler has logged. None until there is a line.
     provisional: set if Celery runs the handler, and has work left after the handler's transaction. The transaction then
         commits the checkpoint that this function returns, and does not complete the run.
@@ -152,10 +183,12 @@ class Attempt:
     log: LogBuffer | ReadLog | None = None
     acted: bool = False
     to_await: list[tuple[object, Any]] | None = None
-    asleep: tuple[Step, ...] = ()
+    halt: Halt | None = None
+    steps: Any = None
+    failed_step: FailedStep | None = None
 
     step = None
-    """Always None here. Inside a step, `ctx` uses a `StepAttempt`, which has the step's name (`running/steps.py`)."""
+    """Always None here. Inside a step, `ctx` uses a `StepAttempt`, which has the step's name (`running/step_functions.py`)."""
 
     def __post_init__(self) -> None:
         if self.run.policy is not None:
@@ -207,9 +240,18 @@ class Attempt:
         """Whether the attempt needs no thread."""
         return self.handler.is_async and self.handler.thread_hook is None
 
-    def handler_ended(self, error: BaseException | None) -> None:
+    def handler_ended(self, error: BaseException | None) -> BaseException | None:
+        """Notes the handler's end. Returns the error that counts, which a halt may have replaced."""
         if self.phase == "active":
             self.phase = "returned" if error is None else "raised"
+        if self.steps is not None:
+            self.failed_step, self.steps = self.steps.end(error), None
+        return error if self.halt is None else self.halt.error
+
+    @property
+    def asleep(self) -> bool:
+        """Whether the attempt ends because its run goes to sleep."""
+        return self.halt is not None and self.halt.end.sleeps is not None
 
     def drop(self) -> None:
         if self.ownership == "owned":
@@ -233,7 +275,7 @@ class Attempt:
     @property
     def plain(self) -> bool:
         """Whether the attempt has nothing to store or report besides its end."""
-        used = self.in_doubt or self.block or self.superseded or self.result or self.asleep
+        used = self.in_doubt or self.block or self.superseded or self.result or self.halt
         untouched = not used and self.commit != "confirmed" and self.ownership == "owned"
         return untouched and self.pending is NOTHING and self.handler.limit is None
 
@@ -251,6 +293,13 @@ class Attempt:
     def timeout(self) -> float | None:
         """The time limit in seconds, from the job or else from the handler."""
         return self.handler.timeout if self.policy.timeout is None else self.policy.timeout
+
+    @property
+    def is_last(self) -> bool:
+        """Whether this attempt uses up the attempts of the run, or its time for retries has passed."""
+        policy = self.policy.retrying(self.handler.retry)
+        age = self.run.schedule_lag + self.run.queue_lag + time.monotonic() - self.began
+        return self.run.attempt >= policy.attempts or policy.over(age)
 
     def timed_out(self) -> TimeoutError:
         return TimeoutError(f"attempt {self.run.attempt} did not end within its timeout of {self.timeout:g} s")

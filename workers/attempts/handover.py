@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
 from rota.sched.base.sizes import HIGHEST_LIMIT
+from rota.sched.store.common.steps import with_signals
 from rota.sched.store.common.submit import all_or_none, submit_jobs
 
 if TYPE_CHECKING:
@@ -104,6 +105,7 @@ def hand_over(
         runs = [(end, NOTHING if end.key in refused else pending) for end, pending in runs]
     if any(writes := [pending.writes for _, pending in runs]):
         yield execute(writes)
-    if jobs := [job for end, pending in runs if end.kind in {"succeeded", "step"} for job in pending.jobs]:
-        yield drive(all_or_none(submit_jobs(store, jobs, own_transaction=False)))
+    if jobs := [(end.key, job) for end, pending in runs if end.kind in {"succeeded", "step"} for job in pending.jobs]:
+        submit = all_or_none(submit_jobs(store, [job for _, job in jobs], own_transaction=False))
+        yield drive(with_signals(store, submit, jobs))
     return refused

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.base.masks import mask_text
+from rota.sched.base.shell import word
 from rota.sched.base.storable import clean
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
 from rota.sched.model.attempts import AFTER_COMMIT, NO_RESULT, End, entry
@@ -25,7 +26,10 @@ from rota.workers.attempts.log_buffer import masked
 from rota.workers.attempts.tracebacks import traceback_of
 
 if TYPE_CHECKING:
-    from rota.workers.attempts.attempt import Attempt
+    from collections.abc import Sequence
+
+    from rota.sched.model.steps import Step
+    from rota.workers.attempts.attempt import Attempt, FailedStep
 
 OUTAGE = Retry(base=1.0, cap=60.0)
 """The backoff for handlers that fail because the store is unreachable or full. These failures cost no attempt."""
@@ -54,40 +58,73 @@ _MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
 """The longest message and the longest traceback of an error that the store keeps, in characters."""
 
 
-def judge(attempt: Attempt, value: Any, error: BaseException | None, random: float, elapsed: float = 0.0) -> End:  # noqa: PLR0911 - one for each kind of end
+def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
+    attempt: Attempt,
+    value: Any,
+    error: BaseException | None,
+    random: float,
+    elapsed: float = 0.0,
+    *,
+    step: FailedStep | None = None,
+) -> End:
     """Returns the end of an attempt whose handler has returned `value` or raised `error`. Pure.
 
     random: a random number from [0, 1), for the backoff.
     elapsed: the duration of the attempt, in seconds.
+    step: what the error has to do with the run's steps. Default: `attempt.failed_step`.
 
     A handler that returns normally has succeeded, even if a user has requested a cancel.
     """
     if attempt.completed:
         return _after_commit(attempt, value, error)
-    if attempt.asleep:  # also if the handler has caught Suspend
-        return _sleep(attempt)
+    if attempt.halt:  # also if the handler has caught the exception
+        return attempt.halt.end
     if error is None and not (attempt.in_doubt or attempt.block):
         return success(attempt, value)
     if error is None:
         error = unsure(attempt) if attempt.in_doubt else Refused(_STILL_OPEN)
     if isinstance(error, Superseded):
-        return attempt.end("release")  # the store rejects this too, unless the handler raised Superseded for no reason
+        # The store rejects this too, unless the error had another cause. The note then makes the next attempt read its steps.
+        return attempt.end("release", error=entry(attempt.run.attempt, "Superseded", _text(error)))
     if isinstance(error, Cancel):
         return attempt.end("cancelled", _text(error) or "cancelled by its handler")
+    step = step or attempt.failed_step
+    if step and step.then and not (attempt.cancelled or isinstance(error, Unreachable)):
+        return attempt.end(
+            "dead", _acted_on(attempt, error, step), error=describe(attempt.run.attempt, error, step=step)
+        )
     if isinstance(error, Snooze):
         note = entry(attempt.run.attempt, "Snooze", f"its handler asked to run again {rough_text(error.seconds)} later")
         return attempt.end("snooze", error=note, seconds=error.seconds)
     if isinstance(error, RetryAfter) and error.limit == "key" and not getattr(attempt.handler.limit, "key", None):
         error = _without_key(attempt, error)
-    return _forgiven(attempt, error, _failure(attempt, error, random, elapsed), random)
+    return _forgiven(attempt, error, _failure(attempt, error, random, elapsed, step), random)
 
 
-def _sleep(attempt: Attempt) -> End:
-    wait, names = attempt.asleep[0], [each.step_name for each in attempt.asleep]
-    signals = " or ".join(map(repr, wait.signals or ()))
-    what = f"waits for signal {signals}" if signals else f"sleeps in step {wait.step_name!r}"
-    note = entry(attempt.run.attempt, "Sleep", f"its handler {what}"[:_MESSAGE_LIMIT])
-    return attempt.end("snooze", error=note, redispatch=True, sleeps=json.dumps(names))
+def sleep(attempt: Attempt, waits: Sequence[Step], most: float, progress: str | None) -> End:
+    """The end of an attempt whose run sleeps until one of its waits ends, and at most `most` seconds unless that is 0."""
+    signals = " or ".join(map(repr, waits[0].signals or ()))
+    what = f"waits for signal {signals}" if signals else f"sleeps in step {waits[0].step_name!r}"
+    more = {"progress": progress} if progress else {}
+    note = entry(attempt.run.attempt, "Sleep", f"its handler {what}"[:_MESSAGE_LIMIT], **more)
+    names = json.dumps([each.step_name for each in waits])
+    return attempt.end("snooze", error=note, seconds=most, redispatch=True, sleeps=names)
+
+
+def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
+    """The reason for the death of a run whose handler has acted on an error, and has then raised it."""
+    summary, then = summary_of(error), f"step {step.then!r}"
+    if not step.stored:
+        return (
+            f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "
+            f"path. Move the code that has failed into a step. Check what {then} has done before you redrive the run"
+        )
+    retries = "" if step.retry else " To retry the step before its handler sees the error, use @step(retry=...)."
+    return (
+        f"step {step.name!r}: {summary}; its handler has gone on to {then}, so each resume raises this error again."
+        f"{retries} `rota redrive {attempt.run.key} --from-step={word(str(step.name))}` calls the step again, but does "
+        f"not undo {then}. If that has undone earlier steps, redrive from the first of them instead"
+    )
 
 
 def unsure(attempt: Attempt) -> Unreachable:
@@ -162,7 +199,7 @@ def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> 
     """Returns the end after the handler's own transaction has completed the run. A result set in the transaction stays."""
     entry = None if error is None else describe(attempt.run.attempt, error, after_commit=True)
     if error is not None and not isinstance(error, Cancel | asyncio.CancelledError):
-        why = f"it failed after its transaction had completed it, with {_summary(error)}"
+        why = f"it failed after its transaction had completed it, with {summary_of(error)}"
         why += "" if ONE_BLOCK in why else f"; {ONE_BLOCK}"
         return attempt.end("completed", why, error=entry, failed_after_commit=True, policy=attempt.run.policy)
     if attempt.result_stored:
@@ -187,8 +224,8 @@ def after_lost_commit(attempt: Attempt, end: End) -> End:
     return attempt.end("completed", results.never_returned(attempt.handler.returns, why), NO_RESULT)
 
 
-def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: float) -> End:
-    run, entry = attempt.run, describe(attempt.run.attempt, error)
+def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: float, step: FailedStep | None) -> End:
+    run, entry = attempt.run, describe(attempt.run.attempt, error, step=step)
     if attempt.cancelled:
         by_us = isinstance(error, asyncio.CancelledError)
         return attempt.end("cancelled", "cancelled while it ran", error=None if by_us else entry)
@@ -196,22 +233,26 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
         return _left_to_others(attempt, error)
     if isinstance(error, Unreachable):
         return attempt.end("snooze", error=entry, seconds=OUTAGE.delay(run.failures + 1, random))
-    policy = attempt.policy.retrying(attempt.handler.retry)
-    seconds = error.seconds if isinstance(error, RetryAfter) else policy.delay(run.attempt, random)
-    summary = _summary(error)
+    policy, number = attempt.policy.retrying(attempt.handler.retry), run.attempt
+    age, since, owner = run.schedule_lag + run.queue_lag + elapsed, "the run was due", "its handler"
+    if step and step.retry:
+        policy, number, age, since, owner = step.retry, step.attempts, step.age, "its first failure", "it"
+    seconds = error.seconds if isinstance(error, RetryAfter) else policy.delay(number, random)
+    summary = summary_of(error)
+    place = f"step {step.name!r}: " if step and step.name and f"step {step.name!r}" not in summary else ""
     if isinstance(error, NoRetry):
         final = _text(error) or "its handler raised NoRetry"
     elif not (policy.wants(error) or isinstance(error, RetryAfter)):
-        final = f"its handler does not retry {summary}"
-    elif run.attempt >= policy.attempts:
-        failed = f"{run.attempt} attempts failed, the last" if run.attempt > 1 else "its only attempt failed"
+        final = f"{owner} does not retry {summary}"
+    elif number >= policy.attempts or (step and step.retry and step.last):
+        failed = f"{number} attempts failed, the last" if number > 1 else "its only attempt failed"
         final = f"{failed} with {summary}"
-    elif policy.over(run.schedule_lag + run.queue_lag + elapsed + seconds):
-        window = f"another attempt would start more than {policy.retry_for:g} s after the run was due"
-        final = f"{window}; the last of {run.attempt} failed with {summary}"
+    elif policy.over(age + seconds):
+        window = f"another attempt would start more than {policy.retry_for:g} s after {since}"
+        final = f"{window}; the last of {number} failed with {summary}"
     else:
-        return attempt.end("retry", summary, error=entry, seconds=seconds)
-    return attempt.end("dead", final, error=entry)
+        return attempt.end("retry", place + summary, error=entry, seconds=seconds)
+    return attempt.end("dead", place + final, error=entry)
 
 
 def success(attempt: Attempt, value: Any = results.NOT_RETURNED) -> End:
@@ -223,14 +264,22 @@ def success(attempt: Attempt, value: Any = results.NOT_RETURNED) -> End:
     return End(attempt.run.key, attempt.run.fence, "succeeded", reason, text)
 
 
-def describe(attempt: int, error: BaseException, *, trace: str | None = None, after_commit: bool = False) -> str:
+def describe(
+    attempt: int,
+    error: BaseException,
+    *,
+    trace: str | None = None,
+    after_commit: bool = False,
+    step: FailedStep | None = None,
+) -> str:
     """Returns an error as JSON text for the store, with limited length and without recognizable secrets.
 
     trace: the traceback, if the error itself was never raised.
     after_commit: the error came after the handler's transaction had completed the run.
     """
-    footnote = vars(error).get(FOOTNOTE, "")
+    footnote, trace = vars(error).get(FOOTNOTE, ""), trace or (step.trace if step else None)
     entry = {
+        **({"step": step.name, "stored": step.stored} if step and step.name else {}),
         **vars(error).get(DETAILS, {}),
         "attempt": attempt,
         "type": _name(error),
@@ -246,7 +295,7 @@ def _name(error: BaseException) -> str:
     return type(error).__name__[:200]
 
 
-def _summary(error: BaseException) -> str:
+def summary_of(error: BaseException) -> str:
     return f"{_name(error)}: {_text(error)}"
 
 

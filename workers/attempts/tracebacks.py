@@ -4,12 +4,8 @@ from __future__ import annotations
 
 import os
 import sys
-from itertools import dropwhile
+from itertools import groupby
 from traceback import FrameSummary, StackSummary, TracebackException
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 STACK = "_rota_stack"
 """An error can have the frames of another process under this attribute. They replace its own."""
@@ -19,6 +15,8 @@ _CALLERS = (
     *("celery", "django.tasks", "django_tasks", "sentry_sdk", "sqlalchemy", "psycopg", "pymysql"),
 )
 """The modules whose frames come before those of a handler, or execute its writes."""
+_STEPS = os.path.join(os.path.dirname(os.path.dirname(__file__)), "running", "step")  # noqa: PTH118, PTH120 - no file is opened
+"""The start of the files whose frames lie between those of a handler and those of its step."""
 
 
 def traceback_of(error: BaseException) -> str:
@@ -30,8 +28,12 @@ def traceback_of(error: BaseException) -> str:
     todo = [whole]
     while todo:
         each = todo.pop()
-        own: Iterable[FrameSummary] = dropwhile(lambda frame: frame.filename.startswith(callers), each.stack)
-        each.stack = StackSummary(own)
+        parts = groupby(each.stack, lambda frame: frame.filename.startswith(callers))
+        each.stack = StackSummary()
+        for of_callers, part in parts:
+            frames = list(part)
+            if not of_callers or (each.stack and not any(frame.filename.startswith(_STEPS) for frame in frames)):
+                each.stack += frames
         todo += filter(None, [each.__cause__, each.__context__, *(each.exceptions or ())])
     return "".join(whole.format())
 

@@ -55,6 +55,8 @@ class Pools:
         self._pools: dict[sa.Engine | AsyncEngine, _Pool] = {}
         self.step_commits: Any = None
         """The `StepCommits` of this process, once a handler has steps."""
+        self.stopping: Callable[[], bool] = lambda: False
+        """Whether the worker is stopping. Its runs then begin no further step."""
         self.line = Line()
         """The runs that wait for `_link` or `_async_link`, the connections for requests such as `ctx.submit`."""
         self.client_line = Line()

@@ -59,10 +59,6 @@ class HandlerTransaction:
     def __init__(self, attempt: Attempt, pools: Pools, checkpoint: Any, *, raw: bool = False) -> None:
         self._attempt, self._pools, self._raw = attempt, pools, raw
         self._checkpoint = None if checkpoint is ... else results.committable(results.checkpoint(checkpoint))
-        if attempt.step is not None and self._checkpoint is not None:
-            raise UsageError(
-                f"a transaction in step {attempt.step!r} commits with the step's result: leave out checkpoint"
-            )
         self._async = self._takes_calls = False
         self._connection: Any = None
         self._lock = threading.RLock()
@@ -75,6 +71,11 @@ class HandlerTransaction:
 
     async def __aenter__(self) -> Any:
         self._async = True
+        if self._attempt.step is not None and not self._attempt.awaited:
+            raise UsageError(
+                f"step {self._attempt.step!r} is not async, so it cannot commit `async with ctx.transaction()`: use `with`, "
+                "or give an `async def` function to `await ctx.astep`"
+            )
         await self._pools.load_async_engine()
         return await run_awaited(self._open())
 
@@ -102,10 +103,12 @@ class HandlerTransaction:
 
         The transaction has to commit together with the step's result, which is known only when the step returns.
         """
-        if error is not None or self._attempt.step is None:
+        if error is not None or self._attempt.step is None or self._checkpoint is not None:
             return False
-        close = (lambda error: run_awaited(self._close(error))) if self._async else self._close_now
-        self._attempt.close_block = close
+        if self._async:
+            self._attempt.close_block = lambda error: run_awaited(self._close(error))
+        else:
+            self._attempt.close_later(self._close_now)
         return True
 
     def _end_if_forked(self, error: BaseException | None) -> None:
@@ -223,8 +226,12 @@ class HandlerTransaction:
         yield self._prepare(to_end=True)
         self._takes_calls = False
         yield from self._write_pending()
-        if attempt.step is not None:
+        if attempt.step is not None and self._checkpoint is None:
             settle = store.settle([end := attempt.step_end])
+        elif attempt.step is not None:
+            self._warn_of_portion()
+            attempt.checkpoint, end = self._checkpoint, attempt.end("checkpoint")
+            settle = attempt.keep_checkpoint(self._checkpoint)
         elif self._checkpoint is None and attempt.provisional is not None:
             end = attempt.end("succeeded")  # so its jobs are stored
             settle = store.commit_checkpoint(attempt.end("checkpoint", result=attempt.provisional(), waits=True))
@@ -310,7 +317,7 @@ def refuse_if_over(attempt: Attempt, pools: Pools) -> None:
         raise Refused(
             f"step {attempt.step!r} has ended, so this call cannot commit with it: let the step wait for its threads and tasks"
         )
-    if attempt.asleep and not attempt.over:
+    if attempt.halt and not attempt.over:
         raise Suspend
     if attempt.completed:
         raise Refused(f"run {attempt.run.key} was already completed by an earlier transaction: {ONE_BLOCK}")

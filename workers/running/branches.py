@@ -1,223 +1,235 @@
-"""Coordinates the tasks of an async handler, in which steps and waits can run side by side.
+"""Knows the tasks of an async handler (its *branches*), and guesses whether they only wait for steps and waits.
 
-A *step* is a function whose result is stored. A *wait* is `ctx.asleep` or `ctx.await_for`, and can put the run to
-sleep. A run that sleeps ends its attempt. When it resumes, the handler starts again, and stored steps return their
-results without running. This module keeps that replay correct for a handler with several tasks (its "branches"):
+A run that sleeps ends its attempt, so it may sleep only if that cuts off no work. asyncio has no public way to ask what
+a task waits for. So `Branches.look` knows a few ways of waiting for other tasks, and takes everything else for work. A
+wrong guess therefore keeps a wait in the worker, and changes no result.
 
-- The run sleeps only when each task is in a wait, or awaits other tasks. Otherwise the sleep would cut off work, or
-  hide an error.
-- Steps return in the order in which the store has ended them. So a race has the same winner the first time and at each
-  resume.
-- A step that is running when the handler ends is still stored.
+The run's tasks and timers are those whose context variables have its `Branches`. Nothing here changes the event loop.
 """
 
 from __future__ import annotations
 
 import asyncio
-import heapq
-import time
-from contextlib import contextmanager
-from contextvars import ContextVar
-from itertools import count
-from typing import TYPE_CHECKING, Any
-from weakref import WeakSet
+import gc
+import inspect
+import math
+from contextvars import Context, ContextVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from rota.sched.base.errors import Refused
-from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.store.transaction import run_awaited
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
+    from collections.abc import Awaitable, Callable, Collection, Iterator
+    from types import FrameType
 
-    from rota.sched.model.steps import Step
+    from rota.sched.store.transaction import Work
+
+T = TypeVar("T")
 
 BRANCHES: ContextVar[Branches | None] = ContextVar("branches", default=None)
-"""The branches of the handler that is running. None inside a step, so Rota does not track the tasks that a step starts."""
+"""The branches of the handler that is running. None inside a step, whose tasks and timers are its own affair."""
 LOOK_SECONDS = 0.005
 PATIENCE = 30.0
-"""The longest time for which a task that works outside any step may keep the run from sleeping. The run then dies."""
+"""The time after which Rota warns of a task that keeps its run from sleeping, or from replaying its steps."""
 HOPS = 6
 """The number of event loop iterations within which the end of a task reaches the tasks that await it."""
-_AWAITING_OTHERS = {"_wait", "_wait_for_one", "wait_for", "__aexit__", "_aexit", "acquire"}
-"""The functions of asyncio in which a task waits for other tasks, and not for the outside world."""
 
 
-class _Noting:
-    """A task factory that reports each new task to the handler's `Branches`. It calls the factory that the loop had before."""
+class Look(NamedTuple):
+    """The tasks of a run at one moment.
 
-    def __init__(self, before: Any) -> None:
-        self._before = before or (lambda loop, coroutine, **options: asyncio.Task(coroutine, loop=loop, **options))
-
-    def __call__(self, loop: Any, coroutine: Any, **options: Any) -> Any:
-        task = self._before(loop, coroutine, **options)
-        if (branches := BRANCHES.get()) is not None and not _module(coroutine).startswith("rota.sched."):
-            branches.note(task)
-        return task
-
-
-class Ending:
-    """A step or a wait whose end is being stored.
-
-    Several can be stored at once. They return to the handler in the order in which the store has ended them, as they
-    will when the run resumes.
-
-    others: the endings of this attempt that have begun and have not returned.
-    begun: the request was sent, so the store may have ended the step.
-    place: its position in that order. None if it has not been read from the store, or the step will not return.
-    placed: set when it has its `place`, or is `gone`.
-    gone: set when it has returned, or will not return.
+    working: a task that may be doing anything outside the steps.
+    locked: a task waits for a lock or semaphore, which another run may hold.
+    timed: a timeout is pending, which a sleep would lose.
     """
 
-    def __init__(self, others: set[Ending]) -> None:
-        self.others, self.begun = others, False
-        self.place: tuple[bool, str, int] | None = None
-        self.placed, self.gone = asyncio.Event(), asyncio.Event()
-
-    def begin(self) -> None:
-        """Call this before the request to the store. Any thread may call it."""
-        self.begun = True
-        self.others.add(self)
-
-    async def take_turn(self, read: Callable[[], Awaitable[list[Step]]]) -> None:
-        """Waits until all steps that the store has ended earlier have returned.
-
-        A step that begins its commit after this call ends later than this one, so there is no need to wait for it.
-        """
-        if others := self.others - {self}:
-            self.place = mine = _place(next(iter(await read()), None))
-            self.placed.set()
-            for other in others:
-                await other.placed.wait()
-                if other.place is not None and other.place < mine:
-                    await other.gone.wait()
-        for _ in range(HOPS):
-            await asyncio.sleep(0)
-
-    def leave(self) -> None:
-        self.others.discard(self)
-        self.placed.set()
-        self.gone.set()
+    tasks: frozenset[asyncio.Task[Any]]
+    working: asyncio.Task[Any] | None
+    locked: bool
+    timed: bool
 
 
 class Branches:
-    """The main task of an attempt, and the tasks that its handler starts outside steps after this object was created."""
+    """The main task of an attempt, and the tasks that its handler starts outside steps."""
 
-    running = 0
-    """The number of steps and waits that have begun and not ended."""
-    ended = False
-    _tasks: WeakSet[asyncio.Task[Any]] | None = None
-    _turns: asyncio.Task[None] | None = None
+    ended = woken = False
+    """Whether the handler has ended, and whether `wake` has cancelled its main task."""
+    changed: asyncio.Future[None] | None = None
+    """Done once the attempt has to end. The waits that stay in the worker watch it."""
 
     def __init__(self) -> None:
-        loop = asyncio.get_running_loop()
-        if type(factory := loop.get_task_factory()) is not _Noting:
-            loop.set_task_factory(_Noting(factory))
-        self._first = asyncio.current_task()
-        self._waiting: set[object] = set()
-        self._line: list[tuple[tuple[bool, str, int], int, asyncio.Future[None]]] = []
-        self._arrivals = count()
+        self.main = asyncio.current_task()
+        self.calls: set[asyncio.Task[Any] | None] = set()
+        """The tasks that are inside a step or a wait."""
         BRANCHES.set(self)
 
-    def note(self, task: asyncio.Task[Any]) -> None:
-        if self._tasks is None:
-            self._tasks = WeakSet()
-        self._tasks.add(task)
+    def timers(self) -> list[Any]:
+        """The pending timers that the handler has started outside steps. Only asyncio's own loop shows them."""
+        scheduled = getattr(asyncio.get_running_loop(), "_scheduled", ())
+        return [each for each in scheduled if each._context.get(BRANCHES) is self and not each.cancelled()]  # noqa: SLF001
 
-    @contextmanager
-    def inside(self) -> Iterator[None]:
-        """Surrounds a step or a wait."""
-        before = BRANCHES.set(None)
-        self.running += 1
-        try:
-            yield
-        finally:
-            self.running -= 1
-            BRANCHES.reset(before)
+    def look(self) -> Look:
+        found = (task for task in asyncio.all_tasks() if _variables(task).get(BRANCHES) is self)
+        tasks = frozenset(task for task in (*found, *self.calls) if task and not _is_of_client(task))
+        working, locked, timed = None, False, bool(self.timers())
+        hides_timers = not isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop)
+        for task in tasks:
+            timed = timed or (hides_timers and _has_timeout(task))
+            if task in self.calls:
+                continue
+            frames = [frame for _, frame in _chain(task) if frame and frame.f_code.co_name != "wait"]
+            if _function(frames[-1] if frames else None) == "acquire" and not _is_ready(task):
+                locked = True
+            elif not _awaits_only(task, frames, tasks):
+                working = task
+        return Look(tasks, working, locked, timed)
 
-    async def take_turn(self, name: str, stored: Step | None) -> None:
-        """Waits until the steps that were stored earlier have returned. A new step comes after all stored ones."""
-        if self._tasks:
-            turn = asyncio.get_running_loop().create_future()
-            heapq.heappush(self._line, (_place(stored), next(self._arrivals), turn))
-            if self._turns is None or self._turns.done():
-                self._turns = asyncio.create_task(self._give_turns())
-            await turn
-        if self.ended:
-            raise Refused(f"step {name!r} cannot begin, because its handler has ended: let the handler await its tasks")
+    def wake(self) -> None:
+        """Ends the waits that stay in the worker. Cancels the main task if their exceptions do not reach it."""
+        if self.changed and not self.changed.done():
+            self.changed.set_result(None)
+        awaited = getattr(self.main, "_fut_waiter", None)
 
-    async def _give_turns(self) -> None:
-        replayed = True
-        while self._line:
-            for _ in range(HOPS if replayed else 0):
-                await asyncio.sleep(0)
-            (new, _, _), _, turn = heapq.heappop(self._line)
-            replayed = not new
-            if not turn.done():
-                turn.set_result(None)
+        def cancel() -> None:
+            if self.main and awaited and getattr(self.main, "_fut_waiter", None) is awaited and not self.calls:
+                self.woken = self.main.cancel()
 
-    async def until_idle(self, name: str, asleep: Callable[[], object]) -> None:
-        """Waits until the run can sleep. Raises the unhandled exception of a task, because the sleep would hide it."""
-        self._waiting.add(me := asyncio.current_task())
-        try:
-            calm, since = 0, time.monotonic()
-            while calm < HOPS and not asleep():
-                if self.ended:
-                    raise asyncio.CancelledError
-                if self.running > len(self._waiting):
-                    since = time.monotonic()
-                elif (working := self._working()) is None:
-                    calm += 1
-                    await asyncio.sleep(0)
-                    continue
-                elif time.monotonic() - since > PATIENCE:
-                    raise NoRetry(
-                        f"the run cannot sleep in step {name!r}, because {getattr(working.get_coro(), '__qualname__', working)} has "
-                        f"worked outside the steps for {PATIENCE:g} s: move that work into a step, or end its task before the wait"
-                    )
-                calm = 0
-                await asyncio.sleep(LOOK_SECONDS)
-            for task in () if asleep() else self._tasks or ():
-                if getattr(task, "_log_traceback", False):  # its exception was never retrieved
-                    task.result()
-            if me is not None:  # it will raise Suspend, which asyncio must not log as an unretrieved exception
-                me.add_done_callback(lambda task: task.cancelled() or task.exception())
-        finally:
-            self._waiting.discard(me)
-
-    def _working(self) -> asyncio.Task[Any] | None:
-        tasks = (task for task in (self._first, *(self._tasks or ())) if task and task not in self._waiting)
-        return next((task for task in tasks if not (task.done() or _awaits_others(task))), None)
+        if self.main:
+            self.main.get_loop().call_later(0.2, cancel, context=Context())
 
     def close(self) -> None:
-        """Notes that the handler has ended. Drops the references to its tasks, or a cycle would keep the run's memory alive."""
-        self.ended, self._first, self._turns = True, None, None
+        """Notes that the handler has ended. Drops the reference to its task, or a cycle would keep the run's memory alive."""
+        self.ended, self.main = True, None
+        if self.changed:
+            self.wake()
 
     async def finish(self) -> None:
-        """Waits for the steps that are running."""
+        """Waits for the steps that are running, so that they are stored."""
         self.close()
-        while self.running:  # noqa: ASYNC110 - rare, and an event would cost each run
+        await hops()
+        while self.calls:  # noqa: ASYNC110 - rare, and an event would cost each run
             await asyncio.sleep(LOOK_SECONDS)
 
 
-def _place(stored: Step | None) -> tuple[bool, str, int]:
-    return (False, stored.ended_at, stored.number) if stored and stored.ended_at else (True, "", 0)
+async def hops() -> None:
+    for _ in range(HOPS):
+        await asyncio.sleep(0)
 
 
-def _module(coroutine: Any) -> str:
-    return str(frame.f_globals.get("__name__")) if (frame := getattr(coroutine, "cr_frame", None)) else ""
+async def in_branch(work: Work[T]) -> T:
+    """Awaits `work` in a coroutine of this module, so that `_is_of_client` is false for a task that runs it."""
+    return await run_awaited(work)
 
 
-def _awaits_others(task: Any) -> bool:
-    """Whether a task only waits for other tasks.
+async def outlasting(work: Awaitable[T], abandon: Callable[[], bool] = lambda: False) -> T:
+    """Awaits a request whose outcome has to be known. A cancel takes effect afterwards, unless `abandon` returns True."""
+    future, cancel = asyncio.ensure_future(work), None
+    while not future.done():
+        try:
+            await asyncio.wait([future])
+        except asyncio.CancelledError as error:
+            if abandon():
+                future.cancel()
+                raise
+            cancel = error
+    if cancel is not None:
+        future.exception()
+        raise cancel
+    return future.result()
 
-    This relies on private names of asyncio (`_AWAITING_OTHERS`). If those change, the task counts as working, and its
-    run dies after PATIENCE seconds instead of sleeping.
-    """
-    if (awaited := getattr(task, "_fut_waiter", None)) is None or awaited.done():
+
+def _variables(task: Any) -> Any:
+    if hasattr(task, "get_context"):  # since Python 3.12
+        return task.get_context()
+    return getattr(task, "_context", None) or next(
+        (each for each in gc.get_referents(task) if type(each) is Context), {}
+    )
+
+
+def _chain(task: asyncio.Task[Any]) -> Iterator[tuple[Any, FrameType | None]]:
+    """The coroutines that a task awaits one inside the other, each with its frame."""
+    part: Any = task.get_coro()
+    while part is not None:
+        if type(part).__name__ in {"async_generator_asend", "async_generator_athrow"}:
+            part = gc.get_referents(part)[0]
+        yield part, getattr(part, "cr_frame", None) or getattr(part, "ag_frame", None)
+        part = getattr(part, "cr_await", None) or getattr(part, "ag_await", None)
+
+
+def _module(frame: FrameType | None) -> str:
+    return str(frame.f_globals.get("__name__")) if frame else ""
+
+
+def _function(frame: FrameType | None) -> str:
+    """The name of a frame's function if it is one of asyncio or anyio."""
+    return frame.f_code.co_name if frame and _module(frame).startswith(("asyncio.", "anyio.")) else ""
+
+
+def _is_of_client(task: asyncio.Task[Any]) -> bool:
+    """Whether a client of Rota has started a task. Such a task may outlive the run."""
+    modules = (_module(frame) for _, frame in _chain(task))
+    return next((each for each in modules if not each.startswith("sentry_sdk")), "").startswith("rota.sched.")
+
+
+def _is_ready(task: Any) -> bool:
+    return (awaited := getattr(task, "_fut_waiter", None)) is None or awaited.done()
+
+
+def _awaits_only(task: Any, frames: list[FrameType], tasks: Collection[object]) -> bool:
+    """Whether a task surely waits for nothing but some of `tasks`."""
+    if _is_ready(task):
         return False
-    if isinstance(awaited, asyncio.Task) or type(awaited).__name__ == "_GatheringFuture":
+    awaited = [task._fut_waiter]  # noqa: SLF001
+    if len(frames) > 1 and (_function(frames[-2]), _function(frames[-1])) == ("_wait_for_one", "get"):
+        frames = frames[:-1]
+    names = frames[-1].f_locals if frames else {}
+    match _function(frames[-1] if frames else None):
+        case "_wait":
+            awaited = list(names.get("fs", awaited))
+        case "wait_for" if "waiter" in names:  # Python 3.11
+            awaited = [names.get("fut")]
+        case "_wait_for_one":
+            awaited = list(
+                getattr(names.get("self"), "_todo", None) or _to_complete(names.get("done"), tasks) or awaited
+            )
+        case "__aexit__" | "_aexit":
+            awaited = list(getattr(names.get("self"), "_tasks", awaited))
+    return all(_comes_from(each, tasks) for each in awaited)
+
+
+def _to_complete(queue: object, tasks: Collection[Any]) -> Any:
+    """The futures that an `as_completed` with this queue still waits for, before Python 3.13."""
+    callbacks = (each for task in tasks for each, _ in task._callbacks or () if inspect.isfunction(each))  # noqa: SLF001
+    closures = (inspect.getclosurevars(each).nonlocals for each in callbacks if each.__name__ == "_on_completion")
+    return next((each.get("todo") for each in closures if each.get("done") is queue), None)
+
+
+def _comes_from(future: Any, tasks: Collection[object]) -> bool:
+    """Whether a future is done, is one of `tasks`, or gathers or shields only such futures."""
+    if future in tasks or (asyncio.isfuture(future) and future.done()):
         return True
-    names, coroutine = [], task.get_coro()
-    while hasattr(coroutine, "cr_await"):
-        names.append(coroutine.__name__ if _module(coroutine).startswith("asyncio.") else "")
-        coroutine = coroutine.cr_await
-    return "_wait_for_one" in names or (bool(names) and names[-1] in _AWAITING_OTHERS)
+    if children := getattr(future, "_children", None):
+        return all(_comes_from(each, tasks) for each in children)
+    for callback, _ in getattr(future, "_callbacks", None) or ():
+        if getattr(callback, "__qualname__", "") == "shield.<locals>._outer_done_callback":
+            return _comes_from(inspect.getclosurevars(callback).nonlocals.get("inner"), tasks)
+    return False
+
+
+def _has_timeout(task: asyncio.Task[Any]) -> bool:
+    """Whether a task is inside a timeout. This is for a loop such as uvloop, which does not show its timers."""
+    for part, frame in _chain(task):
+        if frame and _function(frame) and frame.f_locals.get("timeout") is not None:
+            return True
+        for each in (each.__self__ if inspect.ismethod(each) else each for each in gc.get_referents(part)):
+            each = next((one for one in _held(each) if type(one).__name__ == "CancelScope"), each)  # noqa: PLW2901
+            if isinstance(each, asyncio.Timeout) and each.when() is not None and "active" in repr(each):
+                return True
+            if type(each).__name__ == "CancelScope" and getattr(each, "deadline", math.inf) < math.inf:
+                return True
+    return False
+
+
+def _held(manager: Any) -> list[Any]:
+    """The objects in the frame of a context manager that is a generator, such as anyio's `fail_after`."""
+    return gc.get_referents(manager.gen) if type(manager).__name__ == "_GeneratorContextManager" else []

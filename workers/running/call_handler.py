@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import decimal
 import sys
+from asyncio import CancelledError
 from contextlib import AsyncExitStack, ExitStack
 from contextvars import Context as Variables
 from contextvars import ContextVar, copy_context
@@ -144,15 +145,18 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
             value = await lazy_results.awaited(value)
     except BaseException as error:
         _failed(attempt, depth, error)
-        if branches.running and isinstance(error, Exception):
+        woken = branches.woken and isinstance(error, CancelledError)
+        if branches.calls and (woken or not isinstance(error, CancelledError | GeneratorExit)):
             await branches.finish()
+        if woken:
+            raise Suspend from None
         raise
     finally:
         branches.close()
     _keep_forks_in(depth)
     if attempt.to_await:
         _refuse_forgotten_steps(attempt)
-    if branches.running:
+    if branches.calls:
         await branches.finish()
     if type(value) not in lazy_results.PLAIN:
         lazy_results.refuse(attempt.handler.name, value)

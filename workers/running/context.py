@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import json
 import math
+import sys
+import threading
 import time
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
@@ -24,6 +26,7 @@ from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
 from rota.sched.store.common.needs import waiters
 from rota.sched.store.common.needs.submit import keeping_needs
+from rota.sched.store.common.steps import with_signals
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs, undone_if_refused
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
@@ -31,8 +34,9 @@ from rota.workers.attempts import results
 from rota.workers.attempts.handover import MOST_WRITES
 from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
-from rota.workers.running import call_handler
-from rota.workers.running.steps import IN_STEP
+from rota.workers.running import call_handler, step_waits
+from rota.workers.running.branches import in_branch
+from rota.workers.running.step_state import IN_STEP
 from rota.workers.running.steps import Steps as RunSteps
 
 if TYPE_CHECKING:
@@ -57,19 +61,11 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-async def _in_branch(work: Work[T]) -> T:
-    """Awaits `work` in a coroutine of this module, so that a task which runs it counts as one of the handler's tasks.
-
-    `Branches` tracks those tasks to decide when the run may sleep. It ignores tasks whose coroutine is from
-    `rota.sched`, such as `run_awaited`, because clients start such tasks.
-    """
-    return await run_awaited(work)
-
-
 class RunContext:
     """The context of an attempt. `rota.Context` documents its members."""
 
     _own_steps: RunSteps | None = None
+    _progress: str | None = None
 
     def __init__(self, attempt: Attempt, pools: Pools, trust: Trust) -> None:
         run, timeout = attempt.run, attempt.timeout
@@ -81,7 +77,8 @@ class RunContext:
         self.is_catchup, self.missed = run.catchup, run.missed
         self.attempt, self.fence = run.attempt, run.fence
         self.deadline = None if timeout is None else datetime.now(UTC) + timedelta(seconds=timeout)
-        self._limit = math.inf if timeout is None else time.monotonic() + timeout
+        self._limit = math.inf if timeout is None else (attempt.started or time.monotonic()) + timeout
+        self._thread = threading.get_ident()
         """The deadline on the monotonic clock. `cancelled` uses it, because the clock of `deadline` can jump."""
 
     @property
@@ -93,7 +90,9 @@ class RunContext:
     @property
     def _steps(self) -> RunSteps:
         with TURN:
-            self._own_steps = self._own_steps or RunSteps(self._whole, self._pools, self._limit)
+            if self._own_steps is None:
+                self._own_steps = RunSteps(self._whole, self._pools, self._limit, self._thread)
+                self._own_steps.progress = self._progress
         return self._own_steps
 
     @property
@@ -107,10 +106,8 @@ class RunContext:
 
     @property
     def is_last_attempt(self) -> bool:
-        attempt, run = self._attempt, self._attempt.run
-        policy = attempt.policy.retrying(attempt.handler.retry)
-        age = run.schedule_lag + run.queue_lag + time.monotonic() - attempt.began
-        return run.attempt >= policy.attempts or policy.over(age)
+        known = self._own_steps.is_last_attempt(self._attempt) if self._own_steps else None
+        return self._whole.is_last if known is None else known
 
     @property
     def tenant(self) -> str | None:
@@ -156,22 +153,22 @@ class RunContext:
         self._record(writes.of_jobs([job._replace(joins=self.job_id) for job in jobs], shared.known))
 
     def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        return run_now(self._steps.step(name, function, lambda: function(*args, **kwargs), awaited=False))
+        return run_now(self._steps.step(name, function, args, kwargs, sys.exception(), awaited=False))
 
     def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
-        return self._to_await(name, self._steps.astep(name, function, lambda: function(*args, **kwargs)))
+        return self._to_await(name, self._steps.step(name, function, args, kwargs, sys.exception(), awaited=True))
 
-    def _to_await(self, name: object, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+    def _to_await(self, name: object, work: Work[T]) -> Coroutine[Any, Any, T]:
         """Notes a step's coroutine, so that a handler which forgets to await it does not succeed."""
         self._whole.to_await = noted = self._whole.to_await or []
-        noted.append((name, coroutine))
+        noted.append((name, coroutine := in_branch(work)))
         return coroutine
 
     def sleep(self, name: str, duration: Duration) -> None:
-        run_now(self._steps.sleep(name, duration, awaited=False))
+        run_now(step_waits.sleep(self._steps, name, duration, awaited=False))
 
     def asleep(self, name: str, duration: Duration) -> Coroutine[Any, Any, None]:
-        return self._to_await(name, _in_branch(self._steps.sleep(name, duration, awaited=True)))
+        return self._to_await(name, step_waits.sleep(self._steps, name, duration, awaited=True))
 
     def wait_for(
         self,
@@ -181,7 +178,7 @@ class RunContext:
         default: Any = ...,
         name: str | None = None,
     ) -> Any:
-        return run_now(self._steps.wait_for(signal, timeout, default, name, awaited=False))
+        return run_now(step_waits.wait_for(self._steps, signal, timeout, default, name, awaited=False))
 
     def await_for(
         self,
@@ -191,8 +188,8 @@ class RunContext:
         default: Any = ...,
         name: str | None = None,
     ) -> Coroutine[Any, Any, Any]:
-        waiting = self._steps.wait_for(signal, timeout, default, name, awaited=True)
-        return self._to_await(name or signal, _in_branch(waiting))
+        waiting = step_waits.wait_for(self._steps, signal, timeout, default, name, awaited=True)
+        return self._to_await(name or signal, waiting)
 
     def members(self) -> Iterator[BatchMember]:
         after = None
@@ -240,7 +237,8 @@ class RunContext:
 
     def result(self, value: Any) -> None:
         if (step := self._attempt.step) is not None:
-            raise NoRetry(f"ctx.result is inside step {step!r}, which a resume skips: return the value from the step")
+            why = f"ctx.result is inside step {step!r}, which a resume skips: return the value from the step"
+            raise self._steps.refuse(NoRetry(why))
         results.check(self._attempt.handler.returns, value)
         self._attempt.result = (value,)
 
@@ -282,6 +280,7 @@ class RunContext:
         store = self._pools.store
         for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
             txn = all_or_none(submit_jobs(store, batch, own_transaction=own))
+            txn = with_signals(store, txn, [(self._whole.run.key, job) for job in batch])
             if block is None:
                 refs += yield from self._request(self._fenced(txn), awaited=awaited)
             else:
@@ -294,7 +293,7 @@ class RunContext:
 
         Each resume would repeat a submit that is outside the steps. So after such a submit, no step or wait may begin.
         """
-        if self._whole.asleep:
+        if self._attempt.halt:
             self._check_in_time()
         self._whole.acted |= self._attempt.step is None
 
@@ -317,7 +316,10 @@ class RunContext:
             raise UsageError(f"progress {quoted(fraction)} is not from 0 to 1")
         if not isinstance(note, str):
             raise UsageError(f"the note of ctx.progress is {quoted(note)}: give text")
-        self._attempt.progress = json.dumps({"fraction": round(float(fraction), 4), "note": clean(note)[:REASON_LIMIT]})
+        report = {"fraction": round(float(fraction), 4), "note": clean(note)[:REASON_LIMIT]}
+        self._attempt.progress = self._progress = json.dumps(report)
+        if self._own_steps:
+            self._own_steps.progress = self._progress
 
     def checkpoint(self, value: Any) -> None:
         run_now(self._checkpoint(value, awaited=False))
@@ -340,7 +342,8 @@ class RunContext:
                 "ctx.transaction(checkpoint=...), and call ctx.follow and ctx.add_members after the last checkpoint"
             )
         else:
-            settle = self._pools.store.settle([attempt.end("checkpoint", result=text, waits=True)])
+            end = attempt.end("checkpoint", result=text, waits=True)
+            settle = self._pools.store.settle([end]) if attempt.step is None else attempt.keep_checkpoint(text)
             if (yield from self._request(settle, awaited=awaited)):
                 raise superseded(attempt)
         attempt.checkpoint = text

@@ -56,11 +56,11 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
     """Logs a dead run as an error. Tools such as Sentry get the exception, and formatters get its traceback without secrets."""
     if not log.isEnabledFor(logging.ERROR) or (attempt.handler.hosted and attempt.started):  # its host has logged it
         return
+    stored = json.loads(end.error or "{}")
     if error is not None:
-        trace = traceback_of(error) if STACK in vars(error) else "".join(traceback.format_exception(error))
-        text = mask_text(trace[-16_000:])
+        short = STACK in vars(error) or "step" in stored
+        text = mask_text((traceback_of(error) if short else "".join(traceback.format_exception(error)))[-16_000:])
     else:
-        stored = json.loads(end.error or "{}")
         text = stored.get("traceback", "")
         error = IsolatedError(f"{stored.get('type')}: {stored.get('message')}")
         error.add_note(text)

@@ -103,6 +103,12 @@ class Isolated:
         self._spare_cores = max(1, _cores() - 1)  # the worker and its running handlers need one, too
         self._backoff = Backoff(0.5, 30.0)
         self._ending: set[asyncio.Task[int | None]] = set()
+        self._busy: set[_Child] = set()
+
+    def stop(self) -> None:
+        """Tells the processes that run an attempt to begin no further step, and to end after that attempt."""
+        for child in self._busy:
+            child.expect_no_more()
 
     async def run(self, attempt: Attempt) -> End:
         """Runs an attempt in a process and returns its end. The timeout starts when a process is ready.
@@ -122,9 +128,13 @@ class Isolated:
         """Runs an attempt in the given process and returns its answer. None if the process died before the attempt began."""
         child.runs += 1
         self._recycle_if_due(child)  # the successor can load the app during the last run
+        self._busy.add(child)
         try:
-            async with asyncio.timeout(attempt.timeout):
-                end = await child.run(attempt)
+            try:
+                async with asyncio.timeout(attempt.timeout):
+                    end = await child.run(attempt)
+            finally:
+                self._busy.discard(child)
         except EOFError:
             exitcode = await self._end(child, 1.0)
             if child.used and not child.begun:
@@ -295,7 +305,7 @@ class _Child:
     runs = 0
     """The number of attempts that the process has been given."""
     replaced = False
-    """Whether a successor has loaded the app."""
+    """Whether the process gets no further attempt, usually because a successor has loaded the app."""
 
     def __init__(self, settings: Settings, prepare: Callable[[], None] | None, metrics: ProcessMetrics | None) -> None:
         self._connection, there = socket.socketpair()
@@ -376,10 +386,14 @@ class _Child:
             if not self._answer.done():
                 self._answer.set_exception(EOFError())
 
+    def expect_no_more(self) -> None:
+        self.replaced = True
+        with suppress(OSError):
+            self._writer.write_eof()
+
     def leave(self) -> None:
         """Closes the connection, which makes the process end by itself."""
-        with suppress(OSError):
-            self._writer.write_eof()  # a fork of the worker may keep the socket open
+        self.expect_no_more()  # a fork of the worker may keep the socket open
         self._writer.close()
 
     async def end(self, seconds: float) -> int | None:

@@ -139,6 +139,7 @@ class _Child:
         self._store = open_store(settings.store)
         default.use_store(settings.store)
         self._pools = Pools(self._store, 1)
+        self._pools.stopping = lambda: bool(wait([connection], 0))  # the worker has closed its side (`Isolated.stop`)
         self._trust = Trust(math.inf)  # never expires: a worker that is declared dead kills this process
         self._trust.renewed(0.0)
         self._metrics = ProcessMetrics(of_app)
@@ -201,7 +202,7 @@ class _Child:
             value, error = None, raised
         printed_lines.flush(attempt.log)
         log_capture.only = None
-        attempt.handler_ended(error)
+        error = attempt.handler_ended(error)
         jitter = CHANCE.random()
         end = judge(attempt, value, error, jitter, time.monotonic() - attempt.began)
         end = end_alone(self._pools, attempt, end, jitter)

@@ -1,435 +1,311 @@
 """Runs the steps and the waits of an attempt (`sched/model/steps.py`).
 
-A step is a function whose result is stored, so that a later attempt of the run skips it. A wait is `ctx.sleep` or
-`ctx.wait_for`. It ends the attempt, and the run later resumes by calling the handler again.
-
-While the function of a step runs, `ctx` uses a `StepAttempt` in place of the attempt. So each step has its own pending
-writes and its own transaction, even if other steps run concurrently. All rules for a handler's writes also apply to a
-step.
+One rule holds: what a handler has seen and acted on, it sees again at each resume. So each call of a step or wait takes
+the same way (`Steps.visit`). It waits for its place in the replay, stores the errors that the handler has acted on,
+and then replays its stored outcome, or gets a new one.
 """
 
 from __future__ import annotations
 
 import asyncio
-import inspect
-import json
+import math
+import sys
 import time
-from contextlib import contextmanager
-from contextvars import ContextVar
-from functools import lru_cache, partial
+from collections import Counter
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import quoted
-from rota.sched.base.durations import seconds
-from rota.sched.base.errors import Refused, UsageError
-from rota.sched.base.least_size import least_size
-from rota.sched.base.storable import checked_loads, clean_json, loads
-from rota.sched.handlers.exceptions import NoRetry, NoSignal, Suspend
-from rota.sched.handlers.returns import Returns
-from rota.sched.model.steps import MOST_AWAITED, MOST_STEPS, RUN_LIMIT, VALUE_LIMIT, Step, Wait, check_name
-from rota.sched.store.common.steps import decide, keeping_steps, stored_steps
-from rota.sched.store.transaction import run_awaited, run_now
-from rota.workers.attempts.handover import NOTHING
-from rota.workers.attempts.judge_attempt import DETAILS
-from rota.workers.commits.step_commits import StepCommits
-from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
-from rota.workers.running.branches import BRANCHES, LOOK_SECONDS, Ending
+from rota.sched.base.chance import CHANCE
+from rota.sched.base.durations import seconds_between
+from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageError
+from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend
+from rota.sched.handlers.steps import retry_of
+from rota.sched.model.steps import (
+    Step,
+    call_name,
+    check_name,
+    in_turns,
+)
+from rota.sched.store.common.steps import first_signals, stored_steps
+from rota.workers.attempts.attempt import FailedStep, Halt
+from rota.workers.attempts.judge_attempt import judge, summary_of, unsure
+from rota.workers.commits.transaction import TURN, refuse_if_over
+from rota.workers.running import step_outcomes
+from rota.workers.running.branches import BRANCHES
+from rota.workers.running.step_failures import Failure
+from rota.workers.running.step_functions import Function, StepAttempt
+from rota.workers.running.step_order import Call, Order
+from rota.workers.running.step_parking import ACTED, Parking
+from rota.workers.running.step_state import IN_STEP, StepState
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Sequence
+    from collections.abc import Callable, Sequence
 
-    from rota.sched.model.attempts import End
-    from rota.sched.model.policy import Duration
     from rota.sched.store.transaction import Work
-    from rota.workers.attempts.attempt import Attempt, Commit
+    from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
     from rota.workers.running.branches import Branches
 
-IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
-"""The `StepAttempt` whose function is running in this thread or task."""
-_ACTED = (
-    "the handler has submitted a job or committed a transaction outside the steps, which each resume would do again: "
-    "move that into a step"
-)
 
+class Steps(StepState):
+    """The steps of one attempt."""
 
-class StepAttempt:
-    """An attempt as one step sees it. The attributes in `__slots__` are the step's own, and all others are the attempt's.
-
-    step_end: the report for the store with the step's result. It is set once the function has returned.
-    close_block: commits or rolls back the step's `ctx.transaction()`. That transaction stays open after the function
-        has exited its `with` block, so that it commits together with the step's result.
-    """
-
-    __slots__ = ("block", "close_block", "commit", "in_doubt", "pending", "step", "step_end", "whole")
-
-    def __init__(self, whole: Attempt, step: str) -> None:
-        self.whole, self.step, self.pending = whole, step, NOTHING
-        self.commit: Commit = "none"
-        self.in_doubt = False
-        self.block: Any = None
-        self.close_block = self.step_end = self.block
-
-    @property
-    def completed(self) -> bool:
-        """Whether the step has ended."""
-        return self.commit == "confirmed"
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.whole, name)
-
-    def __setattr__(self, name: str, value: Any) -> None:
-        object.__setattr__(self, name, value) if name in self.__slots__ else setattr(self.whole, name, value)
-
-
-class Steps:
-    """The steps of one attempt. The methods are generators (`Work`), so the same code serves sync and async handlers."""
-
-    def __init__(self, attempt: Attempt, pools: Pools, deadline: float) -> None:
-        if attempt.handler.hosted:
-            raise UsageError("a Celery task cannot have steps or waits: write a Rota handler, and submit it")
-        self._attempt, self._pools, self._store = attempt, pools, keeping_steps(pools.store)
-        pools.step_commits = pools.step_commits or StepCommits(pools)
-        self._stored: dict[str, Step] | None = None if attempt.run.returned else {}
-        self._deadline = deadline
-        """The attempt's timeout, on the monotonic clock."""
-        self._branches: Branches | None = None
-        self._reading = asyncio.Lock()
-        self._endings: set[Ending] = set()
+    def __init__(self, attempt: Attempt, pools: Pools, deadline: float, thread: int) -> None:
+        super().__init__(attempt, pools, deadline, thread)
+        self._retried = attempt.run.attempt > 1
+        """False in the first attempt after a redrive or a sleep, in which steps get all their attempts again."""
+        self._checkpoints: dict[str, str | None] = {}
+        self._order: Order | None = None
         self._used: set[str] = set()
-        self._open: list[Step] = []
-        """The waits that have not ended."""
-        self._busy = self._count = self._last = self._bytes = 0
-        """The steps and waits in progress, the run's number of steps, its highest step number, and the bytes of its results."""
+        self.occurrences: Counter[str] = Counter()
+        self.parking = Parking(self)
 
-    def step(
+    def step(  # noqa: PLR0913 - the call of the function, and its circumstances
         self,
         name: str,
         function: Callable[..., Any],
-        call: Callable[[], Any],
-        ending: Ending | None = None,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        handled: BaseException | None,
         *,
         awaited: bool,
     ) -> Work[Any]:
-        """Runs a step and stores its result, or returns the stored result. `call` calls `function` with its arguments."""
-        if not callable(function):
-            raise UsageError(f"step {name!r} got {quoted(function)}: give the function, and its arguments after it")
-        with self._claim(name):
-            returns = _returns(function)
-            if (stored := (yield from self._find(name, waits=False, awaited=awaited))) is not None:
-                return _loaded(name, returns, str(stored.result))
-            if self._attempt.cancelled:
-                raise asyncio.CancelledError
-            if time.monotonic() > self._deadline:
-                raise self._attempt.timed_out()
-            own: Any = StepAttempt(self._attempt, name)
-            number, began, before = self._number(), time.monotonic(), IN_STEP.set(own)
-            try:
-                try:
-                    with self._without_strays(name):
-                        returned = yield _call(name, call, awaited=awaited)
-                    text = self._dumped(name, returns, returned)
-                    value = _loaded(name, returns, text)
-                    own.step_end = self._end(name, number, text, began)
-                    refuse_if_over(own, self._pools)
-                except BaseException as error:
-                    if own.close_block is not None and not isinstance(error, GeneratorExit):
-                        yield own.close_block(error)
-                    raise
-                if ending:
-                    ending.begin()
-                new = yield from self._commit(own, awaited=awaited)
-            finally:
-                own.commit = "confirmed"  # for the threads and tasks that the function has left behind
-                IN_STEP.reset(before)
-            self._attempt.renewed = time.monotonic()
-            if not new:
-                self._stored = None
-                value = _loaded(name, returns, str((yield from self._find(name, waits=False, awaited=awaited)).result))  # type: ignore[union-attr]
-            return value
+        """Runs a step and stores its result, or replays its outcome. `handled` is the exception that the caller is handling."""
 
-    async def astep(self, name: str, function: Callable[..., Any], call: Callable[[], Any]) -> Any:
-        """Runs a step of an async handler.
+        def outcome(call: Call) -> Work[Any]:
+            if not callable(function):
+                raise UsageError(f"step {name!r} got {quoted(function)}: give the function, and its arguments after it")
+            step_outcomes.note_handled(self, handled, name)
+            whole = Function(function, args, kwargs)
+            text = str(call.stored.result) if call.stored else (yield from self._perform(call, whole))
+            return whole.loaded(name, text)
 
-        A sync function runs in a thread together with its commit, because its transaction belongs to that thread.
-        """
+        return self.visit(name, None, outcome, awaited=awaited)
 
-        async def run(ending: Ending | None) -> Any:
-            is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
-            if is_async or name in (self._stored or ()):
-                return await run_awaited(self.step(name, function, call, ending, awaited=True))
-            with self._counted():
-                return await asyncio.to_thread(run_now, self.step(name, function, call, ending, awaited=False))
+    def is_last_attempt(self, own: Any) -> bool | None:
+        """Answers for a step with its own retries, and for a handler that is handling a step's error. Otherwise None."""
+        if own.step is not None:
+            return own.call.retry and own.call.attempts + 1 >= own.call.retry.attempts  # type: ignore[no-any-return]
+        step = self.failures.blame(sys.exception())
+        return step.last if step and step.attempts else None
 
-        return await self._among_branches(name, run)
+    # The way of each call.
 
-    async def _among_branches(self, name: str, run: Callable[[Ending | None], Awaitable[Any]]) -> Any:
-        """Runs a step or a wait of an async handler. Concurrent ones return in the same order at each resume."""
-        check_name(name, "the name of a step")
-        if (branches := BRANCHES.get()) is None:
-            return await run(None)
-        self._branches = branches
-        with branches.inside():
-            refuse_if_over(self._attempt, self._pools)
-            async with self._reading:
-                stored = await run_awaited(self._read(awaited=True))
-            await branches.take_turn(name, stored.get(name))
-            ending = Ending(self._endings)
-            try:
-                value = await run(ending)
-                if ending.begun:
-                    await ending.take_turn(lambda: run_awaited(self._request_steps(name, awaited=True)))
-                return value
-            finally:
-                ending.leave()
-
-    @contextmanager
-    def _without_strays(self, name: str) -> Iterator[None]:
-        """Raises NoRetry if a write or job was recorded for the whole run while the step ran.
-
-        A thread without the step's context causes this. A resume would skip the step, and so lose the write.
-        """
-        cause = None
-        try:
-            yield
-        except Exception as error:
-            if not self._attempt.pending:
-                raise
-            cause = error
-        if self._attempt.pending:
-            raise NoRetry(
-                f"step {name!r} cannot be stored, because another thread or task has called ctx.write or ctx.follow meanwhile, which "
-                "would not commit with it: start the step's threads with asyncio.to_thread or contextvars.copy_context().run, "
-                "and move other calls into a step"
-            ) from cause
-
-    @contextmanager
-    def _counted(self) -> Iterator[None]:
-        with TURN:
-            self._busy += 1
-        try:
-            yield
-        finally:
-            with TURN:
-                self._busy -= 1
-
-    @property
-    def _renews(self) -> bool:
-        """Whether the run's retries have a time limit (`retry_for`). Each step and wait restarts that time."""
-        return self._attempt.policy.retrying(self._attempt.handler.retry).retry_for is not None
-
-    def _end(self, name: str, number: int, text: str, began: float) -> End:
-        took = time.monotonic() - began
-        return self._attempt.end("step", name, text, seconds=took, redispatch=self._renews, waits=True, number=number)
-
-    def _commit(self, own: Any, *, awaited: bool) -> Work[bool]:
-        """Commits a step. Returns False if the store already had it.
-
-        If the commit gets no answer, the attempt is marked `in_doubt`, and can store nothing more. Only the next
-        attempt can know whether the step is stored.
-        """
-        if own.block is not None and own.close_block is None:
-            raise Refused(f"step {own.step!r} has returned while a ctx.transaction() was still open: leave it first")
-        try:
-            if own.close_block is not None:
-                yield own.close_block(None)
-                return True
-            store = partial(self._pools.step_commits.store, own, own.step_end)
-            new: bool = yield asyncio.to_thread(store) if awaited else store()
-        except BaseException as error:
-            self._attempt.in_doubt |= own.in_doubt or own.commit == "sent" or isinstance(error, asyncio.CancelledError)
-            raise
-        return new
-
-    def wait(self, name: str, signals: Sequence[str], duration: float | None, *, awaited: bool) -> Work[Step]:
-        """Returns the wait if it has ended. Otherwise raises Suspend, which puts the run to sleep."""
-        work = partial(self._wait, name, signals, duration, awaited=awaited)
-        if not awaited:
-            return (yield from work(None))
-        step: Step = yield self._among_branches(name, lambda ending: run_awaited(work(ending)))
-        return step
-
-    def _wait(
-        self, name: str, signals: Sequence[str], duration: float | None, ending: Ending | None, *, awaited: bool
-    ) -> Work[Step]:
-        attempt = self._attempt
-        with self._claim(name):
-            step = yield from self._find(name, waits=True, awaited=awaited)
-            if step is None or step.ended_at is None:
-                wait = Wait(name, step.number if step else self._number(), list(signals), duration, self._renews)
-                step = yield from self._decide(wait, ending, awaited=awaited)
-        if step.ended_at is not None:
-            return step
-        self._open.append(step)
-        if ending:
-            ending.leave()
-        if awaited and self._branches:
-            try:
-                yield self._branches.until_idle(name, lambda: attempt.asleep)
-            except BaseException:
-                self._open.remove(step)
-                raise
-        while self._busy:  # sleeping now would cut off a concurrent step
-            yield (asyncio.sleep if awaited else time.sleep)(LOOK_SECONDS)
-        with TURN:
-            if attempt.acted:  # a concurrent task or thread has done that
-                raise NoRetry(f"the run cannot sleep in step {name!r}, because {_ACTED}")
-            attempt.asleep = tuple(self._open)
-        raise Suspend
-
-    def _decide(self, wait: Wait, ending: Ending | None, *, awaited: bool) -> Work[Step]:
-        attempt = self._attempt
-        request = decide(self._store, attempt.run.key, attempt.run.fence, wait)
-        if ending:
-            ending.begin()
-        if (step := (yield from self._pools.request(attempt, request, awaited=awaited))) is None:
-            raise superseded(attempt)
-        self._bytes += len(step.result or "")
-        if step.ended_at is not None:
-            attempt.renewed = time.monotonic()
-        return step
-
-    @contextmanager
-    def _claim(self, name: str) -> Iterator[None]:
-        """Reserves the name of a step, or raises an error if the step cannot begin here. A step that fails frees its name again."""
-        attempt = self._attempt
-        check_name(name, "the name of a step")
-        with TURN:
-            refuse_if_over(attempt, self._pools)
-            if why := self._why_not(name):
-                raise NoRetry(f"step {name!r} cannot begin, because {why}")
-            self._used.add(name)
-            self._busy += 1
-        try:
-            yield
-        except BaseException:
-            self._used.discard(name)
-            raise
-        finally:
-            with TURN:
-                self._busy -= 1
-
-    def _why_not(self, name: str) -> str | None:
-        attempt, outer = self._attempt, IN_STEP.get()
-        if name in self._used:
-            return "the run has already used that name: make each name unique, for example with the id of its item"
-        if outer is not None and outer.whole is attempt:
-            return "it is inside another step: call it from the handler"
-        if attempt.block is not None:
-            return "a ctx.transaction() is open: open it inside the step's function"
-        if attempt.pending:
-            pending = "a ctx.write or ctx.follow outside the steps is pending, which each resume would record again"
-            return f"{pending}: move it into a step, or below the last one"
-        return _ACTED if attempt.acted else None
-
-    def _read(self, *, awaited: bool) -> Work[dict[str, Step]]:
-        """The stored steps by name. Only the first call asks the store."""
-        if (stored := self._stored) is None:
-            rows = yield from self._request_steps(None, awaited=awaited)
-            self._stored = stored = {step.step_name: step for step in rows}
-            self._count = max(self._count, len(rows))
-            self._last = max([self._last, *(step.number for step in rows)])
-            self._bytes = max(self._bytes, sum(len(step.result or "") for step in rows))
-        return stored
-
-    def _request_steps(self, name: str | None, *, awaited: bool) -> Work[list[Step]]:
-        request = stored_steps(self._store, self._attempt.run.key, name)
-        return self._pools.request(self._attempt, request, awaited=awaited)
-
-    def _find(self, name: str, *, waits: bool, awaited: bool) -> Work[Step | None]:
-        """The stored step with this name."""
-        if (step := (yield from self._read(awaited=awaited)).get(name)) and waits == (step.until is None):
-            kind = "the result of a function" if waits else "a wait"
-            raise NoRetry(f"step {name!r} is stored as {kind}: give the new step another name")
-        return step
-
-    def _number(self) -> int:
-        with TURN:
-            if self._count >= MOST_STEPS or self._bytes > RUN_LIMIT:
-                limit = f"{MOST_STEPS} steps" if self._count >= MOST_STEPS else f"{RUN_LIMIT} bytes of results"
-                raise NoRetry(f"the run has reached its limit of {limit}: continue in a new job, with ctx.follow")
-            self._count, self._last = self._count + 1, self._last + 1
-            return self._last
-
-    def _dumped(self, name: str, returns: Returns, value: Any) -> str:
-        """Returns a step's result as JSON text. Raises NoRetry if it cannot be stored, because a retry would fail in the same way."""
-        text = ""
-        try:
-            if (size := least_size(value, 2 * VALUE_LIMIT)) <= 2 * VALUE_LIMIT:
-                size = len((text := returns.dump(value)).encode())
-                if "{" in text:
-                    checked_loads(text)
-        except Exception as error:  # the serializers of a user's class may raise anything
-            why = str(error).replace("of the handler", "of its function")
-            raise NoRetry(f"the result of step {name!r} cannot be stored: {why}") from error
-        if size > VALUE_LIMIT:
-            why = f"{size} bytes or more, the limit is {VALUE_LIMIT}"
-            raise NoRetry(f"the result of step {name!r} has {why}: store the data elsewhere, and return a reference")
-        if clean_json(text) != text:
-            raise NoRetry(f"the result of step {name!r} has a NUL character or a lone surrogate: remove or encode it")
-        self._bytes += size
-        return text
-
-    def sleep(self, name: str, duration: Duration, *, awaited: bool) -> Work[None]:
-        yield from self.wait(name, [], seconds(duration, f"the duration of sleep {name!r}"), awaited=awaited)
-
-    def wait_for(
-        self, signal: str | Sequence[str], timeout: Duration | None, default: Any, name: str | None, *, awaited: bool
+    def visit(  # noqa: C901 - the one way
+        self,
+        name: str,
+        signals: Sequence[str] | None,
+        outcome: Callable[[Call], Work[Any]],
+        *,
+        awaited: bool,
+        rename: Callable[[Call], str] | None = None,
     ) -> Work[Any]:
-        several = isinstance(signal, list | tuple)
-        names = [check_name(each, "the name of a signal") for each in (signal if several else [signal])]
-        if not 0 < len(names) <= MOST_AWAITED:
-            raise UsageError(f"wait_for got {len(names)} signals: give 1 to {MOST_AWAITED}")
-        if timeout is None and default is not ...:
-            raise UsageError(
-                f"wait_for({quoted(signal)}) has a default, which it would never return: give a timeout, too"
+        """Replays the stored error of a call, or else returns its `outcome`. `rename` finds the former name of a wait."""
+        call, tasks = Call(name, _current_task(), signals, awaited=awaited), BRANCHES.get() if awaited else None
+        outside = BRANCHES.set(None)
+        try:
+            self._enter(call, tasks)
+            try:
+                yield from self._find(call, rename)
+                if call.order:
+                    yield call.order.begin(call)
+                self.refuse_if_late(call)
+                yield from step_outcomes.go_on(self, call)
+                if call.row and call.row.ended_at:
+                    if call.row.error is None:  # it waits until the handler cancels it again
+                        yield from self.parking.park(call, None, math.inf, self.tasks_of(call))
+                    raise step_outcomes.stored_error(self, call, call.row)
+                value = yield from outcome(call)
+                yield from self._deliver(call)
+            except asyncio.CancelledError as error:
+                if call.occurrence and not self.failures.of(error):
+                    yield from step_outcomes.cancelled(self, call, error)
+                raise
+        except BaseException as error:
+            if self.failures.of(error):
+                self._used.discard(call.name)
+            elif isinstance(error, Exception):
+                if not (tasks and tasks.ended):
+                    self.refuse(error)
+            elif isinstance(error, Suspend) and call.task:  # asyncio must not log it as never retrieved
+                call.task.add_done_callback(lambda task: task.cancelled() or task.exception())
+            raise
+        finally:
+            self._leave(call, tasks)
+            with suppress(ValueError):  # the garbage collector closes a forgotten generator in any context
+                BRANCHES.reset(outside)
+        if call.order:
+            call.order.returned()
+        return value
+
+    def _enter(self, call: Call, tasks: Branches | None) -> None:
+        """Raises an error if a step cannot begin here."""
+        attempt, outer, why = self.attempt, IN_STEP.get(), None
+        check_name(call.name, "the name of a step")
+        with TURN:
+            refuse_if_over(attempt, self.pools)
+            if outer is not None and outer.whole is attempt:
+                why = "it is inside another step: call it from the handler"
+            elif attempt.block is not None:
+                why = "a ctx.transaction() is open: open it inside the step's function"
+            elif attempt.pending:
+                why = "a ctx.write or ctx.follow outside the steps is pending, which each resume would record again"
+                why += ": move it into a step, or below the last one"
+            elif attempt.acted:
+                why = ACTED
+            elif call.signals is None and "django.db" in sys.modules and (alias := _django_transaction()):
+                why = f"a transaction of Django is open on {alias!r}, whose rollback would undo the step's writes"
+                why += ": remove it, and use rota.contrib.django.atomic() inside the step's function"
+            if why:
+                raise NoRetry(f"step {call.name!r} cannot begin, because {why}")
+            self.calls.add(call)
+            self.changes += 1
+        if tasks:
+            if self._order is None:
+                self.branches, self._order = tasks, Order(tasks, partial(step_outcomes.fired, self), self._arranged)
+                if self.stored is not None:
+                    self._order.replay(in_turns(self.stored.values()))
+            call.order = self._order
+            tasks.calls.add(call.task)
+            self.parking.tasks.add(call.task)  # type: ignore[arg-type]
+            self._order.note_timers(call.name)
+
+    def _leave(self, call: Call, tasks: Branches | None) -> None:
+        with TURN:
+            self.calls.discard(call)
+            self.changes += 1
+            self.give_up_turn(call)
+        if tasks:
+            tasks.calls.discard(call.task)
+
+    def _find(self, call: Call, rename: Callable[[Call], str] | None) -> Work[None]:
+        """Reserves the name of a call, and finds its stored rows."""
+        if (stored := self.stored) is None:
+            stored = yield from self.locked(call, self._read(call))
+        if rename and call.name not in stored:
+            call.name = rename(call)
+        if call.order and call.name in self._used:
+            yield from self.await_cancelled(
+                call, lambda: [each for each in self.calls.copy() if each.name == call.name]
             )
-        duration = None if timeout is None else seconds(timeout, "timeout")
-        name = " or ".join(sorted(names)) if name is None else name
-        step = yield from self.wait(name, names, duration, awaited=awaited)
-        if step.signal_name is not None:
-            value = loads(str(step.result))
-            return (step.signal_name, value) if several else value
-        if default is ...:
-            remedy = f"to wait again, redrive the run with --from-step {step.step_name!r}"
-            error = NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}: {remedy}")
-            vars(error)[DETAILS] = {"step": step.step_name}
+        with TURN:
+            if call.name in self._used:
+                remedy = "make each name unique, for example with the id of its item"
+                raise NoRetry(f"step {call.name!r} cannot begin, because the run has already used that name: {remedy}")
+            self._used.add(call.name)
+            self.occurrences[call.name] += 1
+        call.occurrence, call.after_turn = self.occurrences[call.name], self.seen
+        call.stored, call.row = stored.get(call.name), stored.get(call_name(call.name, call.occurrence))
+        if call.stored and (call.signals is None) != (call.stored.until is None):
+            kind = "a wait" if call.signals is None else "the result of a function"
+            raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
+
+    def _read(self, call: Call) -> Work[dict[str, Step]]:
+        if self.stored is None:
+            rows: list[Step] = yield from self.ask(call, stored_steps(self.store, self.attempt.run.key))
+            self._count = sum(not step.is_timer and bool(step.ended_at or step.until) for step in rows)
+            self.bytes = sum(len(step.result or "") for step in rows)
+            self.number = max([self.number, *(step.number for step in rows)])
+            self._turn = max([self._turn, *(step.seen_at for step in rows)])
+            for step in sorted(rows, key=lambda step: step.number):
+                if step.call_of and step.checkpoint:
+                    self._checkpoints[step.call_of] = step.checkpoint
+            self.stored = {step.step_name: step for step in rows}
+            if self._order:
+                self._order.replay(in_turns(rows))
+        return self.stored
+
+    async def _arranged(self, calls: list[Call]) -> list[Call]:
+        """Sorts waits that begin together by the time of their signal or timeout, so that the earliest wins a race."""
+        sent: dict[str, str] = {}
+        waits = [call for call in calls if call.signals is not None]
+        if len(waits) > 1 and any(call.signals for call in waits):
+            with suppress(RotaError):  # the waits themselves report an outage
+                sent = await self.pools.arun(first_signals(self.store, self.attempt.run.key))
+
+        def due(call: Call) -> str:
+            times = [*map(sent.get, call.signals or ()), call.stored and call.stored.until]
+            return min(filter(None, times), default="" if call.signals is None else "~")
+
+        return sorted(calls, key=due)
+
+    def _deliver(self, call: Call) -> Work[None]:
+        """Waits until the handler may get the outcome of a call."""
+        if call.settling and call.order:
+            yield call.order.deliver(call)
+            if call.signals and self.branches and self.branches.ended:  # nothing would read the signal
+                raise asyncio.CancelledError
+        self.seen = max(self.seen, call.turn or (call.outcome.seen_at if call.outcome else 0))
+
+    # Steps with a function.
+
+    def _perform(self, call: Call, function: Function) -> Work[str]:
+        """Calls the function until it has a result, or until the handler has to see its error."""
+        attempt, call.retry = self.attempt, retry_of(function.function)
+        call.after_turn, call.attempts = self.seen, (call.row.attempts or 0) if call.row and self._retried else 0
+        self.new_number(call)
+        while True:
+            if self.parking.stopping:
+                yield from self.parking.park(call, self.parking.hand_over(), math.inf, self.tasks_of(call))
+            own = StepAttempt(self, call, self._checkpoints.get(call.name))
+            self.failures.unfinished[call.name] = None
+            try:
+                text = yield from own.perform(function, awaited=call.awaited)
+            except BaseException as error:
+                self._checkpoints[call.name] = own.checkpoint
+                cancelled = call.cancelled and isinstance(error, asyncio.CancelledError)
+                if cancelled or isinstance(error, Suspend | GeneratorExit):
+                    raise
+                self.failures.unfinished.pop(call.name, None)
+                backoff = yield from self._failed(call, own, error)
+            else:
+                self.failures.unfinished.pop(call.name, None)
+                attempt.renewed, self.bytes = time.monotonic(), self.bytes + len(text)
+                request = stored_steps(self.store, attempt.run.key, call.name)
+                return text or str((yield from self.ask(call, request))[0].result)
+            self.give_up_turn(call)
+            yield from self.parking.park(call, backoff, backoff.end.seconds, self.tasks_of(call))
+            self.refuse_if_late(call)
+
+    def _failed(self, call: Call, own: StepAttempt, error: BaseException) -> Work[Halt]:
+        """Returns the backoff before the step's own retry. Otherwise raises the error, once it is the handler's turn to see it."""
+        attempt = self.attempt
+        attempt.in_doubt |= own.in_doubt
+        if attempt.in_doubt or isinstance(error, Unreachable | Superseded):
+            raise self.refuse(error if isinstance(error, RotaError) else unsure(attempt), FailedStep(call.name))
+        step = FailedStep(call.name, call.retry, call.attempts + 1)
+        verdict = partial(judge, attempt, None, error, CHANCE.random(), time.monotonic() - attempt.began)
+        row = self.row_of(call)._replace(error=summary_of(error), attempts=call.attempts)
+        if isinstance(error, Exception) and not isinstance(error, Snooze):
+            call.attempts += own.halt is not None or verdict(step=step).kind != "snooze"  # a breaker may forgive it
+            now, (call.row,) = yield from self.keep(call, self.keeping([row._replace(attempts=call.attempts)]))
+            row, step = call.row, step._replace(age=seconds_between(call.row.begun_at, now))
+        if own.halt:
             raise error
-        return default
+        end = verdict(step=step)
+        again = end.kind in {"retry", "snooze"}
+        if call.retry and again and isinstance(error, Exception):
+            return Halt(end, error)
+        with TURN:
+            self.take_turn(call)
+        yield from self._deliver(call)
+        last = not again if call.retry or isinstance(error, RetryAfter) else attempt.is_last
+        self.failures.add(Failure(error, step._replace(last=last), row._replace(turn=call.turn), task=call.task))
+        raise error
 
 
-def _call(name: str, call: Callable[[], Any], *, awaited: bool) -> Any:
-    if inspect.isawaitable(value := call()) and not awaited:
-        getattr(value, "close", lambda: None)()
-        remedy = "give an `async def` function and its arguments to `await ctx.astep`, without a lambda"
-        raise NoRetry(f"the function of step {name!r} has returned an awaitable: {remedy}")
-    return value
+def _current_task() -> asyncio.Task[Any] | None:
+    with suppress(RuntimeError):
+        return asyncio.current_task()
+    return None
 
 
-def _returns(function: Callable[..., Any]) -> Returns:
-    """Returns the serializer for a function's result. Closures are not cached, because each call creates a new one."""
-    plain = getattr(function, "__func__", function)
-    while isinstance(plain, partial):
-        plain = plain.func
-    if inspect.isclass(plain) or inspect.isbuiltin(plain):  # they may have no signature
-        return _shared_returns(_anything)
-    shared = inspect.isfunction(plain) and "<locals>" not in plain.__qualname__
-    return _shared_returns(plain) if shared else Returns(plain, "")
-
-
-def _anything() -> Any: ...
-
-
-@lru_cache(maxsize=4096)
-def _shared_returns(function: Callable[..., Any]) -> Returns:
-    return Returns(function, "")
-
-
-def _loaded(name: str, returns: Returns, text: str) -> Any:
-    try:
-        return returns.load_exactly(json.loads(text))
-    except UsageError as error:
-        remedy = "correct the annotation, give the step a new name, or redrive the run with --from-step"
-        raise NoRetry(
-            f"the result of step {name!r} does not fit the return annotation of its function ({error}): {remedy}"
-        ) from None
+def _django_transaction() -> str | None:
+    """The alias of a database on which Django has a transaction open in this thread. That of a TestCase does not count."""
+    configured = getattr(sys.modules["django.conf"].settings, "configured", False)
+    for each in sys.modules["django.db"].connections.all(initialized_only=True) if configured else ():
+        if not all(getattr(block, "_from_testcase", False) for block in each.atomic_blocks):
+            return str(each.alias)
+    return None

@@ -28,6 +28,8 @@ PER_RUN = min(32, (os.cpu_count() or 1) + 4)
 """The most threads of one run at a time. asyncio has as many for a whole program."""
 _MOST_IDLE = 32
 _RUNNING: set[_Call] = set()
+SERVING = threading.local()
+"""Its attribute `thread` is the `RunThread` that the current thread serves, if any."""
 
 
 class _Call(Future[Any]):
@@ -39,6 +41,7 @@ class _Call(Future[Any]):
         super().__init__()
         self._function = function
         attempt = getattr(CURRENT.get(), "_attempt", None)
+        self.step = attempt if hasattr(attempt, "whole") else None
         self.attempt = id(getattr(attempt, "whole", attempt))  # a step's threads work for the whole attempt
 
     def cancel(self) -> bool:
@@ -145,6 +148,9 @@ class RunThread(Executor):
     With `served`, the caller provides the thread, by calling `serve`. Otherwise the first call starts a thread.
     """
 
+    reserved: object = None
+    """A step that has left a transaction open in this thread. Other calls wait, or they would join that transaction."""
+
     def __init__(self, *, served: bool = False) -> None:
         self._lock, self._served, self._closed = threading.Lock(), served, False
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
@@ -163,8 +169,15 @@ class RunThread(Executor):
 
     def serve(self) -> None:
         """Runs the calls in the current thread, until `close`."""
-        while (call := self._calls.get()) is not None:
+        SERVING.thread, later = self, deque[_Call]()
+        while (call := later.popleft() if later and self.reserved is None else self._calls.get()) is not None:
+            if self.reserved in {None, call.step}:
+                call.run()
+            else:
+                later.append(call)
+        for call in later:
             call.run()
+        SERVING.thread = None
         # Otherwise a later `async_to_sync` of this thread would use the worker's loop.
         if sync := sys.modules.get("asgiref.sync"):
             vars(sync.SyncToAsync.threadlocal).clear()

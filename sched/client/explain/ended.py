@@ -31,20 +31,21 @@ _CATCHING_UP = 60.0
 """A scheduler claims the jobs that have waited for it within this many seconds of its start."""
 
 
-def timed_out_wait(run: Row) -> str | None:
-    """Returns the name of the `ctx.wait_for` step whose timeout killed a run.
+def final_step(run: Row) -> str | None:
+    """Returns the name of the step whose stored error, or of the wait whose timeout, has killed a run.
 
-    The store keeps that timeout as the step's result, so a redrive without `--from-step` would die again.
+    That is the step's outcome, so a redrive without `--from-step` would die again.
     """
-    last = (run.get("errors") or [None])[-1]
-    step = last.get("step") if isinstance(last, dict) and last.get("type") == "NoSignal" else None
-    return step if isinstance(step, str) else None
+    match run.get("errors"):
+        case [*_, {"step": str(step), "stored": True} | {"step": str(step), "type": "NoSignal"}]:
+            return step
+    return None
 
 
 def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
     if not run.get("refusal"):
-        option = f" --from-step={word(step)}" if (step := timed_out_wait(run)) else ""
+        option = f" --from-step={word(step)}" if (step := final_step(run)) else ""
         return Reason("dead", text, f"rota redrive {run_id(run)}{option}")
     if run.get("replaced_by"):
         text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."
@@ -65,6 +66,11 @@ def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Reason]
         yield from _missed(skipped, job)
     if last and last is not skipped:
         yield _ended(last, status, final=not (job or view.runs))
+        unread = (each for each in view.signals if each["scheduled_for"] in {None, last["scheduled_for"]})
+        if names := sorted({repr(each["signal_name"]) for each in unread if not each["taken_by"]}):
+            yield Reason(
+                "unread_signal", f"{run_text(last)} has ended, and no wait has taken signal {', '.join(names)}."
+            )
         if last["outcome"] == "expired" or (last["outcome"] != "succeeded" and view.job is None):
             yield from _missed(last, job)
 

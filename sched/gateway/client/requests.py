@@ -13,6 +13,7 @@ from rota.sched.base.arguments import check_filled, check_flags, check_text
 from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError, StoreFault, UsageError
 from rota.sched.base.ids import check_target, new_job_id
 from rota.sched.base.sizes import body_limit
+from rota.sched.handlers.steps import new_signal
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call, JobRef
 from rota.sched.model.job_graph import check_once
@@ -20,7 +21,6 @@ from rota.sched.model.names import split_handler
 from rota.sched.model.needs import check_size, listed
 from rota.sched.model.policy import OWN, given
 from rota.sched.model.request import Submission, new_job
-from rota.sched.model.steps import new_signal
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:

@@ -23,6 +23,7 @@ from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFil
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
+from rota.sched.model.steps import repeated
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
@@ -147,7 +148,7 @@ def _take(
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
     _choose(rows, which, batch, misfits, replaced, alive=alive)
-    repeated = (yield from _steps_to_repeat(store, batch, how.from_step)) if how and how.from_step else {}
+    forgotten = (yield from _steps_to_repeat(store, batch, how.from_step)) if how and how.from_step else {}
     ids = [] if alive else sorted({key.job_id for key in batch.runs})
     back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)) if ids else {})
     if how and how.args:
@@ -155,8 +156,8 @@ def _take(
         stored = {name for row in rows if row[:2] in chosen for name in loads(row.args)}
         batch.dropped.update(dropped_args(stored, loads(how.args)))
     written = (yield from write(batch.runs)) if batch.runs else {}
-    for key in written.keys() & repeated.keys():
-        yield from keeping_steps(store).forget_steps_from(key, repeated[key])
+    for key in written.keys() & forgotten.keys():
+        yield from keeping_steps(store).forget_steps(key, forgotten[key], give_back=False)
     for key in written.keys() & back:
         yield from store.give_key_back(key.job_id)
     yield from after_redrive(
@@ -175,19 +176,19 @@ def _take(
     return batch, written
 
 
-def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Steps[dict[RunKey, int]]:
-    """The number of the step `name` in each run.
+def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Steps[dict[RunKey, list[str]]]:
+    """The steps that a redrive from the step `name` repeats in each run.
 
     Moves the runs without such a step to `batch.left`, so they stay dead.
     """
-    numbers = {}
+    found = {}
     for key in batch.runs:
-        for step in (yield from keeping_steps(store).steps_of(key, name)):
-            numbers[key] = step.number
-    why = f"it has no stored step {name!r}: `rota show` lists its steps, and a redrive repeats a failed step anyway"
-    batch.left |= dict.fromkeys([key for key in batch.runs if key not in numbers], why)
-    batch.runs = list(numbers)
-    return numbers
+        if names := repeated((yield from keeping_steps(store).steps_of(key)), name):
+            found[key] = names
+    why = f"it has no stored step {name!r}: `rota show` lists its steps, and a redrive runs an unfinished step anyway"
+    batch.left |= dict.fromkeys([key for key in batch.runs if key not in found], why)
+    batch.runs = list(found)
+    return found
 
 
 def _with_all_args(store: DeadStatements, rows: Sequence[DeadRow]) -> Steps[list[DeadRow]]:

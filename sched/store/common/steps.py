@@ -19,7 +19,7 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.base.storable import loads
-from rota.sched.model.steps import FOREVER, Step, signalled
+from rota.sched.model.steps import CANCELLED, FOREVER, Step, signalled
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.optional import KeptSteps, lacks
 from rota.sched.store.transaction import Transaction, transaction
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.access import Sender
+    from rota.sched.model.job import JobRef, NewJob
     from rota.sched.model.steps import NewSignal, Signalled, Verdict, Wait
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
@@ -41,12 +42,21 @@ class Stepping(Finding, KeptSteps, Protocol):
         """Locks a run, and returns the store's time. None unless the attempt that `fence` identifies is running."""
 
     def write_wait(self, key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
-        """Stores a wait, and replaces any wait of the same name.
+        """Stores a wait, a call or a timer, and replaces any row of the same name.
 
-        If the wait has ended, this resets the run's attempts, count of lost workers and expiry, as any finished step
-        does. With `renews`, it also sets the run's due time to now. That restarts the period in which the run may be
-        retried (`retry_for`).
+        If a wait or call has ended, this resets the run's attempts, count of lost workers and expiry, as any finished
+        step does. With `renews`, it also sets the run's due time to now. That restarts the period in which the run may
+        be retried (`retry_for`).
         """
+
+    def mark_outcomes(self, key: RunKey) -> Steps[None]:
+        """Sets `Policy.outcomes` in a locked run."""
+
+    def first_signals(self, key: RunKey) -> Steps[dict[str, str]]:
+        """For each name of the signals that a run has not taken, the time at which the oldest was sent."""
+
+    def move_signals(self, key: RunKey, successor: str) -> Steps[None]:
+        """Gives the signals that a run has not taken to another job, except those whose keys that job already has."""
 
     def take_signal(self, key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
         """Marks the oldest signal that matches a wait, and was sent before its deadline, as taken.
@@ -64,8 +74,8 @@ class Stepping(Finding, KeptSteps, Protocol):
         `bytes` has its size.
         """
 
-    def forget_steps_from(self, key: RunKey, number: int) -> Steps[None]:
-        """Deletes the step with this number, and the later ones, with the signals that they have taken."""
+    def forget_steps(self, key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:
+        """Deletes steps with the signals that they have taken. With `give_back`, other waits can take those instead."""
 
 
 def keeping_steps(store: Any) -> Stepping:
@@ -95,14 +105,78 @@ def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step |
     stored = next(iter((yield from store.steps_of(key, wait.name))), None)
     if stored and stored.ended_at:
         return stored
-    step = (stored or Step(wait.name, wait.number, now, None, until=until))._replace(signals=wait.signals)
+    step = stored or Step(wait.name, wait.number, now, None, until=until, after_turn=wait.after_turn)
+    step = step._replace(signals=wait.signals)
     if wait.signals and (signal := (yield from store.take_signal(key, step))):
-        step = step._replace(ended_at=now, signal_name=signal[0], result=signal[1])
-    elif str(step.until) <= now:
-        step = step._replace(ended_at=now)
+        step = step._replace(ended_at=now, turn=wait.turn, signal_name=signal[0], result=signal[1])
+    elif wait.over or str(step.until) <= now:
+        step = step._replace(ended_at=now, turn=wait.turn)
     if step != stored:
         yield from store.write_wait(key, step, renews=wait.renews)
     return step
+
+
+@transaction(pinned=True)
+def keep_calls(  # noqa: PLR0913 - one request
+    store: Stepping,
+    key: RunKey,
+    fence: int,
+    rows: Sequence[Step] = (),
+    *,
+    ends: bool = False,
+    renews: bool = False,
+    cancelled: Sequence[str] = (),
+) -> Steps[tuple[str, list[Step]] | None]:
+    """Stores calls and timers. Returns the store's time and the rows, or None as `decide` does.
+
+    A row without a `begun_at` begins now. One without a checkpoint keeps that which it has. An ended row never changes.
+
+    ends: the rows become outcomes.
+    cancelled: waits whose outcome the handler has not got. They are deleted, and their signals are free again.
+    """
+    if (now := (yield from store.lock_attempt(key, fence))) is None:
+        return None
+    kept = []
+    for row in rows:
+        old = next(iter((yield from store.steps_of(key, row.step_name))), row)
+        if old.ended_at is None:
+            checkpoint, ended_at = row.checkpoint or old.checkpoint, now if ends else None
+            old = row._replace(begun_at=row.begun_at or now, ended_at=ended_at, checkpoint=checkpoint)
+            yield from store.write_wait(key, old, renews=renews)
+        kept.append(old)
+    if cancelled:
+        yield from store.forget_steps(key, cancelled, give_back=True)
+    if ends:
+        yield from store.mark_outcomes(key)
+    return now, kept
+
+
+@transaction(reads=True, pinned=True, single=True, again=True)
+def first_signals(store: Stepping, key: RunKey) -> Steps[dict[str, str]]:
+    return (yield from store.first_signals(key))
+
+
+def with_signals(
+    store: Any, submit: Transaction[list[JobRef]], jobs: Sequence[tuple[RunKey, NewJob]]
+) -> Transaction[list[JobRef]]:
+    """Returns a submit in which a job that takes over the key of its submitting run also gets that run's unread signals."""
+    takers = [n for n, (_, job) in enumerate(jobs) if job.key is not None and job.on_conflict != "refuse"]
+    if not takers or lacks(store, KeptSteps):
+        return submit
+
+    def steps() -> Steps[list[JobRef]]:
+        successors = []
+        for n in takers:
+            key, job = jobs[n]
+            if (yield from store.first_signals(key)) and (yield from store.lock_key(job)) == key.job_id:
+                successors.append(n)
+        refs = yield from submit.steps()
+        for n in successors:
+            if not refs[n].duplicate:
+                yield from store.move_signals(jobs[n][0], refs[n].id)
+        return refs
+
+    return submit.with_steps(steps)
 
 
 def send_signal(
@@ -116,16 +190,26 @@ def send_signal(
         if by_id and (verdict := (yield from store.add_signal(target, tick, signal))) in {"sent", "duplicate"}:
             return signalled(verdict, target, tick, signal)
         job_id = yield from find_job(store, target, sender)
-        return signalled((yield from store.add_signal(job_id, tick, signal)), job_id, tick, signal)
+        while (verdict := (yield from store.add_signal(job_id, tick, signal))) == "ended":
+            if job_id == (job_id := (yield from find_job(store, target, sender))):  # a successor may have its key now
+                break
+        return signalled(verdict, job_id, tick, signal)
 
     return Transaction("signal", steps, pinned=True, single=True)
 
 
 @transaction(reads=True)
 def shown(store: Stepping, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
-    """The steps and the signals for a job's view, without dormant waits."""
-    steps, signals = yield from store.latest_steps(job_id, ticks)
-    steps = [row for row in steps if row["ended_at"] or row["signals"] is not None]
+    """The steps and the signals for a job's view. A call that has failed or was cancelled appears as a step."""
+    found, signals = yield from store.latest_steps(job_id, ticks)
+    done = {(row["scheduled_for"], row["step_name"]) for row in found if row["ended_at"]}
+    steps = []
+    for row in found:
+        if (name := row.pop("call_of")) is None:
+            if row["step_name"][0] != " " and (row["ended_at"] or row["signals"] is not None):  # or else it is dormant
+                steps.append(row)
+        elif row["ended_at"] or (row["error"] and (row["scheduled_for"], name) not in done):
+            steps.append(row | {"step_name": name, "result": None, "bytes": None, "error": row["error"] or CANCELLED})
     for rows, name in ((steps, "result"), (signals, "value")):
         for row in rows:
             row[name] = row[name] and loads(row[name])

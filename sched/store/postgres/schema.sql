@@ -973,6 +973,12 @@ create table rota.step (                    -- the stored results of a run's ste
   signals text[],                           -- the signals that end a wait earlier; empty for a sleep
   signal_name text,                         -- the one that has ended it
   checked_at timestamptz not null default clock_timestamp(),  -- once this is older than history is kept, housekeeping checks for the run
+  turn integer,                             -- its place in the order in which the handler gets the outcomes
+  after_turn integer,                       -- the highest turn that the handler had got when it began
+  call_of text,                             -- in the row of a call that has no result, the name of its step
+  error text,                               -- the latest error of that call
+  attempts integer,                         -- how often the call has failed
+  checkpoint text,                          -- the checkpoint of the call, as JSON
   primary key (job_id, scheduled_for, step_name)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index step_checked on rota.step (checked_at);
@@ -994,7 +1000,8 @@ create index signal_checked on rota.signal (checked_at);
 
 -- Wakes the run that waits for a signal. This runs at the commit, so a sender's open transaction blocks no run. It
 -- locks the job's rows in `job`, `dead` and `run`. Otherwise the run could check for the signal and go to sleep before
--- the commit is visible.
+-- the commit is visible. If the run has ended since the signal was accepted, the commit fails. A replica session skips
+-- that check, because it also copies old signals, and an error would stop a replication.
 create function rota.wake_for_signal() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 declare
   moment timestamptz;
@@ -1002,6 +1009,14 @@ begin
   perform from rota.job where id = new.job_id and new.scheduled_for is null for key share;
   perform from rota.dead where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true) for key share;
   perform from rota.run where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true) for no key update;
+  if not found and current_setting('session_replication_role') <> 'replica' and not exists (
+    select from rota.job where id = new.job_id and new.scheduled_for is null
+    union all select from rota.run where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true)
+    union all select from rota.dead where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true)
+  ) then
+    raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('job ', new.job_id,
+      ' has ended before this commit, so nothing would receive signal ', quote_literal(new.signal_name), ': see `rota show`');
+  end if;
   moment := clock_timestamp();
   update rota.run r set retry_at = moment, ready_at = moment, claimed_at = moment, due_at = moment
   where r.job_id = new.job_id and coalesce(r.scheduled_for = new.scheduled_for, true) and r.claimed_at = r.retry_at and r.retry_at > moment
@@ -1017,6 +1032,8 @@ revoke execute on function rota.wake_for_signal from public;
 
 create constraint trigger wake_for_signal after insert on rota.signal deferrable initially deferred
 for each row execute function rota.wake_for_signal();
+
+alter table rota.signal enable always trigger wake_for_signal;  -- also for a sender in a replica session
 
 -- Stores a signal, and returns a `Verdict` of sched/model/steps.py. One statement reads all tables, because a job moves
 -- between them.
@@ -1136,7 +1153,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0507');
+insert into rota.migration values ('0601');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

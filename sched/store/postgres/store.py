@@ -262,7 +262,10 @@ class PostgresStore(Base):
     take_signal = staticmethod(steps.take_signal)
     add_signal = staticmethod(steps.add_signal)
     latest_steps = staticmethod(steps.latest_steps)
-    forget_steps_from = staticmethod(steps.forget_steps_from)
+    forget_steps = staticmethod(steps.forget_steps)
+    mark_outcomes = staticmethod(steps.mark_outcomes)
+    first_signals = staticmethod(steps.first_signals)
+    move_signals = staticmethod(steps.move_signals)
 
     lock_lines = staticmethod(order.lock_lines)
     add_places = staticmethod(order.add_places)

@@ -61,7 +61,8 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
     yield from store.replace_rows([run._replace(limits=mine) for run in runs])
     s = t.step.c
     if begun := [old.scheduled_for for old in replaced.values() if old.begun_at or old.lineage or old.backfill]:
-        yield Query(sa.delete(t.step).where(s.job_id == job_id, s.scheduled_for.in_(begun), s.ended_at.is_(None)))
+        waits = (s.ended_at.is_(None), s.call_of.is_(None))
+        yield Query(sa.delete(t.step).where(s.job_id == job_id, s.scheduled_for.in_(begun), *waits))
     for old in replaced.values():
         yield from _move_series(store, schedule, old)
 

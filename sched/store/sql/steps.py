@@ -58,13 +58,14 @@ def keep_step(end: End, now: str) -> Steps[bool]:
     """Stores the step of a locked run. Returns False if it is already there."""
     if (yield from steps_of(end.key, str(end.reason))):
         return False
-    yield _insert(end.key, Step(str(end.reason), end.number, shifted(now, -end.seconds), now, end.result))
+    step = Step(str(end.reason), end.number, shifted(now, -end.seconds), now, end.result)
+    yield _insert(end.key, step._replace(turn=end.turn, after_turn=end.after_turn))
     return True
 
 
 def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
     """Returns a locked run, whose attempt has just ended, as sleeping until the first of its waits ends."""
-    times, names = [], json.loads(str(end.sleeps))
+    times, names = [shifted(now, end.seconds)] if end.seconds else [], json.loads(str(end.sleeps))
     for wait in map(_step, (yield Query(sa.select(t.step).where(*_of(run.key), _s.ended_at.is_(None))))):
         if wait.step_name in names:
             signalled = wait.signals and (yield Query(_open_signals(run.key, wait.signals)))
@@ -85,13 +86,32 @@ def lock_attempt(store: Base, key: RunKey, fence: int) -> Steps[str | None]:
 
 
 def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
-    if step.ended_at:
+    if step.ended_at and not step.is_timer:
         run = sa.update(t.run).where(t.run.c.job_id == key.job_id, t.run.c.scheduled_for == key.scheduled_for)
         yield Query(
             run.values(attempt=1, losses=0, expires_at=None, due_at=step.ended_at if renews else t.run.c.due_at)
         )
     yield Query(sa.delete(t.step).where(*_of(key), _s.step_name == step.step_name))
     yield _insert(key, step)
+
+
+def mark_outcomes(key: RunKey) -> Steps[None]:
+    mine = (t.run.c.job_id == key.job_id, t.run.c.scheduled_for == key.scheduled_for)
+    ((policy,),) = yield Query(sa.select(t.run.c.policy).where(*mine))
+    yield Query(
+        sa.update(t.run).where(*mine).values(policy=t.json_text(json.loads(policy or "{}") | {"outcomes": True}))
+    )
+
+
+def first_signals(key: RunKey) -> Steps[dict[str, str]]:
+    oldest = sa.select(_g.signal_name, sa.func.min(_g.sent_at)).where(*_sent_to(key), _g.taken_by.is_(None))
+    return dict((yield Query(oldest.group_by(_g.signal_name))))
+
+
+def move_signals(key: RunKey, successor: str) -> Steps[None]:
+    known = [each for (each,) in (yield Query(sa.select(_g.signal_key).where(_g.job_id == successor)))]
+    unread = sa.update(t.signal).where(*_sent_to(key), _g.taken_by.is_(None), _g.signal_key.not_in(known))
+    yield Query(unread.values(job_id=successor, scheduled_for=None))
 
 
 def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
@@ -148,10 +168,12 @@ def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], li
     return [step | {"signals": step["signals"] and json.loads(step["signals"])} for step in steps], signals
 
 
-def forget_steps_from(key: RunKey, number: int) -> Steps[None]:
-    later = (*_of(key), _s.number >= number)
-    yield Query(sa.delete(t.signal).where(*_sent_to(key), _g.taken_by.in_(sa.select(_s.step_name).where(*later))))
-    yield Query(sa.delete(t.step).where(*later))
+def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:
+    change: Any = sa.update(t.signal).values(taken_by=None) if give_back else sa.delete(t.signal)
+    for start in range(0, len(names), MOST_KEYS):
+        some = names[start : start + MOST_KEYS]
+        yield Query(change.where(*_sent_to(key), _g.taken_by.in_(some)))
+        yield Query(sa.delete(t.step).where(*_of(key), _s.step_name.in_(some)))
 
 
 def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:

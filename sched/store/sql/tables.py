@@ -45,7 +45,7 @@ _TYPES = {
     **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job", "predecessor"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
     **dict.fromkeys(("state", "outcome", "needs"), sa.String(20)),
-    **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by", "order_key"), sa.String(200)),
+    **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by", "order_key", "call_of"), sa.String(200)),
     "version_num": sa.String(32),
     "limits": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "username", "reported_handler"), sa.String(255)),
@@ -56,7 +56,7 @@ _TYPES = {
         ("options", "args_schema", "declarations", "trends", "memories", "value", "body", "signals"), _JSON
     ),
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
-    **dict.fromkeys(("number", "position"), sa.BigInteger()),
+    **dict.fromkeys(("number", "position", "turn", "after_turn"), sa.BigInteger()),
     **dict.fromkeys(
         ("attempt", "attempts", "losses", "audits", "missed", "runs_left", "version", "pid", "cap", "place"),
         sa.Integer(),
@@ -242,7 +242,7 @@ step = _table(
     "step",
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
-    "ended_at result until signals signal_name",
+    "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint",
     sa.Index("rota_step_checked", "checked_at"),
 )
 signal = _table(

@@ -6,7 +6,7 @@ import shlex
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, nullcontext, suppress
 from contextvars import copy_context
 
 import pytest
@@ -15,9 +15,11 @@ from rota import App, Client, Conflict, Context, Limit, NoRetry, NotFound, Refus
 from rota.sched.base.errors import Superseded, Unreachable
 from rota.sched.model import steps as rules
 from rota.sched.model.attempts import Standing
+from rota.sched.store.postgres.connections.link import translate
 from rota.workers.commits import step_commits
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.group_commit import Failure
+from rota.workers.running import step_parking
 from rota.workers.running.context import RunContext
 from rota.workers.running.failure_log import log_attempt
 from rota.workers.simulated import SimulatedWorker, Trusted
@@ -291,7 +293,7 @@ def test_each_step_renews_the_attempts_and_a_redrive_continues_or_repeats(shop):
     assert [end for _ in range(5) for end in shop.run(5)] == [*["retry"] * 4, "dead"]
     assert shop.place.charges() == [0, 1, 2]
     shop.calls[:] = [1, 2]
-    assert "no stored step 'step 3'" in str(shop.client.redrive(job, from_step="step 3").left)
+    assert "no stored step 'step 4'" in str(shop.client.redrive(job, from_step="step 4").left)
     shop.client.redrive(job)
     assert ([*shop.run(), *shop.run(5)], shop.calls) == (["retry", "dead"], [1, 2, 3, 3])
     shop.client.redrive(job, from_step="step 1")
@@ -547,3 +549,129 @@ def test_a_signal_fails_the_commit_of_a_snapshot_that_is_older_than_the_sleep(sh
         with pytest.raises(sa.exc.OperationalError, match="could not serialize"):
             connection.commit()
     assert shop.client.get(job).signals == []
+
+
+@on_every_store
+def test_a_stored_error_survives_a_sleep_and_marks_the_run_for_newer_workers(shop):
+    def declines(ctx):
+        shop.charge(ctx, 1)
+        raise KeyError("Łódź")
+
+    def pays(ctx: Context):
+        for turn in range(2):
+            with suppress(KeyError):
+                ctx.step("x" * 200, declines, ctx)
+            ctx.sleep(f"rest {turn}", 60)
+        return ctx.step("wallet", shop.charge, ctx, 2)
+
+    job = shop.submit(pays, timeout=30)
+    assert (shop.run(), shop.client.get(job).runs[0]["policy"]) == (["sleep"], {"timeout": 30, "outcomes": True})
+    assert (shop.run(61), shop.run(61), shop.calls, shop.place.charges()) == (["sleep"], ["succeeded"], [1, 1, 2], [2])
+    assert [each["error"] for each in shop.client.get(job).steps] == ["KeyError: 'Łódź'", None] * 2 + [None]
+
+
+@on_every_store
+@pytest.mark.parametrize("portions", [False, True])
+def test_each_step_has_its_own_checkpoint(shop, portions):
+    def export(ctx, first):
+        for n in range(ctx.last_checkpoint or first, first + 3):
+            if n == 11 and "failed" not in shop.calls:
+                shop.calls.append("failed")
+                raise KeyError
+            with ctx.transaction(checkpoint=n + 1) if portions else nullcontext():
+                shop.charge(ctx, n) if portions else (shop.calls.append(n), ctx.checkpoint(n + 1))
+
+    shop.submit(lambda ctx: [ctx.step(str(n), export, ctx, n) for n in (20, 10)], handler={"name": "exports"})
+    assert (shop.run(), shop.run(5), shop.calls) == (["retry"], ["succeeded"], [20, 21, 22, 10, "failed", 11, 12])
+    assert shop.place.charges() == [10, 11, 12, 20, 21, 22] * portions
+
+
+@on_every_store
+def test_a_redrive_from_a_step_keeps_the_steps_beside_it_and_those_that_a_deploy_has_put_above_it(shop):
+    async def pays(ctx: Context):
+        if shop.calls:
+            await ctx.astep("above", shop.calls.append, "above")
+        await asyncio.gather(*(ctx.astep(name, shop.calls.append, name) for name in ("a", "beside")))
+        await ctx.astep("below", shop.calls.append, "below")
+        raise NoRetry
+
+    job = shop.submit(pays)
+    assert shop.run() == ["dead"]
+    for step in (None, "a"):
+        shop.client.redrive(job, from_step=step)
+        assert shop.run() == ["dead"]
+    assert shop.calls[3:] == ["above", "a", "below"]
+
+
+@on_every_store
+def test_the_loser_of_a_race_leaves_its_signal_and_the_earlier_signal_wins(shop):
+    async def races(ctx: Context):
+        seen = []
+        for turn in range(3):
+            tasks = [asyncio.create_task(ctx.await_for(each, name=f"{each} {turn}")) for each in "ab"]
+            done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            seen += [task.result() for task in done]
+            for task in pending:
+                task.cancel()
+        return seen
+
+    job = shop.submit(races)
+    for n, name in enumerate("ba"):
+        shop.client.signal(job, name, n)
+    assert shop.run() == ["sleep"]
+    shop.client.signal(job, "b", 2)
+    assert (shop.run(), shop.client.wait(job, 0)) == (["succeeded"], [0, 1, 2])
+
+
+@on_every_store
+@pytest.mark.parametrize("way", ["follow", "transaction", "submit", "another key"])
+def test_a_successor_with_the_key_gets_the_unread_signals(shop, way):
+    successor = shop.app.handler(waits).call()
+
+    def chats(ctx: Context):
+        shop.client.signal("chat", "go", "in the last step")
+        with ctx.transaction() if way == "transaction" else nullcontext():
+            submit = ctx.submit if way == "submit" else ctx.follow
+            submit(successor, key="other" if way == "another key" else "chat", on_conflict="replace")
+
+    shop.submit(chats, key="chat")
+    assert [*shop.run(), *shop.run(2), *shop.run(2)] == ["succeeded", "sleep" if way == "another key" else "succeeded"]
+    assert shop.client.wait("chat", 0) == (None if way == "another key" else "in the last step")
+
+
+@on(POSTGRES)
+def test_the_commit_of_a_signal_fails_if_its_run_has_ended_meanwhile(shop):
+    job = shop.submit(lambda: None, handler={"name": "ends"})
+    (attempt,) = shop.begin()
+    with shop.place.engine.connect() as connection:
+        shop.client.signal(job, "go", connection=connection)
+        shop.worker.end(attempt, *shop.call(attempt))
+        with pytest.raises(sa.exc.OperationalError, match="has ended before this commit") as refused:
+            connection.commit()
+    assert (type(translate(refused.value.orig)), shop.client.get(job).signals) == (Refused, [])
+
+
+@on(POSTGRES)
+def test_a_signal_from_a_replica_session_wakes_its_run(shop):
+    job = shop.submit(waits)
+    assert shop.run() == ["sleep"]
+    with shop.place.engine.begin() as connection:
+        connection.exec_driver_sql("set local session_replication_role = replica")
+        shop.client.signal(job, "go", 7, connection=connection)
+    assert (shop.run(), shop.client.wait(job, 0)) == (["succeeded"], 7)
+
+
+@on_every_store
+def test_a_run_whose_task_waits_for_a_lock_wakes_by_itself(shop, monkeypatch):
+    async def asks(ctx: Context):
+        async def ask():
+            async with asyncio.Semaphore(len(shop.calls)):
+                await ctx.astep("ask", shop.calls.append, "asked")
+
+        await asyncio.gather(ask(), ctx.await_for("go"))
+
+    monkeypatch.setattr(step_parking, "LOCK_SECONDS", 0)
+    shop.submit(asks)
+    assert shop.run() == ["sleep"]
+    shop.calls.append("free")
+    assert (shop.run(601), shop.run(DAY), shop.calls) == (["sleep"], [], ["free", "asked"])

@@ -3,15 +3,17 @@
 import asyncio
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from datetime import date
+from datetime import date, timedelta
 from decimal import Decimal
+from enum import StrEnum
 
+import anyio
 import pytest
 from rota import App, Context, NoSignal, Retry, UsageError
 from rota.testing import Sandbox
-from rota.workers.running import branches, steps
+from rota.workers.running import branches, step_state
 
 
 @pytest.fixture
@@ -51,7 +53,7 @@ def price() -> Price:
     return Price(Decimal("1.10"), date(2026, 1, 2))
 
 
-def pair():
+def pair() -> tuple[int, dict]:
     return (1, {"b": 1, "a": 2})
 
 
@@ -65,7 +67,7 @@ def test_the_first_call_and_later_attempts_get_the_same_value(start):
     box, _ = start(flow)
     box.advance("31d")
     assert outcomes(box) == ["sleep", "succeeded"]
-    assert seen == [repr([price(), [1, {"b": 1, "a": 2}]])] * 2
+    assert seen == [repr([price(), pair()])] * 2
 
 
 def test_a_deploy_may_add_remove_and_reorder_steps_but_not_change_the_type_of_one(start):
@@ -88,7 +90,7 @@ def test_a_deploy_may_add_remove_and_reorder_steps_but_not_change_the_type_of_on
     names[:] = ["new", "b", "a"]
     box.advance("25h")
     names.append("changed")
-    box.advance("1d")
+    box.advance("26h")  # the run first waits an hour for a newer worker
     assert calls == ["a", "b", "gone", "new", "changed"]
     assert "step 'typed' does not fit the return annotation" in box.client.get(job).dead[0]["reason"]
 
@@ -122,14 +124,14 @@ async def later():
         (lambda ctx: ctx.step("a", ctx.result, 1), "which a resume skips"),
         (lambda ctx: ctx.step("a", object), "cannot be stored"),
         (lambda ctx: ctx.step("a", lambda: "x" * 1_100_000), "the limit is 1048576"),
-        (lambda ctx: ctx.step("a", lambda: "\0"), "a NUL character or a lone surrogate: remove"),
+        (lambda ctx: ctx.step("a", lambda: "\0"), "NUL character"),
         (lambda ctx: ctx.step("a", later), "await ctx.astep"),
         (lambda ctx: [ctx.step(str(n), int) for n in range(6)], "limit of 5 steps"),
         (lambda ctx: ctx.wait_for("a", timeout=0), "no signal 'a' has come"),
     ],
 )
 def test_a_mistake_kills_the_run_at_once_with_a_remedy(start, monkeypatch, flow, reason):
-    monkeypatch.setattr(steps, "MOST_STEPS", 5)
+    monkeypatch.setattr(step_state, "MOST_STEPS", 5)
     box, job = start(flow)
     assert outcomes(box) == ["dead"]
     assert reason in box.client.get(job).dead[0]["reason"]
@@ -234,7 +236,8 @@ def test_a_write_from_a_thread_that_is_not_inside_its_step_is_not_dropped_in_sil
 
     box, job = start(flow)
     view = box.client.get(job)
-    assert ([(run.handler, run.outcome) for run in box.runs], view.steps) == ([("flow", "dead")], [])
+    assert [(run.handler, run.outcome) for run in box.runs] == [("flow", "dead")]
+    assert [(step["step_name"], step["ended_at"]) for step in view.steps] == [("fan out", None)]
     assert "copy_context" in view.dead[0]["reason"]
 
 
@@ -380,3 +383,201 @@ def test_a_handler_that_forgets_to_await_a_step_does_not_succeed(start, way):
     for coroutine in forgotten:
         coroutine.close()
     assert "step 'a' has not begun: await it" in box.client.get(job).dead[0]["reason"]
+
+
+def reason(box, job):
+    return box.client.get(job).dead[0]["reason"]
+
+
+@pytest.mark.parametrize("mistake", ["name", "result", "bad name", "nested", "timeout"])
+def test_a_handler_cannot_hide_a_refusal(start, mistake):
+    calls = []
+
+    def swallows(ctx):
+        with suppress(Exception):
+            ctx.sleep("inside", 1)
+
+    def flow(ctx: Context):
+        ctx.step("a", time.sleep, 0.06 * (mistake == "timeout"))
+        arguments = {
+            "result": ("b", object),
+            "bad name": (" b", int),
+            "nested": ("b", swallows, ctx),
+            "name": ("a", int),
+        }
+        with suppress(Exception):
+            ctx.step(*arguments.get(mistake, ("b", int)))
+        with suppress(Exception):
+            ctx.step("undo", calls.append, 1)
+
+    box, _ = start(flow, **({"timeout": 0.05} if mistake == "timeout" else {}))
+    assert (outcomes(box), calls) == (["retry" if mistake in {"bad name", "timeout"} else "dead"], [])
+
+
+class Carrier(StrEnum):
+    POST = "post"
+
+
+@pytest.mark.parametrize(
+    "value", [(1, 2), {7: 1}, {"a": Decimal(1)}, Carrier.POST, date(2026, 1, 2), float("nan")], ids=repr
+)
+def test_a_value_that_is_refused_as_an_argument_is_refused_as_a_result_and_as_a_signal(start, value):
+    box, job = start(lambda ctx: ctx.step("a", lambda: value))
+    assert "the result of step 'a' cannot be stored" in reason(box, job)
+    with pytest.raises(UsageError):
+        box.app.handler(name="takes")(lambda value: None).call(value)
+    with pytest.raises(UsageError):
+        box.client.signal(job, "go", value)
+
+
+def test_the_methods_of_rota_and_classes_return_their_types(start):
+    def flow(ctx: Context):
+        made = [ctx.step("submit", ctx.submit, other(ctx)), *ctx.step("many", ctx.app.client.submit_many, [other(ctx)])]
+        made += [ctx.step("signal", ctx.app.client.signal, ctx.job_id, "go"), ctx.step("class", Decimal, "1.5")]
+        return [type(each).__name__ for each in made]
+
+    box, job = start(flow)
+    assert box.client.wait(job, 0) == ["JobRef", "JobRef", "Signalled", "Decimal"]
+
+
+def test_a_length_that_has_passed_counts_as_zero(start):
+    box, job = start(lambda ctx: [ctx.sleep("a", timedelta(days=-1)), ctx.wait_for("b", timeout=-0.5, default=2)])
+    assert box.client.wait(job, 0) == [None, 2]
+
+
+@pytest.mark.parametrize(
+    ("later", "seen"),
+    [
+        (["a", "b", "c"], ["b", 1]),
+        (["b"], ["b", 1]),
+        ("b", 1),
+        ("a", "now waits only for"),
+        (["b", "c"], "name='a or b'"),
+    ],
+)
+def test_a_wait_keeps_its_outcome_if_a_deploy_changes_its_signals(start, later, seen):
+    signals = [["a", "b"]]
+    box, job = start(lambda ctx: [ctx.wait_for(signals[-1]), ctx.sleep("rest", "1d")][0])
+    box.client.signal(job, "b", 1)
+    box.run_due()
+    signals.append(later)
+    box.advance("2d")
+    assert seen in reason(box, job) if isinstance(seen, str) else box.client.wait(job, 0) == seen
+
+
+def test_an_async_step_awaits_what_a_sync_function_returns(start):
+    async def flow(ctx: Context):
+        return await ctx.astep("a", lambda: after_a_while(7, 0))
+
+    box, job = start(flow)
+    assert box.client.wait(job, 0) == 7
+
+
+def test_a_sync_step_refuses_an_async_transaction_which_it_could_not_commit(start):
+    async def writes(ctx):
+        async with ctx.transaction():
+            pass
+
+    box, job = start(lambda ctx: ctx.step("a", lambda: asyncio.run(writes(ctx))))
+    box.advance("1h")
+    assert "is not async" in reason(box, job)
+
+
+def test_a_stopping_worker_hands_over_between_two_steps(start):
+    calls = []
+
+    def flow(ctx: Context):
+        ctx._pools.stopping = lambda: calls == [0]
+        for n in range(2):
+            ctx.step(str(n), calls.append, n) if calls != [0] or n else calls.append("resumed")
+
+    box, _ = start(flow)
+    assert (outcomes(box), calls) == (["release", "succeeded"], [0, "resumed", 1])
+
+
+def test_a_sleeping_run_shows_its_progress(start):
+    box, job = start(lambda ctx: [ctx.progress(0.5, "with the editor"), ctx.wait_for("go")])
+    assert box.client.get(job).runs[0]["progress"]["note"] == "with the editor"
+
+
+def test_explain_names_a_signal_that_no_wait_has_taken(start):
+    box, job = start(lambda ctx: ctx.wait_for("go"))
+    for name in ("og", "go"):
+        box.client.signal(job, name)
+    box.run_due()
+    assert [each.text[-12:] for each in box.client.explain(job) if each.code == "unread_signal"] == ["signal 'og'."]
+
+
+async def shielded(wait):
+    return await asyncio.shield(wait)
+
+
+async def in_anyio(wait):
+    async with anyio.create_task_group() as group:
+        group.start_soon(lambda: wait)
+
+
+async def in_generator(wait):
+    @asynccontextmanager
+    async def tasks():
+        async with asyncio.TaskGroup() as group:
+            yield group
+
+    async with tasks() as group:
+        group.create_task(wait)
+
+
+@pytest.mark.parametrize("around", [shielded, in_anyio, in_generator])
+def test_a_run_sleeps_while_a_task_awaits_its_wait_in_another_way(start, around):
+    async def flow(ctx: Context):
+        await around(ctx.asleep("rest", "1d"))
+        return asyncio.get_running_loop().get_task_factory()
+
+    box, job = start(flow)
+    box.advance("2d")
+    assert (outcomes(box), box.client.wait(job, 0)) == (["sleep", "succeeded"], None)
+
+
+def test_a_run_does_not_sleep_past_a_gather_of_threads(start):
+    calls = []
+
+    async def flow(ctx: Context):
+        async def ask():
+            await asyncio.gather(asyncio.get_running_loop().run_in_executor(None, time.sleep, 0.1))
+            await ctx.astep("ask", calls.append, 1)
+
+        await asyncio.gather(ask(), ctx.await_for("answer"))
+
+    box, _ = start(flow)
+    assert (outcomes(box), calls) == (["sleep"], [1])
+
+
+def test_a_wait_ends_while_a_step_runs_beside_it(start):
+    async def flow(ctx: Context):
+        tasks = [
+            asyncio.create_task(each) for each in (ctx.astep("slow", asyncio.Event().wait), ctx.asleep("rest", 0.05))
+        ]
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        tasks[0].cancel()
+        return done == {tasks[1]}
+
+    box, job = start(flow)
+    assert box.client.wait(job, 0) is True
+
+
+def test_a_resume_fires_a_timeout_without_waiting_for_it(start):
+    length = [0.3]
+
+    async def flow(ctx: Context):
+        began = asyncio.get_running_loop().time()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(*length) as limit:
+                await ctx.await_for("never")
+        fired.append(asyncio.get_running_loop().time() >= began + length[0] if limit.expired() else None)
+        await ctx.asleep("rest", "1d")
+
+    fired = []
+    box, _ = start(flow)
+    length[0] = 0.69  # about the same timer, with room for a slow machine
+    box.advance("2d")
+    assert (outcomes(box), fired) == (["sleep", "succeeded"], [True, False])

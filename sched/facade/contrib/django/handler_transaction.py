@@ -30,6 +30,7 @@ from rota.sched.store.postgres.connections.find_commit import ending
 from rota.workers.commits.transaction import HandlerTransaction
 from rota.workers.running.adapters import AdaptedRun
 from rota.workers.running.context import RunContext
+from rota.workers.runtime.run_threads import SERVING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -160,6 +161,12 @@ class DjangoTransaction(HandlerTransaction):
             raise UsageError(
                 "atomic() needs Rota's tables in Django's database, but Rota has a database of its own: "
                 'remove ROTA["STORE"] and ROTA_STORE, or use transaction.atomic() and make the writes safe to repeat'
+            )
+        step = run.attempt.step
+        if step is not None and checkpoint is ... and run.attempt.awaited and not getattr(SERVING, "thread", None):
+            raise UsageError(
+                f"atomic() in the async step {step!r} needs a thread that lasts until the step's commit: call its function "
+                "with sync_to_async(function), or give that function itself to ctx.astep"
             )
         self.database = connections[alias]
         self._callbacks: list[Any] = []

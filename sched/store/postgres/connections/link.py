@@ -29,7 +29,7 @@ import psycopg
 from psycopg import errors, generators
 from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.rows import tuple_row
-from rota.sched.base.errors import NotFound, NotMigrated, RotaError, StoreFault, Unreachable, UsageError
+from rota.sched.base.errors import NotFound, NotMigrated, Refused, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.base.sockets import Selector
 from rota.sched.store.common.connection_limit import refusal_in, refused
 from rota.sched.store.postgres.connections.loaders import own_adapters
@@ -63,7 +63,7 @@ _KEY_TABLE = re.compile(r'"(order_line|key)"')
 _NO_PRIMARY = re.compile(r"session is read-only|server is in hot standby mode|Hot standby mode is disabled")
 
 
-def translate(error: Exception, *, sent: bool = False) -> RotaError:
+def translate(error: Exception, *, sent: bool = False) -> RotaError:  # noqa: PLR0911 - one for each kind
     """Converts a driver's error to one of Rota's, with a remedy. `sent`: the request was sent and may have been carried out."""
     if isinstance(error, (errors.UndefinedTable, errors.InvalidSchemaName, errors.UndefinedColumn)):
         return NotMigrated(
@@ -75,6 +75,8 @@ def translate(error: Exception, *, sent: bool = False) -> RotaError:
         return Unreachable(f"the store's user may not do this: {_first_line(error)}")
     if isinstance(error, psycopg.DataError):
         return UsageError(f"the store rejected a value: {_first_line(error)}")
+    if isinstance(error, errors.ObjectNotInPrerequisiteState) and "wake_for_signal" in (error.diag.context or ""):
+        return Refused(_first_line(error))
     if not is_temporary(error):
         return StoreFault(f"the store rejected a statement: {type(error).__name__}: {_first_line(error)}; see its log")
     unreachable = refused(reason) if (reason := refusal_in(error)) else Unreachable(_outage(error))

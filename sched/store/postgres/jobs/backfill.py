@@ -54,7 +54,7 @@ with added as (
       x(tick, due_at, ready_at, backfill)
   returning ready_at
 ),
-unwaited as (delete from rota.step where job_id = %(id)s and scheduled_for = any(%(tick)s::timestamptz[]) and ended_at is null),
+unwaited as (delete from rota.step where job_id = %(id)s and scheduled_for = any(%(tick)s::timestamptz[]) and ended_at is null and call_of is null),
 uncancelled as (delete from rota.cancelled_run where job_id = %(id)s and scheduled_for = any(%(tick)s::timestamptz[]))
 select pg_notify('{WAKE_CHANNEL}', {late("min(ready_at)", "true")}) from added
 """

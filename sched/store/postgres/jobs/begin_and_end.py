@@ -554,8 +554,15 @@ def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
 
 
 def _ends(ends: Sequence[End]) -> dict[str, Any]:
-    keys, fences, kinds, reasons, results, errors, seconds, redispatch, *_, going, numbers, _ = zip(*ends, strict=True)
-    timed = _STATEMENTS.get(kinds[0]) in (RETURN, KEEP_STEP)
+    keys, fences, kinds, reasons, results, errors, seconds, redispatch, *rest = zip(*ends, strict=True)
+    *_, going, numbers, _, turns, after_turns = rest
+    timed = {
+        "seconds": seconds,
+        "redispatch": redispatch,
+        "numbers": numbers,
+        "turns": turns,
+        "after_turns": after_turns,
+    }
     return {
         **_keys(keys),
         "fences": array(fences),
@@ -564,4 +571,6 @@ def _ends(ends: Sequence[End]) -> dict[str, Any]:
         "results": sparse(results),
         "errors": sparse(errors),
         "going": array(going) if any(going) else None,
-    } | ({"seconds": array(seconds), "redispatch": array(redispatch), "numbers": array(numbers)} if timed else {})
+    } | (
+        {name: array(each) for name, each in timed.items()} if _STATEMENTS.get(kinds[0]) in (RETURN, KEEP_STEP) else {}
+    )

@@ -124,7 +124,7 @@ select now(), extract(epoch from next.at - clock_timestamp())::float8,
   array(select id from rota.member where kind = 'scheduler' and state = 'live'),
   exists (select from rota.member where state = 'live' and stats -> 'running' > '0'),
   exists (select from rota.order_line), exists (select from rota.order_note where due_at <= now()),
-  exists (select from rota.step where ended_at is null)
+  exists (select from rota.step where ended_at is null and call_of is null)
 from me, next
 """
 

@@ -35,13 +35,13 @@ _TIMES = {name: tick(name) for name in ("scheduled_for", "begun_at", "ended_at",
 KEEP_STEP = f"""
 with mine as materialized (
   select x.* from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::text[],
-    %(numbers)s::int[], %(seconds)s::float8[], %(redispatch)s::boolean[])
-    with ordinality x(id, tick, xfence, name, result, number, seconds, renews, n)
+    %(numbers)s::int[], %(turns)s::int[], %(after_turns)s::int[], %(seconds)s::float8[], %(redispatch)s::boolean[])
+    with ordinality x(id, tick, xfence, name, result, number, turn, after_turn, seconds, renews, n)
   join rota.run r on {SAME_RUN} and r.fence = x.xfence and r.state = 'running' order by x.n for no key update of r
 ),
 kept as (
-  insert into rota.step (job_id, scheduled_for, step_name, number, begun_at, ended_at, result)
-  select id, tick, name, number, clock_timestamp() - make_interval(secs => seconds), clock_timestamp(), result from mine
+  insert into rota.step (job_id, scheduled_for, step_name, number, turn, after_turn, begun_at, ended_at, result)
+  select id, tick, name, number, turn, after_turn, clock_timestamp() - make_interval(secs => seconds), clock_timestamp(), result from mine
   on conflict do nothing returning job_id, scheduled_for
 ),
 renewed as (
@@ -61,9 +61,9 @@ with x as materialized (
   select y.id, y.tick, y.waits, greatest(clock_timestamp(), (
     select min(case when exists (
       select from rota.signal g where {_OPEN_SIGNAL.format("y.id", "y.tick")} and g.signal_name = any(s.signals)
-    ) then '-infinity' else s.until end)
+    ) then '-infinity' else least(s.until, clock_timestamp() + make_interval(secs => nullif(y.most, 0))) end)
     from rota.step s where s.job_id = y.id and s.scheduled_for = y.tick and s.ended_at is null and y.waits ? s.step_name)) as at
-  from unnest(%s::uuid[], %s::timestamptz[], %s::jsonb[]) y(id, tick, waits)
+  from unnest(%s::uuid[], %s::timestamptz[], %s::jsonb[], %s::float8[]) y(id, tick, waits, most)
 ),
 dormant as (
   update rota.step s set signals = null from x
@@ -90,18 +90,26 @@ with renewed as (
 insert into rota.step (job_id, scheduled_for, {", ".join(Step._fields)})
 values (%(id)s, %(tick)s, {", ".join(f"%({name})s" for name in Step._fields)})
 on conflict (job_id, scheduled_for, step_name) do update
-set (ended_at, result, signals, signal_name) = (excluded.ended_at, excluded.result, excluded.signals, excluded.signal_name)
+set {", ".join(f"{name} = excluded.{name}" for name in Step._fields[1:])}
+"""
+MARK_OUTCOMES = f"""update rota.run set policy = coalesce(policy, '{{}}') || '{{"outcomes": true}}' where {_OF_RUN}"""
+_UNREAD = _OPEN_SIGNAL.format("%(id)s", "%(tick)s")
+FIRST_SIGNALS = f"select signal_name, {tick('min(sent_at)')} from rota.signal g where {_UNREAD} group by signal_name"
+MOVE_SIGNALS = f"""
+update rota.signal g set job_id = %(to)s, scheduled_for = null
+where {_UNREAD} and not exists (select from rota.signal o where o.job_id = %(to)s and o.key = g.key)
 """
 TAKE_SIGNAL = f"""
 update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = (
-  select key from rota.signal g where {_OPEN_SIGNAL.format("%(id)s", "%(tick)s")} and signal_name = any(%(signals)s) and sent_at <= %(until)s
+  select key from rota.signal g where {_UNREAD} and signal_name = any(%(signals)s) and sent_at <= %(until)s
   order by sent_at, key limit 1)
 returning signal_name, value::text
 """
-FORGET_FROM = f"""
-with gone as (delete from rota.step where {_OF_RUN} and number >= %(number)s returning step_name)
-delete from rota.signal where job_id = %(id)s and coalesce(scheduled_for = %(tick)s, true) and taken_by in (select step_name from gone)
-"""
+FORGET_STEPS, GIVE_BACK = (
+    f"""with gone as (delete from rota.step where {_OF_RUN} and step_name = any(%(names)s))
+    {change} where job_id = %(id)s and coalesce(scheduled_for = %(tick)s, true) and taken_by = any(%(names)s)"""
+    for change in ("delete from rota.signal", "update rota.signal set taken_by = null")
+)
 
 
 def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
@@ -149,7 +157,8 @@ def _run(key: RunKey) -> dict[str, str]:
 def fall_asleep(ends: Sequence[End]) -> Steps[None]:
     """Puts runs to sleep. The same transaction must just have ended their attempts (RETURN in begin_and_end.py)."""
     ids, ticks = zip(*(end.key for end in ends), strict=True)
-    yield Query(FALL_ASLEEP, [list(ids), list(ticks), [Jsonb(json.loads(str(end.sleeps))) for end in ends]])
+    waits = [Jsonb(json.loads(str(end.sleeps))) for end in ends]
+    yield Query(FALL_ASLEEP, [list(ids), list(ticks), waits, [float(end.seconds) for end in ends]])
 
 
 def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
@@ -163,7 +172,20 @@ def lock_attempt(key: RunKey, fence: int) -> Steps[str | None]:
 
 
 def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
-    yield Query(WRITE_WAIT, {**_run(key), **step._asdict(), "ended": step.ended_at is not None, "renews": renews})
+    ended = step.ended_at is not None and not step.is_timer
+    yield Query(WRITE_WAIT, {**_run(key), **step._asdict(), "ended": ended, "renews": renews})
+
+
+def mark_outcomes(key: RunKey) -> Steps[None]:
+    yield Query(MARK_OUTCOMES, _run(key))
+
+
+def first_signals(key: RunKey) -> Steps[dict[str, str]]:
+    return dict((yield Query(FIRST_SIGNALS, _run(key))))
+
+
+def move_signals(key: RunKey, successor: str) -> Steps[None]:
+    yield Query(MOVE_SIGNALS, {**_run(key), "to": successor})
 
 
 def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
@@ -182,8 +204,8 @@ def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], li
     return steps, [dict(zip(SIGNAL_COLUMNS.split(), row, strict=True)) for row in (yield Query(LATEST_SIGNALS, which))]
 
 
-def forget_steps_from(key: RunKey, number: int) -> Steps[None]:
-    yield Query(FORGET_FROM, {**_run(key), "number": number})
+def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:
+    yield Query(GIVE_BACK if give_back else FORGET_STEPS, {**_run(key), "names": list(names)})
 
 
 @transaction(pinned=True)

@@ -1,0 +1,72 @@
+"""The parts of steps and signals that programs use outside a run: the decorator `step`, and the values of signals."""
+
+from __future__ import annotations
+
+import inspect
+import json
+from functools import partial, update_wrapper
+from types import FunctionType
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import new_job_id
+from rota.sched.base.storable import for_jsonb
+from rota.sched.handlers.annotations import Conversion
+from rota.sched.handlers.callables import called
+from rota.sched.model.policy import Retry
+from rota.sched.model.steps import VALUE_LIMIT, NewSignal, check_name
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+F = TypeVar("F", bound="Callable[..., Any]")
+_RETRY = "_rota_retry"
+
+
+def step(*, retry: Retry) -> Callable[[F], F]:
+    """Gives a function its own retries, for the calls that `ctx.step` and `ctx.astep` make.
+
+        @step(retry=Retry(attempts=5))
+        def ship(order_id: int) -> str: ...
+
+    The handler sees the function's error only after the last attempt. Between two attempts, the run holds no worker.
+    A direct call of the function is not retried.
+
+    Args:
+        retry: the policy, which replaces that of the handler. Its `retry_for` counts from the first failure.
+    """
+    if not isinstance(retry, Retry):
+        raise UsageError(f"the retry of a step is {quoted(retry)}: give Retry(...)")
+
+    def decorate(function: F) -> F:
+        if isinstance(function, classmethod | staticmethod):
+            raise UsageError(f"@step is above @{type(function).__name__}: put it below")
+        target: Any = partial(function)
+        if inspect.isfunction(function):  # a copy, which is still a method or a coroutine function
+            target = FunctionType(
+                function.__code__, function.__globals__, None, function.__defaults__, function.__closure__
+            )
+            target.__kwdefaults__ = function.__kwdefaults__
+            update_wrapper(target, function)
+        setattr(target, _RETRY, retry)
+        return target  # type: ignore[no-any-return]
+
+    return decorate
+
+
+def retry_of(function: Any) -> Retry | None:
+    """The policy that `step` has given to a function, also below a partial or a decorator."""
+    while not isinstance(retry := getattr(function, _RETRY, None), Retry):
+        inner = function.func if isinstance(function, partial) else getattr(function, "__wrapped__", called(function))
+        if inner is function:
+            return None
+        function = inner
+    return retry
+
+
+def new_signal(name: str, value: object, key: str | None, by: str) -> NewSignal:
+    """Raises UsageError for an invalid name or key, and for a value that an argument without an annotation could not have."""
+    what = f"the value of signal {check_name(name, 'the name of the signal')!r}"
+    text = json.dumps(Conversion().dump(value, what, VALUE_LIMIT), ensure_ascii=False, sort_keys=True)
+    return NewSignal(name, for_jsonb(text), new_job_id() if key is None else check_name(key, "key"), by)

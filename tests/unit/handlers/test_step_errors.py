@@ -1,0 +1,270 @@
+"""What a handler has seen and acted on, it sees again. tests/handlers/test_paths.py tries generated handlers."""
+
+import asyncio
+import errno
+import shlex
+import sqlite3
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+
+import pydantic
+import pytest
+import sqlalchemy as sa
+from rota import Cancel, Context, NoRetry, Retry, RetryAfter, Snooze, UsageError, step
+
+from tests.unit.handlers import test_steps
+from tests.unit.handlers.test_steps import after_a_while, outcomes, reason
+
+start = test_steps.start
+
+
+def failing(*errors):
+    """A function that raises these errors one after the other, and then succeeds. Its `calls` has None for a success."""
+
+    def ship():
+        ship.calls.append(error := next(left, None))
+        if error:
+            raise error
+
+    left, ship.calls = iter(errors), []
+    return ship
+
+
+@pytest.mark.parametrize("way", ["raise", "wrap", "snooze", "finally"])
+def test_a_saga_that_has_refunded_never_ships(start, way):
+    ship, refunds = failing(KeyError("no truck")), []
+
+    def flow(ctx: Context):
+        try:
+            ctx.step("ship", ship)
+        except KeyError:
+            if way != "finally":
+                ctx.step("refund", refunds.append, 1)
+            if way in {"raise", "finally"}:
+                raise
+            raise ValueError if way == "wrap" else Snooze(1)  # noqa: B904
+        finally:
+            ctx.step("release", int)
+
+    box, job = start(flow)
+    box.client.redrive(job)
+    box.advance("1d")
+    assert (outcomes(box), len(ship.calls), len(refunds)) == (["dead", "dead"], 1, way != "finally")
+    assert reason(box, job).startswith("step 'ship': ")
+    assert "@step(retry=...)" in reason(box, job)
+    assert shlex.split(box.client.explain(job)[0].remedy)[-1] == "--from-step=ship"
+    box.client.redrive(job, from_step="ship")
+    box.run_due()
+    assert (outcomes(box)[-1], len(ship.calls)) == ("succeeded", 2)
+
+
+def test_a_step_has_its_own_retries_and_the_step_that_undoes_it_has_all_of_its_own(start):
+    ship, refund = failing(KeyError(1), RetryAfter(5), KeyError(3), KeyError(4)), failing(OSError(), OSError())
+    seen = []
+
+    def flow(ctx: Context):
+        try:
+            ctx.step("ship", step(retry=Retry(attempts=4))(ship))
+        except KeyError as error:
+            seen.append((error.args, ctx.is_last_attempt))
+            ctx.step("refund", refund)
+
+    box, job = start(flow)
+    box.advance("1d")
+    assert (outcomes(box), seen) == (["retry"] * 5 + ["succeeded"], [((4,), True)] * 3)
+    shown = [(each["step_name"], each["error"], each["attempts"]) for each in box.client.get(job).steps]
+    assert shown == [("ship", "KeyError: 4", 4), ("refund", None, None)]
+
+
+def test_the_steps_beside_a_step_do_not_renew_its_attempts_but_a_redrive_does(start):
+    ship = failing(*[KeyError()] * 9)
+
+    async def flow(ctx: Context):
+        beside = ctx.astep(f"beside {len(ship.calls)}", after_a_while, 1)
+        await asyncio.gather(ctx.astep("ship", step(retry=Retry(attempts=2, base=60))(ship)), beside)
+
+    box, job = start(flow)
+    box.advance("1d")
+    assert reason(box, job).startswith("step 'ship': 2 attempts failed")
+    box.client.redrive(job)
+    box.advance("1d")
+    assert (outcomes(box), len(ship.calls)) == (["retry", "dead"] * 2, 4)
+
+
+@pytest.mark.parametrize(
+    ("retry", "calls"), [(Retry(never=KeyError), 1), (Retry(attempts=9, base=80, cap=80, retry_for=150), 3)]
+)
+def test_the_policy_of_a_step_decides_about_its_error(start, monkeypatch, retry, calls):
+    monkeypatch.setattr("rota.workers.running.steps.CHANCE.random", lambda: 0.5)
+    ship = failing(*[KeyError()] * 9)
+    box, _ = start(lambda ctx: ctx.step("ship", step(retry=retry)(ship)))
+    box.advance("1d")
+    assert (outcomes(box)[-1], len(ship.calls)) == ("dead", calls)
+    with pytest.raises(UsageError, match="give Retry"):
+        step(retry=3)
+
+
+@pytest.mark.parametrize(("error", "outcome"), [(Snooze(5), "snooze"), (RetryAfter(5), "retry")])
+def test_no_step_undoes_anything_for_an_error_that_only_asks_to_go_on_later(start, error, outcome):
+    ship, refunds = failing(error), []
+
+    def flow(ctx: Context):
+        try:
+            ctx.step("ship", ship)
+        except Exception:
+            ctx.step("refund", refunds.append, 1)
+            raise
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), refunds) == ([outcome, "succeeded"], [])
+
+
+@pytest.mark.parametrize(("error", "outcome"), [(Cancel(), "cancelled"), (KeyError(), "dead")])
+def test_a_run_is_not_retried_after_a_step_has_acted_on_an_error_of_other_code(start, error, outcome):
+    ship, refunds = failing(error), []
+
+    def flow(ctx: Context):
+        try:
+            ship()
+        finally:
+            ctx.step("refund", refunds.append, 1)
+
+    box, _ = start(flow)
+    assert (outcomes(box), refunds) == ([outcome], [1])
+
+
+@pytest.mark.parametrize("way", ["tasks", "threads"])
+def test_a_sibling_that_begins_a_step_does_not_store_the_error(start, way):
+    ship = failing(KeyError())
+
+    def in_threads(ctx: Context):
+        with ThreadPoolExecutor(1) as threads:
+            list(threads.map(ctx.step, ["ship", "other"], [ship, int]))
+
+    async def in_tasks(ctx: Context):
+        async def chain():
+            while not ship.calls:  # noqa: ASYNC110
+                await asyncio.sleep(0.005)
+            await ctx.astep("first", after_a_while, 1, 0.1)
+            await ctx.astep("second", int)
+
+        for end in await asyncio.gather(ctx.astep("ship", ship), chain(), return_exceptions=True):
+            if end:
+                raise end
+
+    box, _ = start(in_tasks if way == "tasks" else in_threads)
+    box.advance("1h")
+    assert outcomes(box) == ["retry", "succeeded"]
+
+
+@dataclass
+class Line:
+    day: date
+
+
+class Response:
+    def __init__(self):
+        self.status_code, self.text = 402, "no funds"
+
+
+class DeclinedError(OSError):
+    def __init__(self, **more):
+        super().__init__(errno.EIO, "declined", "card.txt")
+        vars(self).update(more)
+
+
+def local_error():
+    class LocalError(KeyError):
+        pass
+
+    return LocalError(1)
+
+
+def resumed(start, error, look):
+    """Returns what `look` says of an error when the run resumes, or the reason for the run's death."""
+    ship = failing(error)
+
+    def flow(ctx: Context):
+        try:
+            return ctx.step("ship", ship)
+        except type(error) as caught:
+            ctx.sleep("rest", 60)
+            with suppress(Exception):
+                return look(caught)
+
+    box, job = start(flow)
+    box.advance("2h")
+    return reason(box, job) if outcomes(box)[-1] == "dead" else box.client.wait(job, 0)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        DeclinedError(amount=Decimal("1.50"), lines=[Line(date(2026, 1, 2))], by={(1, 2): {b"\xff"}}, text="\0Łódź"),
+        ExceptionGroup("both", [KeyError("a"), NoRetry("b")]),
+        UnicodeDecodeError("utf-8", b"\xff", 0, 1, "invalid"),
+        sa.exc.IntegrityError("insert", (1,), sqlite3.IntegrityError("twice")),
+        local_error(),
+    ],
+    ids=lambda error: type(error).__name__,
+)
+def test_a_stored_error_has_its_class_and_its_data(start, error):
+    def look(each):
+        return repr([type(each) is type(error), str(each), each.args, sorted(vars(each).items()), each.__cause__])
+
+    error.__cause__ = KeyError("cause")
+    assert resumed(start, error, look) == look(error)
+
+
+@pytest.mark.parametrize(
+    ("look", "seen"),
+    [
+        (lambda error: str(error.response.status_code), "402"),
+        (lambda error: error.response.text, "uses `error.response` of step 'ship', which was not stored"),
+        (lambda error: bool(error.response), "uses `error.response`"),
+        (lambda error: error.url.upper(), "uses `error.url`"),
+    ],
+)
+def test_the_use_of_a_part_that_was_not_stored_ends_the_run(start, look, seen):
+    assert seen in resumed(start, DeclinedError(response=Response(), url="postgres://ann:hunter2@db/shop"), look)
+
+
+def test_an_error_that_cannot_be_built_ends_the_run_and_one_whose_class_is_gone_waits_for_a_newer_worker(
+    start, monkeypatch
+):
+    with pytest.raises(pydantic.ValidationError) as invalid:
+        pydantic.TypeAdapter(int).validate_python("x")
+    assert "its class cannot be built" in resumed(start, invalid.value, str)
+    ship = failing(DeclinedError())
+
+    def flow(ctx: Context):
+        with suppress(OSError):
+            ctx.step("ship", ship)
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    with monkeypatch.context() as patch:
+        patch.delitem(globals(), "DeclinedError")
+        box.advance(62)
+    box.advance(60)
+    assert (outcomes(box)[:2], outcomes(box)[-1], len(ship.calls)) == (["sleep", "snooze"], "succeeded", 1)
+
+
+def test_the_failed_step_is_listed_and_its_traceback_has_no_frame_of_rota(start):
+    ship = failing(*[KeyError("password=hunter2") for _ in range(3)])
+
+    async def flow(ctx: Context):
+        await ctx.astep("ship", ship)
+
+    box, job = start(flow)
+    box.advance("1h")
+    view = box.client.get(job)
+    assert [(each["step_name"], each["attempts"], "hunter2" in each["error"]) for each in view.steps] == [
+        ("ship", 3, False)
+    ]
+    frames = [line for line in view.dead[0]["errors"][-1]["traceback"].splitlines() if line.startswith("  File")]
+    assert [line.rpartition(" ")[2] for line in frames] == ["flow", "ship"]

@@ -1,0 +1,243 @@
+"""Calls the function of a step once, and commits its result together with its writes.
+
+While the function runs, `ctx` uses a `StepAttempt` in place of the attempt. So each step has its own pending writes,
+transaction and checkpoint, even if other steps run concurrently. All rules for a handler's writes also apply to a step.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import time
+from contextvars import copy_context
+from functools import lru_cache, partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.errors import UsageError
+from rota.sched.handlers.callables import called
+from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
+from rota.sched.handlers.signature import result_conversion
+from rota.sched.model.attempts import Standing
+from rota.sched.model.steps import VALUE_LIMIT
+from rota.sched.store.transaction import run_awaited, run_now
+from rota.workers.attempts.handover import NOTHING
+from rota.workers.commits.transaction import TURN, refuse_if_over
+from rota.workers.running.branches import outlasting
+from rota.workers.running.step_state import IN_STEP, StepState
+from rota.workers.runtime.run_threads import SERVING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.handlers.annotations import Conversion
+    from rota.sched.store.transaction import Steps as Statements
+    from rota.sched.store.transaction import Transaction, Work
+    from rota.workers.attempts.attempt import Commit, Halt
+    from rota.workers.running.step_order import Call
+
+
+class Function(NamedTuple):
+    """The function of a step, with its arguments."""
+
+    function: Callable[..., Any]
+    args: tuple[Any, ...]
+    kwargs: dict[str, Any]
+
+    @property
+    def conversion(self) -> Conversion:
+        plain = getattr(self.function, "__func__", self.function)
+        shared = inspect.isfunction(plain) and "<locals>" not in plain.__qualname__  # each call creates a new closure
+        return _shared_conversion(plain) if shared else result_conversion(self.function)
+
+    def loaded(self, name: str, text: str) -> Any:
+        """Returns a stored result. Raises UnknownArgument if it does not fit, because newer code may have stored it."""
+        try:
+            return self.conversion.load(json.loads(text), "the result")
+        except UsageError as error:
+            remedy = "correct the annotation, give the step a new name, or redrive the run with --from-step"
+            raise UnknownArgument(
+                f"the result of step {name!r} does not fit the return annotation of its function ({error}): {remedy}"
+            ) from None
+
+
+_shared_conversion = lru_cache(maxsize=4096)(result_conversion)
+
+
+class _Later(NamedTuple):
+    """An awaitable that a sync function has returned, as a plain decorator above `async def` does."""
+
+    awaitable: Any
+
+
+class StepAttempt:
+    """An attempt as one step sees it. The attributes in `__slots__` are the step's own, and all others are the attempt's.
+
+    awaited: the step ends in the event loop.
+    step_end: the report for the store with the step's result. It is set once the function has returned.
+    close_block: commits or rolls back the step's `ctx.transaction()`. That transaction stays open after the function
+        has exited its `with` block, so that it commits together with the step's result.
+    halt: set if Rota has refused a call inside the function, so that the step must not be stored.
+    """
+
+    __slots__ = (
+        *("awaited", "block", "call", "checkpoint", "close_block", "commit", "halt", "in_doubt", "pending", "pools"),
+        *("step", "step_end", "steps", "whole"),
+    )
+
+    def __init__(self, steps: StepState, call: Call, checkpoint: str | None) -> None:
+        self.whole, self.pools, self.steps, self.call, self.step = steps.attempt, steps.pools, steps, call, call.name
+        self.pending, self.checkpoint = NOTHING, checkpoint
+        self.commit: Commit = "none"
+        self.in_doubt = self.awaited = False
+        self.block: Any = None
+        self.close_block: Any = None
+        self.step_end: Any = None
+        self.halt: Halt | None = None
+
+    @property
+    def completed(self) -> bool:
+        """Whether the step has ended."""
+        return self.commit == "confirmed"
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.whole, name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        object.__setattr__(self, name, value) if name in self.__slots__ else setattr(self.whole, name, value)
+
+    def keep_checkpoint(self, text: str) -> Transaction[dict[RunKey, Standing]]:
+        """The request that stores the step's checkpoint. Its answer is like that of `Store.settle`."""
+        keep = self.steps.keeping([self.steps.row_of(self.call)._replace(checkpoint=text)])
+
+        def statements() -> Statements[dict[RunKey, Standing]]:
+            return {} if (yield from keep.steps()) else {self.run.key: Standing(None)}
+
+        return keep.with_steps(statements)
+
+    def close_later(self, close: Callable[[BaseException | None], None]) -> None:
+        """Takes over a sync transaction. An async step closes it in the thread that has opened it, if that still runs."""
+        if not self.awaited:
+            self.close_block = close
+            return
+        if thread := getattr(SERVING, "thread", None):
+            thread.reserved = self
+
+        def close_and_free(error: BaseException | None) -> None:
+            try:
+                close(error)
+            finally:
+                if thread:
+                    thread.reserved = None
+
+        self.close_block = partial(_in_thread, close_and_free, thread=thread)
+
+    def perform(self, function: Function, *, awaited: bool) -> Work[str]:
+        """Calls the function and commits. Returns the result as JSON text, or nothing if the store already had one.
+
+        In an async handler, a sync function runs in a thread together with its commit, because its transaction belongs
+        to that thread. If the handler cancels such a step, the thread runs on, and commits nothing.
+        """
+        invoke, before = partial(function.function, *function.args, **function.kwargs), IN_STEP.set(self)
+        try:
+            if awaited and not inspect.iscoroutinefunction(called(function.function)):
+                work = self._perform(function, invoke, may_await=True)
+                if not isinstance(text := (yield outlasting(_in_thread(run_now, work), self._abandon)), _Later):
+                    return text  # type: ignore[no-any-return]
+                invoke = partial(getattr, text, "awaitable")
+            self.awaited = awaited
+            return (yield from self._perform(function, invoke))  # type: ignore[no-any-return]
+        finally:
+            self.commit = "confirmed"  # for the threads and tasks that the function has left behind
+            IN_STEP.reset(before)
+
+    def _abandon(self) -> bool:
+        with TURN:
+            if not self.call.settling:
+                self.commit = "confirmed"
+            return not self.call.settling
+
+    def _perform(self, function: Function, invoke: Callable[[], Any], *, may_await: bool = False) -> Work[Any]:
+        began = time.monotonic()
+        try:
+            try:
+                value = invoke()
+                if may_await and inspect.isawaitable(value) and self.block is None:
+                    return _Later(value)
+                while self.awaited and inspect.isawaitable(value):
+                    value = yield value
+            except Exception as error:
+                self._refuse_strays(error)
+                raise
+            self._refuse_strays(None)
+            text = self._dumped(function, value)
+            if self.block is not None and self.close_block is None:
+                self._refuse(
+                    f"step {self.step!r} has returned while a ctx.transaction() was still open: leave it first"
+                )
+            with TURN:
+                refuse_if_over(self, self.pools)  # type: ignore[arg-type]
+                self.steps.take_turn(self.call)
+            self.step_end = self.steps.end_of(self.call, text, time.monotonic() - began)
+        except BaseException as error:
+            if self.close_block is not None and not isinstance(error, GeneratorExit):
+                yield outlasting(self.close_block(error)) if self.awaited else self.close_block(error)
+            raise
+        commit = self._commit()
+        return text if (yield outlasting(run_awaited(commit)) if self.awaited else run_now(commit)) else ""
+
+    def _refuse(self, why: str, cause: BaseException | None = None) -> None:
+        error = NoRetry(why)
+        error.__cause__ = cause
+        raise error if self.completed else self.steps.refuse(error)
+
+    def _refuse_strays(self, cause: BaseException | None) -> None:
+        """Refuses the step if a write or job was recorded for the whole run while the step ran.
+
+        A thread without the step's context causes this. A resume would skip the step, and so lose the write.
+        """
+        if self.whole.pending:
+            self._refuse(
+                f"step {self.step!r} cannot be stored, because another thread or task has called ctx.write or ctx.follow meanwhile, which "
+                "would not commit with it: start the step's threads with asyncio.to_thread or contextvars.copy_context().run, "
+                "and move other calls into a step",
+                cause,
+            )
+
+    def _dumped(self, function: Function, value: Any) -> str:
+        """Returns the result as JSON text. Refuses one that cannot be stored, because a retry would fail in the same way."""
+        if inspect.isawaitable(value):
+            getattr(value, "close", lambda: None)()
+            self._refuse(f"the function of step {self.step!r} has returned an awaitable: use `await ctx.astep`")
+        try:
+            return json.dumps(function.conversion.dump(value, "the result", VALUE_LIMIT), ensure_ascii=False)
+        except Exception as error:
+            why = (
+                str(error)
+                .replace("arguments are JSON", "results are JSON")
+                .replace("the parameter is", "the function is")
+            )
+            self._refuse(f"the result of step {self.step!r} cannot be stored: {why}", error)
+            raise
+
+    def _commit(self) -> Work[bool]:
+        """Commits the step. Returns False if the store already had it.
+
+        If the commit gets no answer, the attempt is marked `in_doubt`, and can store nothing more. Only the next
+        attempt can know whether the step is stored.
+        """
+        try:
+            if self.close_block is not None:
+                yield self.close_block(None)
+                return True
+            store = partial(self.pools.step_commits.store, self, self.step_end)
+            new: bool = yield _in_thread(store) if self.awaited else store()
+        except BaseException:
+            self.whole.in_doubt |= self.in_doubt or self.commit == "sent"
+            raise
+        return new
+
+
+def _in_thread(function: Callable[..., Any], *args: Any, thread: Any = None) -> asyncio.Future[Any]:
+    return asyncio.get_running_loop().run_in_executor(thread, copy_context().run, function, *args)

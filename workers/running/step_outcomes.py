@@ -1,0 +1,141 @@
+"""Stores the errors, cancellations and timers that a handler has acted on (`step_failures.py`), and replays them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import RotaError, Superseded, Unreachable
+from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, Suspend, UnknownArgument
+from rota.sched.model.policy import Retry
+from rota.sched.model.steps import (
+    Step,
+    timer_name,
+)
+from rota.sched.store.common.steps import stored_steps
+from rota.workers.attempts.attempt import FailedStep
+from rota.workers.attempts.judge_attempt import describe
+from rota.workers.commits.transaction import TURN
+from rota.workers.running.step_failures import Failure
+from rota.workers.running.stored_errors import Packer, rebuilt
+
+if TYPE_CHECKING:
+    from rota.sched.store.transaction import Work
+    from rota.workers.running.step_order import Call
+    from rota.workers.running.step_state import StepState
+
+
+def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
+    """Notes that a call was cancelled. A wait gives back the signal that it may just have taken."""
+    if call.signals and call.settling and not steps.attempt.lost:
+        with suppress(RotaError, asyncio.CancelledError):
+            taken = yield from steps.keep(call, stored_steps(steps.store, steps.attempt.run.key, call.name))
+            if taken and taken[0].signal_name:
+                yield from steps.keep(call, steps.keeping(cancelled=[call.name]))
+    if call.outcome and call.outcome.call_of:
+        steps.failures.add(_stored_failure(error, call.outcome))
+        return
+    call.number = call.number or (call.stored.number if call.stored else steps.new_number(call))
+    row = steps.row_of(call)._replace(error=None, turn=steps.seen)
+    steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task))
+
+
+def fired(steps: StepState, label: str) -> None:
+    with TURN:
+        steps.number += 1
+        row = Step(timer_name(steps.number), steps.number, "", None, label, turn=steps.seen, after_turn=steps.seen)
+    steps.failures.add(Failure(None, FailedStep(), row))
+
+
+def go_on(steps: StepState, call: Call) -> Work[bool]:
+    """Stores the failures that the handler has acted on by making this call. Returns whether there were any."""
+    if call.order and call.order.settling:
+        yield from steps.await_cancelled(call, call.order.settling.keys)
+    if not (steps.failures.pending and steps.failures.known_to(call.task, steps.thread)):
+        return False
+    yield from steps.locked(call, _store_failures(steps, call))
+    return True
+
+
+def _store_failures(steps: StepState, call: Call) -> Work[None]:
+    if not (known := steps.failures.known_to(call.task, steps.thread)):
+        return
+    steps.refuse_if_late(call)
+    for each in known:
+        if _is_passing(each.error) and not (each.step.last and isinstance(each.error, RetryAfter)):
+            steps.refuse(each.error, each.step)  # type: ignore[arg-type]
+            raise Suspend
+    rows = [_packed(each, call.name) for each in known]
+    waits = [str(each.step.name) for each in known if each.waits]
+
+    def store() -> Work[None]:
+        yield from steps.ask(call, steps.keeping(rows, ends=True, cancelled=waits))
+        for each in known:
+            each.step = each.step._replace(stored=True, then=call.name)
+            steps.failures.unfinished.pop(str(each.step.name), None)
+            if each.error is not None:
+                steps.attempt.renewed = time.monotonic()
+            if each.waits and steps.stored:
+                steps.stored.pop(str(each.step.name), None)
+        steps.failures.pending = [each for each in steps.failures.pending if not each.step.stored]
+        steps.bytes += sum(len(row.result or "") for row in rows)
+
+    yield from steps.to_the_end(call, store())
+    if call.name in waits:
+        call.stored = None
+
+
+def note_handled(steps: StepState, error: BaseException | None, name: str) -> None:
+    """Notes that a step begins while the handler handles an error that no step has raised, and no resume can repeat."""
+    if isinstance(error, Exception) and not isinstance(error, Cancel) and not steps.failures.of(error):
+        if (step := steps.failures.blame(error)) and step.stored:
+            return
+        if _is_passing(error):
+            steps.refuse(error)
+            raise Suspend
+        steps.failures.add(Failure(error, FailedStep(then=name)))
+
+
+def _stored_failure(error: BaseException, row: Step) -> Failure:
+    data = json.loads(str(row.result))
+    step = FailedStep(row.call_of, Retry() if data["retries"] else None, row.attempts or 0, last=data["last"])
+    return Failure(error, step._replace(stored=True, then=data["then"], trace=data.get("trace")))
+
+
+def stored_error(steps: StepState, call: Call, row: Step) -> BaseException:
+    """Builds the stored error of a call again."""
+    remedy = "read it in the step's function, and raise an error of your own that has the values you need"
+
+    def refuse(part: str) -> BaseException:
+        return steps.refuse(NoRetry(f"the handler uses `{part}` of step {call.name!r}, which was not stored: {remedy}"))
+
+    try:
+        error = rebuilt(json.loads(str(row.result))["error"], refuse)
+    except UnknownArgument as lacking:
+        raise UnknownArgument(f"the stored error of step {call.name!r} cannot be raised again: {lacking}") from None
+    except Exception as cause:
+        why = f"the stored error of step {call.name!r} cannot be raised again, because its class cannot be built"
+        raise NoRetry(f"{why}: {remedy}. It was {row.error}") from cause
+    steps.failures.add(_stored_failure(error, row))
+    steps.seen = max(steps.seen, row.seen_at)
+    return error
+
+
+def _packed(failure: Failure, then: str) -> Step:
+    """The row that stores a failure."""
+    row, step, error = failure.row, failure.step, failure.error
+    assert row is not None
+    if error is None:
+        return row
+    data: dict[str, Any] = {"then": then, "last": step.last, "retries": step.retry is not None}
+    if row.error is not None:
+        data |= {"error": Packer().error(error), "trace": json.loads(describe(0, error))["traceback"]}
+    return row._replace(result=json.dumps(data))
+
+
+def _is_passing(error: BaseException | None) -> bool:
+    """Whether an error only says that the run has to go on later. A handler must not take another path for it."""
+    return isinstance(error, Snooze | RetryAfter | Unreachable | Superseded)

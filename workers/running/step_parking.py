@@ -1,0 +1,177 @@
+"""Keeps the calls of an attempt that cannot go on yet, and ends the attempt once nothing else in it can.
+
+Such a call is *parked*: a wait that has not ended, a step in the backoff before its retry, or a new step in a worker
+that is stopping. While other steps or tasks work, a parked call stays in the worker, and goes on there when its time
+comes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+from rota.sched.handlers.exceptions import NoRetry, Suspend
+from rota.sched.model.attempts import entry
+from rota.sched.model.steps import Step
+from rota.sched.store.optional import Throwaway, lacks
+from rota.workers.attempts.attempt import Halt
+from rota.workers.attempts.judge_attempt import sleep
+from rota.workers.commits.transaction import TURN
+from rota.workers.running import branches
+from rota.workers.running.branches import LOOK_SECONDS, hops
+from rota.workers.running.step_outcomes import go_on
+
+if TYPE_CHECKING:
+    from rota.sched.store.transaction import Work
+    from rota.workers.running.branches import Branches, Look
+    from rota.workers.running.step_order import Call
+    from rota.workers.running.step_state import StepState
+
+log = logging.getLogger("rota.workers.steps")
+
+ACTED = (
+    "the handler has submitted a job or committed a transaction outside the steps, which each resume would do again: "
+    "move that into a step"
+)
+LOCK_SECONDS, NAP_SECONDS = 1.0, (5.0, 600.0)
+"""A run waits this long in the worker for a lock. Then it sleeps, but only for a time in this range, and tries again."""
+
+
+class Parking:
+    """The parked calls of one attempt."""
+
+    def __init__(self, steps: StepState) -> None:
+        self._attempt, self._pools, self._steps = steps.attempt, steps.pools, steps
+        self._parked: dict[Call, Step | Halt | None] = {}
+        """Why each call is parked: for its wait, for a retry or hand-over, or until the handler cancels it again (None)."""
+        self._looked = self._since = 0.0
+        self._warned = False
+        self._in_sandbox = not lacks(steps.store, Throwaway)
+        self.tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
+        """The tasks that the run is known to have had."""
+
+    @property
+    def stopping(self) -> bool:
+        return self._attempt.handler.repeatable and self._pools.stopping()
+
+    def hand_over(self) -> Halt:
+        """The end with which a stopping worker leaves the run to another."""
+        note = entry(self._attempt.run.attempt, "WorkerStopped", "its worker was stopped between two steps")
+        return Halt(self._attempt.end("release", error=note))
+
+    def park(self, call: Call, why: Step | Halt | None, seconds: float, tasks: Branches | None) -> Work[None]:
+        """Returns after `seconds`. Raises Suspend if the attempt ends before."""
+        began = time.monotonic()
+        self._parked[call], self._since = why, self._since or began
+        try:
+            while self._attempt.halt is None:
+                if tasks and tasks.ended:
+                    raise asyncio.CancelledError  # noqa: TRY301 - as if the handler had cancelled it
+                if len(self._parked) < len(self._steps.calls):  # ending now would cut off a step
+                    self._since = time.monotonic() if self._steps.failures.unfinished else self._since
+                elif (yield from self._end_if_idle(call, tasks)):
+                    continue
+                if (left := began + seconds - (now := time.monotonic())) <= 0:
+                    return
+                pause = min(left, 0.1, max(LOOK_SECONDS, (now - self._since) / 4))
+                if tasks is None:
+                    time.sleep(pause)
+                else:
+                    tasks.changed = tasks.changed or asyncio.get_running_loop().create_future()
+                    yield asyncio.wait([tasks.changed], timeout=pause)
+        except asyncio.CancelledError:
+            if isinstance(why, Halt) and why.error is None:  # the step has lost a race only because it could not begin
+                self._steps.halt(why)
+            raise
+        finally:
+            del self._parked[call]
+        raise Suspend
+
+    def _end_if_idle(self, call: Call, tasks: Branches | None) -> Work[bool]:
+        """Halts the attempt if its tasks only wait. Returns whether it has done so, or has to look again at once."""
+        most, stopping = 0.0, self.stopping
+        if tasks is not None:
+            if time.monotonic() < self._looked:
+                return False
+            self._looked = time.monotonic() + LOOK_SECONDS
+            yield hops()
+            look, changes = tasks.look(), self._steps.changes
+            self.tasks |= look.tasks
+            if not (self._is_idle(call, look) or stopping):
+                return False
+            yield hops()
+            if self._attempt.halt or changes != self._steps.changes or len(self._parked) < len(self._steps.calls):
+                return False
+            if tasks.ended or not (stopping or tasks.look() == look):
+                return False
+            stopping = stopping and bool(look.working or look.timed or look.locked)
+            most = self._nap() if look.locked and not self._in_sandbox else 0.0
+            self._raise_unheeded()
+        else:
+            stopping = False
+        if (yield from go_on(self._steps, call)):
+            self._looked = 0.0
+            return True
+        with TURN:
+            if len(self._parked) == len(self._steps.calls):
+                self._steps.halt(self._halt(most, stopping=stopping))
+        return self._attempt.halt is not None
+
+    def _is_idle(self, call: Call, look: Look) -> bool:
+        waited = time.monotonic() - self._since
+        if not (look.working or look.timed):
+            return not look.locked or self._in_sandbox or waited > LOCK_SECONDS
+        if waited > branches.PATIENCE and not self._warned:
+            cause, remedy = "a timeout of asyncio is pending", "use the option `timeout` of the wait instead"
+            if look.working:
+                cause = f"{getattr(look.working.get_coro(), '__qualname__', 'a task')} has worked outside the steps"
+                remedy = "move that work into a step, or end its task before the wait"
+            why = f"the run cannot sleep in step {call.name!r}, because {cause} for {branches.PATIENCE:g} s: {remedy}"
+            if self._in_sandbox:  # no signal can come, and no time passes
+                raise NoRetry(why)
+            self._warned = True
+            log.warning("run %s stays in its worker: %s", self._attempt.run.key, why)
+        return False
+
+    def _nap(self) -> float:
+        """The longest sleep of a run with a task that waits for a lock: a quarter of the time for which it has waited."""
+        begins = [datetime.fromisoformat(each.begun_at) for each in self._parked.values() if isinstance(each, Step)]
+        age = time.time() - max(begins).timestamp() if begins else 0.0
+        return min(max(NAP_SECONDS[0], age / 4), NAP_SECONDS[1])
+
+    def _raise_unheeded(self) -> None:
+        """Raises the exception of a task that nothing has retrieved, because a sleep would hide it.
+
+        If no retry is left, and something like `gather` waits to collect it, it becomes its step's outcome instead.
+        """
+        for task in self.tasks:
+            if getattr(task, "_log_traceback", False) and (error := task._exception) is not None:  # noqa: SLF001
+                found = self._steps.failures.behind(error)
+                if not (found and all(each.step.stored or (each.step.last and each.watchers) for each in found)):
+                    task.exception()
+                    raise self._steps.refuse(error, self._steps.failures.blame(error))
+                for each in found:
+                    each.task = None
+
+    def _halt(self, most: float, *, stopping: bool) -> Halt:
+        attempt, reasons = self._attempt, self._parked.values()
+        if ends := [each for each in reasons if isinstance(each, Halt)]:
+            halt = min(ends, key=lambda each: (each.error is None, each.end.seconds))
+        elif stopping:
+            halt = self.hand_over()
+        elif hung := next((call for call, why in self._parked.items() if why is None), None):
+            raise NoRetry(
+                f"step {hung.name!r} is stored as cancelled, but the handler has not cancelled it again: restore the "
+                "code that did, or redrive the run with --from-step and this step"
+            )
+        else:
+            halt = Halt(
+                sleep(attempt, [each for each in reasons if isinstance(each, Step)], most, self._steps.progress)
+            )
+        if attempt.acted:  # a concurrent task or thread has done that
+            raise NoRetry(f"the run cannot sleep in step {next(iter(self._parked)).name!r}, because {ACTED}")
+        return halt

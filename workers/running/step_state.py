@@ -1,0 +1,179 @@
+"""What all steps and waits of one attempt share.
+
+If Rota refuses a step, or cannot reach the store, the attempt *halts*: its end is decided, whatever the handler catches.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.chance import CHANCE
+from rota.sched.base.errors import Refused, UsageError
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.steps import (
+    MOST_STEPS,
+    RUN_LIMIT,
+    Step,
+    call_name,
+)
+from rota.sched.store.common.steps import keep_calls, keeping_steps
+from rota.sched.store.transaction import run_awaited
+from rota.workers.attempts.attempt import FailedStep, Halt
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits.step_commits import StepCommits
+from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
+from rota.workers.running.branches import LOOK_SECONDS, outlasting
+from rota.workers.running.step_failures import Failures
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from rota.sched.model.attempts import End
+    from rota.sched.store.transaction import Transaction, Work
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.commits.connection_pools import Pools
+    from rota.workers.running.branches import Branches
+    from rota.workers.running.step_order import Call
+
+IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
+"""The `StepAttempt` whose function is running in this thread or task."""
+
+
+class StepState:
+    """The counters, calls and requests of an attempt's steps. Generators (`Work`) serve both sync and async handlers.
+
+    deadline: the attempt's timeout, on the monotonic clock.
+    thread: the thread that has called the handler.
+    """
+
+    progress: str | None = None
+    """The handler's latest report, which a sleeping run keeps showing."""
+
+    def __init__(self, attempt: Attempt, pools: Pools, deadline: float, thread: int) -> None:
+        if attempt.handler.hosted:
+            raise UsageError("a Celery task cannot have steps or waits: write a Rota handler, and submit it")
+        self.attempt, self.pools, self.store = attempt, pools, keeping_steps(pools.store)
+        pools.step_commits = pools.step_commits or StepCommits(pools)
+        self._deadline, self.thread = deadline, thread
+        self.stored: dict[str, Step] | None = None if attempt.run.returned else {}
+        self.branches: Branches | None = None
+        self._lock = asyncio.Lock()
+        """Held while a task reads the steps or stores errors, which the other tasks need, too."""
+        self._count = self.bytes = self.number = self._turn = self.seen = 0
+        """The run's steps and bytes of results, its highest number and turn, and the highest turn that the handler has got."""
+        self.calls: set[Call] = set()
+        """The calls in progress."""
+        self.changes = 0
+        """The number of calls that have begun or ended."""
+        self.failures = Failures()
+        attempt.steps = self
+
+    def refuse(self, error: BaseException, step: FailedStep | None = None) -> BaseException:
+        """Halts the attempt as if its handler had raised `error`, and returns that error."""
+        attempt, own = self.attempt, IN_STEP.get()
+        own = own if own is not None and own.whole is attempt else None
+        step = step or FailedStep(own.step if own else None)
+        self.halt(
+            Halt(judge(attempt, None, error, CHANCE.random(), time.monotonic() - attempt.began, step=step), error)
+        )
+        if own:
+            own.halt = attempt.halt
+        return error
+
+    def end(self, error: BaseException | None) -> FailedStep | None:
+        """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
+        self.stored = {}
+        return self.failures.blame(error)
+
+    def halt(self, halt: Halt) -> None:
+        if self.attempt.halt is None and not self.attempt.over:
+            self.attempt.halt = halt
+            if self.branches and (main := self.branches.main):
+                main.get_loop().call_soon_threadsafe(self.branches.wake)
+
+    def refuse_if_late(self, call: Call) -> None:
+        attempt = self.attempt
+        refuse_if_over(attempt, self.pools)
+        if call.order and self.branches and self.branches.ended:
+            raise Refused(
+                f"step {call.name!r} cannot begin, because its handler has ended: let the handler await its tasks"
+            )
+        if attempt.cancelled:
+            raise self.refuse(asyncio.CancelledError())
+        if time.monotonic() > self._deadline:
+            raise self.refuse(attempt.timed_out(), self.failures.blame(TimeoutError()))
+
+    def await_cancelled(self, me: Call, calls: Callable[[], Iterable[Call]]) -> Work[None]:
+        """Waits until those of `calls` have returned that the handler has just cancelled."""
+        while not me.cancelled and any(call.cancelled for call in list(calls())):
+            yield asyncio.sleep(LOOK_SECONDS / 5)
+
+    def take_turn(self, call: Call) -> None:
+        """Gives a call its place in the order of outcomes. The caller holds TURN."""
+        if not call.settling:
+            call.turn = self._turn = self._turn + 1
+            call.settling = True
+            if call.order:
+                call.order.settling[call] = None
+
+    def give_up_turn(self, call: Call) -> None:
+        if call.settling and call.order:
+            call.order.leave(call)
+        call.settling = False
+
+    def new_number(self, call: Call) -> int:
+        with TURN:
+            if not call.number:
+                if self._count >= MOST_STEPS or self.bytes > RUN_LIMIT:
+                    limit = f"{MOST_STEPS} steps" if self._count >= MOST_STEPS else f"{RUN_LIMIT} bytes of results"
+                    raise NoRetry(f"the run has reached its limit of {limit}: continue in a new job, with ctx.follow")
+                self._count += 1
+                call.number = self.number = self.number + 1
+        return call.number
+
+    def end_of(self, call: Call, text: str, took: float) -> End:
+        places = {"number": call.number, "turn": call.turn, "after_turn": call.after_turn}
+        return self.attempt.end("step", call.name, text, seconds=took, redispatch=self.renews, waits=True, **places)
+
+    def row_of(self, call: Call) -> Step:
+        """The row of a call that has no result."""
+        row = call.row if call.row and call.attempts else Step("", 0, "", None)
+        place = {"step_name": call_name(call.name, call.occurrence), "number": call.number}
+        return row._replace(**place, after_turn=call.after_turn, call_of=call.name, checkpoint=None)  # type: ignore[arg-type]
+
+    # Requests.
+
+    @property
+    def renews(self) -> bool:
+        """Whether the run's retries have a time limit (`retry_for`). Each step and wait restarts that time."""
+        return self.attempt.policy.retrying(self.attempt.handler.retry).retry_for is not None
+
+    def tasks_of(self, call: Call) -> Branches | None:
+        return self.branches if call.order else None
+
+    def keeping(self, rows: Sequence[Step] = (), **how: Any) -> Transaction[tuple[str, list[Step]] | None]:
+        return keep_calls(self.store, self.attempt.run.key, self.attempt.run.fence, rows, renews=self.renews, **how)
+
+    def ask(self, call: Call, request: Transaction[Any]) -> Work[Any]:
+        if (answer := (yield from self.pools.request(self.attempt, request, awaited=call.awaited))) is None:
+            raise superseded(self.attempt)
+        return answer
+
+    def keep(self, call: Call, request: Transaction[Any]) -> Work[Any]:
+        return self.to_the_end(call, self.ask(call, request))
+
+    def to_the_end(self, call: Call, work: Work[Any]) -> Work[Any]:
+        """Runs work that a cancel must not cut off, because the store may do it anyway."""
+        return (yield outlasting(run_awaited(work))) if call.awaited else (yield from work)
+
+    def locked(self, call: Call, work: Work[Any]) -> Work[Any]:
+        if not call.awaited:
+            return (yield from work)
+        yield self._lock.acquire()
+        try:
+            return (yield from work)
+        finally:
+            self._lock.release()

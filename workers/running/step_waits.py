@@ -1,0 +1,120 @@
+"""Runs `ctx.sleep` and `ctx.wait_for`. A wait that cannot end yet is parked (`step_parking.py`)."""
+
+from __future__ import annotations
+
+import time
+from datetime import timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.durations import seconds, seconds_between
+from rota.sched.base.errors import UsageError
+from rota.sched.base.storable import loads
+from rota.sched.handlers.exceptions import NoRetry, NoSignal
+from rota.sched.model.steps import (
+    MOST_AWAITED,
+    Step,
+    Wait,
+    check_name,
+)
+from rota.sched.store.common.steps import decide
+from rota.workers.attempts.attempt import FailedStep
+from rota.workers.attempts.judge_attempt import DETAILS
+from rota.workers.commits.transaction import TURN
+from rota.workers.running.step_failures import Failure
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.model.policy import Duration
+    from rota.sched.store.transaction import Work
+    from rota.workers.running.step_order import Call
+    from rota.workers.running.steps import Steps
+
+POLL_SECONDS = 0.1, 1.0
+"""The first and the longest pause before a wait that stays in the worker asks the store again."""
+
+
+def sleep(steps: Steps, name: str, duration: Duration, *, awaited: bool) -> Work[None]:
+    yield from steps.visit(
+        name, [], partial(_wait, steps, duration, f"the duration of sleep {name!r}"), awaited=awaited
+    )
+
+
+def wait_for(  # noqa: PLR0913 - as `ctx.wait_for`
+    steps: Steps,
+    signal: str | Sequence[str],
+    timeout: Duration | None,
+    default: Any,
+    name: str | None,
+    *,
+    awaited: bool,
+) -> Work[Any]:
+    several = isinstance(signal, list | tuple)
+    try:
+        names = [check_name(each, "the name of a signal") for each in (signal if several else [signal])]
+        if not 0 < len(names) <= MOST_AWAITED:
+            raise UsageError(f"wait_for got {len(names)} signals: give 1 to {MOST_AWAITED}")  # noqa: TRY301
+        if timeout is None and default is not ...:
+            why = f"wait_for({quoted(signal)}) has a default, which it would never return: give a timeout, too"
+            raise UsageError(why)  # noqa: TRY301
+    except UsageError as error:
+        raise steps.refuse(error) from None
+    outcome = partial(_wait, steps, ... if timeout is None else timeout, "timeout")
+    own = " or ".join(sorted(names)) if name is None else name
+    rename = partial(_former_name, steps) if name is None else None
+    step = yield from steps.visit(own, names, outcome, awaited=awaited, rename=rename)
+    if step.signal_name is not None:
+        if not several and step.signal_name != signal:
+            why = f"wait {step.step_name!r} has got signal {step.signal_name!r}, but now waits only for {signal!r}"
+            raise steps.refuse(NoRetry(f"{why}: keep both in a list while such runs can resume"))
+        value = loads(str(step.result))
+        return (step.signal_name, value) if several else value
+    if default is ...:
+        remedy = f"to wait again, redrive the run with --from-step {step.step_name!r}"
+        missing = NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}: {remedy}")
+        vars(missing)[DETAILS] = {"step": step.step_name}
+        steps.failures.add(Failure(missing, FailedStep()))
+        raise missing
+    return default
+
+
+def _wait(steps: Steps, length: Any, what: str, call: Call) -> Work[Step]:
+    """Returns a wait once it has ended. Raises Suspend if the run goes to sleep before."""
+    if call.stored and call.stored.ended_at:
+        return call.stored
+    past = isinstance(length, timedelta) and length < timedelta() or type(length) in {int, float} and length < 0  # noqa: RUF021
+    duration = None if length is ... else 0.0 if past else seconds(length, what)
+    call.number = call.stored.number if call.stored else steps.new_number(call)
+    wait = Wait(call.name, call.number, list(call.signals or ()), duration, steps.renews, after_turn=steps.seen)
+    attempt, pause, ends = steps.attempt, POLL_SECONDS[0], None
+    while True:
+        with TURN:
+            steps.take_turn(call)
+        wait = wait._replace(turn=call.turn, over=ends is not None and time.monotonic() >= ends)
+        step: Step = yield from steps.keep(call, decide(steps.store, attempt.run.key, attempt.run.fence, wait))
+        if step.ended_at is not None:
+            attempt.renewed, steps.bytes = time.monotonic(), steps.bytes + len(step.result or "")
+            return step
+        steps.give_up_turn(call)
+        ends = ends or time.monotonic() + seconds_between(step.begun_at, str(step.until))
+        yield from steps.parking.park(call, step, min(pause, ends - time.monotonic()), steps.tasks_of(call))
+        pause = min(2 * pause, POLL_SECONDS[1])
+
+
+def _former_name(steps: Steps, call: Call) -> str:
+    """The name of a wait that is named after its signals, from before a deploy has added or removed some of them."""
+    now = set(call.signals or ())
+    for step in sorted((each for each in (steps.stored or {}).values() if each.until), key=lambda step: step.number):
+        before = set(step.step_name.split(" or "))
+        if step.step_name in steps.occurrences or not before & now or step.signals == []:
+            continue
+        if before < now or now < before:
+            return step.step_name
+        if step.ended_at:
+            raise NoRetry(
+                f"the run has ended the wait {step.step_name!r}, and Rota cannot tell whether the wait {call.name!r} is the "
+                f"same: if it is, pass name={step.step_name!r}, and otherwise pass a new name"
+            )
+    return call.name

@@ -1,0 +1,226 @@
+"""Turns the error of a step into JSON, and builds it again at a resume.
+
+The error comes back with its class, its arguments, its attributes and its cause. Its constructor is not called, and
+nothing is unpickled. A part that JSON cannot keep, such as the response of an HTTP client or a text with a secret,
+comes back as a `Lost`. Any use of that ends the run, because the handler could otherwise take another path.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from contextlib import suppress
+from functools import reduce
+from importlib import import_module
+from types import MemberDescriptorType
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from rota.sched.base.masks import mask_text
+from rota.sched.handlers.annotations import Conversion
+from rota.sched.handlers.exceptions import UnknownArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+_SIZE, _DEPTH, _TEXT = 100_000, 8, 4000
+"""The most characters and levels of an error's data, and the most characters of the text of an error or lost object."""
+
+
+class Lost:
+    """Stands for an object that was not stored. It has only the object's class, its text, and its numbers and flags."""
+
+    def __init__(self, data: dict[str, Any], refuse: Callable[[], BaseException]) -> None:
+        vars(self).update(data["numbers"], _rota_data=data, _rota_refuse=refuse)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        with suppress(LookupError):
+            return Lost if self._rota_data["lost"].startswith("builtins:") else _find(self._rota_data["lost"])
+        return Lost
+
+    def __str__(self) -> str:
+        return str(self._rota_data["text"])
+
+    def __repr__(self) -> str:
+        return f"<{self._rota_data['lost']}, not stored>"
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("__"):
+            raise AttributeError(name)
+        self._refuse()
+
+    def _refuse(self, *_: object, **__: object) -> NoReturn:
+        refusal = vars(self)["_rota_refuse"]()
+        raise refusal
+
+    __bool__ = __eq__ = __lt__ = __gt__ = __len__ = __iter__ = __getitem__ = __contains__ = __call__ = _refuse
+    __hash__ = _refuse
+
+
+class Packer:
+    """Returns the JSON for an error and its parts."""
+
+    def __init__(self) -> None:
+        self._left = _SIZE
+
+    def error(self, error: BaseException, depth: int = 0) -> dict[str, Any]:
+        kind = type(error)
+        slots = {name: value for name, _ in _slots(kind) if (value := getattr(error, name, None)) is not None}
+        attributes = {name: value for name, value in vars(error).items() if not name.startswith("_rota_")}
+        args = (error.message, list(error.exceptions)) if isinstance(error, BaseExceptionGroup) else error.args
+        return {
+            "class": _path(kind),
+            "base": _path(next(each for each in kind.__mro__ if _has_path(each))),
+            "text": _text(error),
+            "args": [self._value(each, depth + 1) for each in args],
+            "attributes": {name: self._value(each, depth + 1, name) for name, each in (slots | attributes).items()},
+            "cause": self.error(error.__cause__, depth + 2) if error.__cause__ and depth < _DEPTH else None,
+        }
+
+    def _value(self, value: Any, depth: int, name: object = "") -> Any:  # noqa: PLR0911 - one for each kind
+        kind = type(value)
+        self._left -= 10
+        if _is_number(value):
+            return value
+        if kind is Lost:
+            return vars(value)["_rota_data"]
+        if depth <= _DEPTH and self._left > 0:
+            if kind in {str, bytes} and self._keeps(text := value if kind is str else value.decode("latin-1"), name):
+                return value if kind is str else {"bytes": text}
+            if kind in {list, tuple, set, dict} and 10 * len(value) < self._left:
+                if kind is dict:
+                    return {
+                        "dict": [[self._value(k, depth + 1), self._value(v, depth + 1, k)] for k, v in value.items()]
+                    }
+                return {kind.__name__: [self._value(each, depth + 1, name) for each in value]}
+            if isinstance(value, BaseException):
+                return {"error": self.error(value, depth)}
+            with suppress(Exception):  # the serializers of a user's class may raise anything
+                if kind.__module__ != "builtins" and _has_path(kind):
+                    dumped = Conversion(kind).dump(value, "value", self._left)
+                    if self._keeps(json.dumps(dumped), name):
+                        return {"object": _path(kind), "json": dumped}
+        attributes = getattr(value, "__dict__", {}) if self._left > 0 else {}
+        numbers = {name: each for name, each in attributes.items() if type(name) is str and _is_number(each)}
+        text = _text(value) if self._left > 0 and kind.__module__ != "builtins" else "(not stored)"
+        self._left -= len(text) + 20 * len(numbers)
+        return {"lost": _path(kind), "text": text, "numbers": numbers}
+
+    def _keeps(self, text: str, name: object) -> bool:
+        """Whether a text is short enough and has no secret that Rota recognizes."""
+        if len(text) > self._left or mask_text(named := f"{name}={text}") != named:
+            return False
+        self._left -= len(text)
+        return True
+
+
+def rebuilt(data: dict[str, Any], refuse: Callable[[str], BaseException], path: str = "error") -> BaseException:
+    """Builds an error from its JSON. Raises UnknownArgument if this code lacks its class.
+
+    refuse: returns the exception for the use of a lost part. It gets the path of that part.
+    """
+    try:
+        kind = _find(data["base"])
+        if data["class"] != data["base"]:  # a function has defined it, perhaps several times
+            kinds = tuple(each for each in _subclasses(kind) if _path(each) == data["class"] and not _is_copy(each))
+            kind = kinds[0] if len(kinds) == 1 else _copy(data["class"], kinds or (kind,))
+        trial = _built(kind, data, lambda _: AttributeError(), path)
+        if _text(trial) != data["text"]:
+            kind = _copy(data["class"], (kind,), __str__=lambda _: data["text"])
+        return _built(kind, data, refuse, path)
+    except LookupError as error:
+        raise UnknownArgument(
+            f"it needs {error}, which this code lacks: keep that name, for example by an import"
+        ) from None
+
+
+def _built(kind: Any, data: dict[str, Any], refuse: Callable[[str], BaseException], path: str) -> BaseException:
+    args = [_value(each, refuse, f"{path}.args[{n}]") for n, each in enumerate(data["args"])]
+    base: Any = next(each for each in kind.__mro__ if each.__module__ == "builtins")
+    if not issubclass(kind, BaseException):
+        raise LookupError(data["class"])  # noqa: TRY004 - that name is something else now
+    error: BaseException = base.__new__(kind, *(args if issubclass(kind, BaseExceptionGroup) else ()))
+    object.__setattr__(error, "args", tuple(args))
+    slots = dict(_slots(kind))
+    for name, each in data["attributes"].items():
+        value = _value(each, refuse, f"{path}.{name}")
+        with suppress(AttributeError):  # the slots of a group are read-only
+            slots[name].__set__(error, value) if name in slots else vars(error).update({name: value})
+    if data["cause"]:
+        with suppress(TypeError):  # it cannot be built
+            object.__setattr__(error, "__cause__", rebuilt(data["cause"], refuse, f"{path}.__cause__"))
+    return error
+
+
+def _value(data: Any, refuse: Callable[[str], BaseException], path: str) -> Any:
+    match data:
+        case {"bytes": text}:
+            return text.encode("latin-1")
+        case {"list": items} | {"tuple": items} | {"set": items}:
+            kind = {"list": list, "tuple": tuple, "set": set}[next(iter(data))]
+            return kind(_value(each, refuse, f"{path}[{n}]") for n, each in enumerate(items))
+        case {"dict": items}:
+            return {_value(k, refuse, path): _value(v, refuse, f"{path}[{k!r}]") for k, v in items}
+        case {"error": error}:
+            with suppress(TypeError):  # it cannot be built
+                return rebuilt(error, refuse, path)
+            data = {"lost": error["class"], "text": error["text"], "numbers": {}}
+        case {"object": name, "json": dumped}:
+            return Conversion(_find(name)).load(dumped, path)
+    return Lost(data, lambda: refuse(path)) if isinstance(data, dict) else data
+
+
+def _is_number(value: object) -> bool:
+    return value is None or type(value) in {bool, int} or (type(value) is float and math.isfinite(value))
+
+
+def _text(value: object) -> str:
+    try:
+        return mask_text(str(value)[:_TEXT])
+    except Exception:  # noqa: BLE001 - a user's __str__
+        return ""
+
+
+def _slots(kind: type) -> Iterator[tuple[str, Any]]:
+    """The attributes that are not in an error's `__dict__`, such as `errno`."""
+    for each in kind.__mro__:
+        for name, slot in vars(each).items():
+            if type(slot) is MemberDescriptorType and not name.startswith("__"):
+                yield name, slot
+
+
+def _path(kind: type) -> str:
+    return f"{kind.__module__}:{kind.__qualname__}"
+
+
+def _find(path: str) -> Any:
+    """The class with this path. Raises LookupError if there is none."""
+    module, name = path.split(":", 1)
+    with suppress(ImportError, AttributeError):
+        if not module.endswith(".__main__") and isinstance(
+            kind := reduce(getattr, name.split("."), import_module(module)), type
+        ):
+            return kind
+    raise LookupError(f"the class {module}.{name}")
+
+
+def _has_path(kind: type) -> bool:
+    with suppress(LookupError):
+        return _find(_path(kind)) is kind
+    return False
+
+
+def _subclasses(kind: type) -> set[type]:
+    children: list[type] = kind.__subclasses__()
+    return {each for child in children for each in (child, *_subclasses(child))}
+
+
+def _copy(path: str, bases: tuple[type, ...], **members: object) -> type:
+    module, name = path.split(":", 1)
+    return type(
+        name.rpartition(".")[2], bases, {"__module__": module, "__qualname__": name, "_rota_copy": True, **members}
+    )
+
+
+def _is_copy(kind: type) -> bool:
+    return "_rota_copy" in vars(kind)
