@@ -78,6 +78,18 @@ def waits(ctx: Context) -> float:
     return time.time()
 
 
+@app.handler
+async def talks(ctx: Context, turns: int) -> float:
+    """Answer each signal in a step, and return the time of the last answer."""
+
+    async def answer(text: str) -> list[dict[str, str]]:
+        return [{"role": "user", "text": text}, {"role": "assistant", "text": "word " * 200}]
+
+    for turn in range(turns):
+        await ctx.astep(f"answer {turn}", answer, await ctx.await_for("message", name=f"message {turn}"))
+    return time.time()
+
+
 @app.handler(retry=Retry(attempts=1))
 def write_failing(ctx: Context, n: int) -> None:
     """Like `write`, but without retries. The table refuses a negative number."""

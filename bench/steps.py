@@ -4,6 +4,8 @@ steps       runs of ten steps with one `ctx.write` each, in turns with runs of t
             threads. DBOS is installed into .rota/dbos, and its workflows are called directly.
 signals     on a quiet scheduler and worker: the time from the call of `signal` until the handler goes on, in turns with the time
             from the call of `submit` until a handler starts
+turns       the time from the call of `signal` until an async handler has answered the last of --turns messages, after a replay
+            of all earlier ones
 sleepers    empty jobs a second, the time of `status`, and the time that idle members spend in SQL, without and with --sleepers runs that
             wait for a signal. They are copies of one real run.
 
@@ -81,6 +83,22 @@ def signals(options: argparse.Namespace, report: Report) -> None:
     report.add("ms until the handler runs", submit=spread(submits, 1), signal=spread(resumes, 1), ratio=ratio)
 
 
+def turns(options: argparse.Namespace, report: Report) -> None:
+    """Measure the last turn of a long conversation."""
+    times = []
+    with open_bench(name=NAME) as bench, fleet(bench, "talks"), Client.open(bench.store) as client:
+        for _ in rounds(options, report):
+            job = client.submit(everyday_app.talks.call(options.turns)).id
+            for _ in range(options.turns - 1):
+                client.signal(job, "message", "hello")
+            stored = "select count(*) from rota.step join rota.run using (job_id) where state = 'retrying'"
+            bench.wait("the last wait", lambda: bench.value(stored) == 2 * options.turns - 1, 0.1)  # noqa: B023
+            begun = time.time()
+            client.signal(job, "message", "bye")
+            times.append(1000 * (client.wait(job, timeout=60) - begun))
+    report.add("ms for the last turn", turns=options.turns, ms=spread(times, 1))
+
+
 def fall_asleep(bench: Bench, client: Client) -> str:
     """Submit a job that waits for a signal, and return its id once it sleeps."""
     job = client.submit(everyday_app.waits.call()).id
@@ -126,12 +144,13 @@ def empty_jobs(bench: Bench, client: Client, jobs: int) -> float:
 
 def main() -> None:
     """Parse the options and measure."""
-    measures = {"steps": steps, "signals": signals, "sleepers": sleepers}
+    measures = {"steps": steps, "signals": signals, "turns": turns, "sleepers": sleepers}
     everything = ",".join(measures)
     options = parse(
         __doc__,
         runs=Size(2_000, 2_000, 100, "number of runs with steps; DBOS gets a quarter"),
         signals=Size(100, 30, 3, "number of signals"),
+        turns=Size(600, 600, 5, "number of messages in a conversation"),
         sleepers=Size(1_000_000, 100_000, 1_000, "number of sleeping runs"),
         jobs=Size(20_000, 20_000, 400, "number of empty jobs beside them"),
         rounds=Size(3, 1, 1, "number of rounds"),

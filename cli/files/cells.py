@@ -19,7 +19,7 @@ from operator import getitem
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
-from rota.sched.base.json_schema import fault
+from rota.sched.base.json_schema import fault, parts
 from rota.sched.timing.schedule import when_from_json
 from rota.sched.timing.zones import zone
 
@@ -66,13 +66,32 @@ def plain(value: Any) -> Any:
 
 def with_decimals(schema: Mapping[str, Any], value: Any) -> Any:
     """Like `plain`, but a number in the place of a Decimal becomes the text of its digits."""
-    whole = plain([value])
+    whole = plain([value := _in_unions([schema], value)])
     while (found := fault({"items": schema}, whole)) and found.wants_decimal:
         number = _part([value], found.steps)
         if type(number) not in {int, Digits} or isinstance(found.value, str):
             break
         _part(whole, found.steps[:-1])[found.steps[-1]] = getattr(number, "text", str(number))
     return whole[0]
+
+
+def _in_unions(schemas: list[Any], value: Any) -> Any:
+    """Replaces each number with a fraction by its text if its union has a Decimal. Another member could take it rounded."""
+    options = [
+        [each for part in schema.get("anyOf", ()) for each in part.get("anyOf", [part])] or [schema]
+        for schema in schemas
+    ]
+    if isinstance(value, Digits):
+        wanted = options and all(any(each.get("format") == "decimal" for each in union) for union in options)
+        return value.text if wanted else value
+    if not isinstance(value, dict | list):
+        return value
+    inner: dict[Any, list[Any]] = {}
+    for step, schema, member in (part for union in options for each in union for part in parts(each, value)):
+        inner.setdefault(step, []).extend([schema] * (member is value[step]))
+    if isinstance(value, list):
+        return [_in_unions(inner.get(n, []), each) for n, each in enumerate(value)]
+    return {key: _in_unions(inner.get(key, []), each) for key, each in value.items()}
 
 
 def _part(value: Any, steps: Iterable[Any]) -> Any:

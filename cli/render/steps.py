@@ -32,7 +32,10 @@ def steps_of(view: JobView, run: Row) -> list[Row]:
 
 def whole_duration(run: Row) -> float | None:
     """The seconds from a run's scheduled time to its end, if it has slept or was redriven. Otherwise None."""
-    end, longer = run.get("ended_at") or run.get("died_at"), run["lineage"] or any(map(is_sleep, run["errors"] or []))
+    end, longer = (
+        run.get("ended_at") or run.get("died_at"),
+        run.get("lineage") or any(map(is_sleep, run["errors"] or [])),
+    )
     return max(0.0, seconds_between(run["scheduled_for"], end)) if end and longer and not run.get("backfill") else None
 
 

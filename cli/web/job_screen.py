@@ -134,7 +134,7 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
     slept = any(map(is_sleep, run["errors"] or []))
     # `ctx.sleep` and `ctx.wait_for` move `due_at` and `claimed_at` to the end of the wait. A step can move `due_at`,
     # too, and a redrive does. The timeline then starts at the scheduled time, which never moves.
-    moved = slept or bool(run["lineage"]) or bool(steps and run["begun_at"] and run["due_at"] > run["begun_at"])
+    moved = slept or bool(run.get("lineage")) or bool(steps and run["begun_at"] and run["due_at"] > run["begun_at"])
     origin = run["scheduled_for"] if moved else run["due_at"]
     found = [Moment(origin, "scheduled" if moved else "due")]
     if run.get("backfill"):
@@ -168,7 +168,7 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
 
 def _breaks(run: Row, steps: Sequence[Row]) -> Iterator[Moment]:
     """The earlier deaths of a run with their redrives, and the begins and ends of its waits."""
-    for redrive in run["lineage"] or []:
+    for redrive in run.get("lineage") or []:
         yield Moment(redrive["died_at"], f"dead: {redrive['reason']}", bad=True)
         yield Moment(redrive["at"], f"redriven by {redrive['by']}")
     for wait in (step for step in steps if step["signals"] is not None):

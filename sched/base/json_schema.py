@@ -285,7 +285,7 @@ def fault(schema: Mapping[str, Any], value: Any) -> Fault | None:
         return fault(schema["then"], value)
     if isinstance(value, dict) and schema.get("additionalProperties") is False and any(_unknown(schema, value)):
         return Fault((), "additionalProperties", schema, value)
-    for step, inner, member in _parts(schema, value):
+    for step, inner, member in parts(schema, value):
         found = fault(inner, member)
         if found is not None:
             return found._replace(steps=(step, *found.steps))
@@ -306,7 +306,7 @@ def rounded(schema: Mapping[str, Any], value: Any) -> Fault | None:
         return Fault((), "rounded", schema, value)
     if schema.get("type") == "number" and isinstance(value, int) and not _is_float(value):
         return Fault((), "rounded", schema, value)
-    for step, inner, member in _parts(schema, value):
+    for step, inner, member in parts(schema, value):
         if (found := rounded(inner, member)) is not None:
             return found._replace(steps=(step, *found.steps))
     return None
@@ -351,7 +351,7 @@ def _unknown(schema: Mapping[str, Any], value: Mapping[str, Any]) -> Iterator[st
     return (str(name) for name in value if name not in schema.get("properties", ()) and name != UNSET)
 
 
-def _parts(schema: Mapping[str, Any], value: Any) -> Iterator[tuple[str | int, Mapping[str, Any], Any]]:
+def parts(schema: Mapping[str, Any], value: Any) -> Iterator[tuple[str | int, Mapping[str, Any], Any]]:
     """Yields the members of a value that have a schema: the step to the member, its schema, and the member."""
     if isinstance(value, dict):
         known, others = schema.get("properties", {}), schema.get("additionalProperties")

@@ -102,6 +102,11 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
             raise
 
 
+_LOCKED_OUT: set[object] = set()
+_REPEATS = 30
+"""The requests of this process that wait to be repeated, and their most repeats a second. More would delay other requests."""
+
+
 def _when_unlocked(step: Any, carry_out: Callable[[Any], Any]) -> Work[Any]:
     """Carries out a step. If it meets a lock and may not wait on its connection, this repeats it until its deadline."""
     pause = LOCK_PAUSES[0]
@@ -112,7 +117,12 @@ def _when_unlocked(step: Any, carry_out: Callable[[Any], Any]) -> Work[Any]:
             step, left = replace(step, deadline=error.deadline), error.deadline - time.monotonic()
             if left <= 2 * LOCK_PAUSES[0]:
                 raise
-        yield carry_out(min(pause * CHANCE.uniform(0.5, 1.5), left - LOCK_PAUSES[0]))
+        _LOCKED_OUT.add(me := object())
+        try:
+            slowed = max(pause, len(_LOCKED_OUT) / _REPEATS)
+            yield carry_out(min(slowed * CHANCE.uniform(0.5, 1.5), left - LOCK_PAUSES[0]))
+        finally:
+            _LOCKED_OUT.discard(me)
         pause = min(2 * pause, LOCK_PAUSES[1])
 
 

@@ -42,7 +42,7 @@ def step(*, retry: Retry) -> Callable[[F], F]:
     def decorate(function: F) -> F:
         if isinstance(function, classmethod | staticmethod):
             raise UsageError(f"@step is above @{type(function).__name__}: put it below")
-        target: Any = partial(function)
+        target: Any = function if hasattr(function, "cache_info") else partial(function)  # a cache may be a method
         if inspect.isfunction(function):  # a copy, which is still a method or a coroutine function
             target = FunctionType(
                 function.__code__, function.__globals__, None, function.__defaults__, function.__closure__

@@ -97,7 +97,7 @@ def in_turns(steps: Iterable[Step]) -> list[Step]:
     outcomes = [step for step in steps if step.ended_at and (step.error or step.call_of is None)]
     for step in sorted(outcomes, key=lambda step: (step.ended_at, step.number)):
         latest = max(latest, step.turn or 0)
-        places[step.step_name] = (latest if step.turn is None else step.turn, step.turn is None, step.is_timer)
+        places[step.step_name] = (latest if step.turn is None else step.turn, step.turn is None)
     return sorted(outcomes, key=lambda step: (places[step.step_name], step.ended_at, step.number))
 
 

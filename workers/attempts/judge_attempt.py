@@ -104,7 +104,7 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
 def sleep(attempt: Attempt, waits: Sequence[Step], most: float, progress: str | None) -> End:
     """The end of an attempt whose run sleeps until one of its waits ends, and at most `most` seconds unless that is 0."""
     signals = " or ".join(map(repr, waits[0].signals or ()))
-    what = f"waits for signal {signals}" if signals else f"sleeps in step {waits[0].step_name!r}"
+    what = f"waits for signal {signals}" if signals else f"sleeps in step {waits[0].call_of or waits[0].step_name!r}"
     more = {"progress": progress} if progress else {}
     note = entry(attempt.run.attempt, "Sleep", f"its handler {what}"[:_MESSAGE_LIMIT], **more)
     names = json.dumps([each.step_name for each in waits])
@@ -121,9 +121,10 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
         )
     retries = "" if step.retry else " To retry the step before its handler sees the error, use @step(retry=...)."
     return (
-        f"step {step.name!r}: {summary}; its handler has gone on to {then}, so each resume raises this error again."
-        f"{retries} `rota redrive {attempt.run.key} --from-step={word(str(step.name))}` calls the step again, but does "
-        f"not undo {then}. If that has undone earlier steps, redrive from the first of them instead"
+        f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {step.then!r}, so each resume "
+        f"raises it again.{retries} A redrive undoes nothing, so check what the handler has done since. If it has undone "
+        f"earlier steps, redrive from the first of those. Otherwise use `rota redrive {attempt.run.key} "
+        f"--from-step={word(str(step.name))}`"
     )
 
 

@@ -14,8 +14,10 @@ import gc
 import inspect
 import math
 from contextvars import Context, ContextVar
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
+from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import run_awaited
 
 if TYPE_CHECKING:
@@ -65,24 +67,51 @@ class Branches:
 
     def timers(self) -> list[Any]:
         """The pending timers that the handler has started outside steps. Only asyncio's own loop shows them."""
-        scheduled = getattr(asyncio.get_running_loop(), "_scheduled", ())
-        return [each for each in scheduled if each._context.get(BRANCHES) is self and not each.cancelled()]  # noqa: SLF001
+        return [each for each in _timers() or () if each._context.get(BRANCHES) is self and not each.cancelled()]  # noqa: SLF001
+
+    async def settle(self) -> None:
+        """Yields until the run's tasks have reacted to the latest event, but not for ever."""
+        loop = asyncio.get_running_loop()
+        ready = getattr(loop, "_ready", None)
+        for _ in range(4 if ready is None else 30):
+            await hops()
+            if ready is not None and not any(each._context.get(BRANCHES) is self for each in tuple(ready)):  # noqa: SLF001
+                return
+
+    async def look_from_outside(self) -> Look:
+        """Looks in a task of its own, because a running task does not show what it is inside of."""
+
+        async def look() -> Look:
+            await self.settle()
+            return self.look()
+
+        return await asyncio.get_running_loop().create_task(look(), context=Context())
 
     def look(self) -> Look:
         found = (task for task in asyncio.all_tasks() if _variables(task).get(BRANCHES) is self)
-        tasks = frozenset(task for task in (*found, *self.calls) if task and not _is_of_client(task))
+        tasks = frozenset(
+            task for task in (*found, *self.calls) if task and (task in self.calls or not _is_of_client(task))
+        )
         working, locked, timed = None, False, bool(self.timers())
-        hides_timers = not isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop)
+        hides_timers = _timers() is None
         for task in tasks:
             timed = timed or (hides_timers and _has_timeout(task))
             if task in self.calls:
                 continue
             frames = [frame for _, frame in _chain(task) if frame and frame.f_code.co_name != "wait"]
-            if _function(frames[-1] if frames else None) == "acquire" and not _is_ready(task):
+            if _function(frames[-1] if frames else None).startswith("acquire") and not _is_ready(task):
                 locked = True
             elif not _awaits_only(task, frames, tasks):
                 working = task
         return Look(tasks, working, locked, timed)
+
+    def suspend(self, look: Look) -> None:
+        """Raises Suspend in the tasks that collect others. They would take a suspended wait for one that has ended."""
+        for task in look.tasks - self.calls:
+            waits = any(_function(frame) == "_wait" for _, frame in _chain(task))
+            if not _is_ready(task) and (waits or hasattr(task._fut_waiter, "_children")):  # type: ignore[attr-defined]  # noqa: SLF001
+                task._fut_waiter.set_exception(Suspend())  # type: ignore[attr-defined]  # noqa: SLF001
+            task.add_done_callback(lambda task: task.cancelled() or task.exception())
 
     def wake(self) -> None:
         """Ends the waits that stay in the worker. Cancels the main task if their exceptions do not reach it."""
@@ -136,6 +165,10 @@ async def outlasting(work: Awaitable[T], abandon: Callable[[], bool] = lambda: F
         future.exception()
         raise cancel
     return future.result()
+
+
+def _timers() -> list[Any] | None:
+    return getattr(asyncio.get_running_loop(), "_scheduled", None)
 
 
 def _variables(task: Any) -> Any:
@@ -218,7 +251,7 @@ def _comes_from(future: Any, tasks: Collection[object]) -> bool:
 
 def _has_timeout(task: asyncio.Task[Any]) -> bool:
     """Whether a task is inside a timeout. This is for a loop such as uvloop, which does not show its timers."""
-    for part, frame in _chain(task):
+    for part, frame in takewhile(lambda each: _module(each[1]) != __name__, _chain(task)):
         if frame and _function(frame) and frame.f_locals.get("timeout") is not None:
             return True
         for each in (each.__self__ if inspect.ismethod(each) else each for each in gc.get_referents(part)):

@@ -7,16 +7,23 @@ first, so that each resume raises it again. A cancelled step and a fired timer a
 from __future__ import annotations
 
 import asyncio
-import threading
 from dataclasses import dataclass, field
+from dis import opmap
+from inspect import getclosurevars
+from itertools import takewhile
+from traceback import walk_tb
 from typing import TYPE_CHECKING, Any
 
 from rota.workers.attempts.attempt import FailedStep
+from rota.workers.running.branches import in_branch
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from types import FrameType
 
     from rota.sched.model.steps import Step
+
+_IN_BRANCH, _EXCEPT, _LIBRARIES = in_branch.__code__, opmap["CHECK_EXC_MATCH"], ("asyncio.", "anyio.", "sentry_sdk.")
 
 
 @dataclass(eq=False)
@@ -25,6 +32,7 @@ class Failure:
 
     row: the row that makes it an outcome.
     waits: the call was a wait.
+    data: the error as JSON, from before the handler could change it.
     task: the task that has got the error.
     watchers: the callbacks that waited for that task then, such as that of a `gather`.
     root: the outermost frame of that task.
@@ -35,35 +43,43 @@ class Failure:
     row: Step | None = None
     waits: bool = False
     task: Any = None
+    data: dict[str, Any] = field(default_factory=dict)
     watchers: list[Any] = field(init=False)
     root: Any = field(init=False)
 
     def __post_init__(self) -> None:
-        self.watchers = _watchers(self.task)
+        self.watchers = watchers(self.task)
         self.root = getattr(self.task.get_coro(), "cr_frame", None) if self.task else None
 
-    def is_hidden_from(self, task: Any, main_thread: int) -> bool:
-        """Whether the current thread, or `task`, surely knows nothing of this error. In doubt, it does know.
+    def is_hidden_from(self, task: Any) -> bool:
+        """Whether `task` surely knows nothing of this error. In doubt, it does know.
 
-        That is so if the error has ended another task or thread, and waits there for the code that has started both.
+        It is hidden if it has ended another task without being caught, and waits there for the code that has started both.
         """
-        if self.error is None or (self.step.last and self.step.retry):
-            return False
-        if self.task is None:
-            catcher = self.error.__traceback__ and self.error.__traceback__.tb_frame.f_globals.get("__name__")
-            return threading.get_ident() != main_thread and catcher == "concurrent.futures.thread"
         ending = getattr(self.task, "_exception", None)
-        if ending is None or (ending.__traceback__ and ending.__traceback__.tb_frame is not self.root):
+        if self.error is None or ending is None or (self.step.last and self.step.retry):
+            return False
+        frames = [
+            frame
+            for frame, _ in takewhile(lambda each: each[0].f_code is not _IN_BRANCH, walk_tb(ending.__traceback__))
+        ]
+        if frames and (frames[0] is not self.root or any(map(_catches, frames))):
             return False
         if not self.watchers:
             return bool(self.task._log_traceback)  # noqa: SLF001 - its exception was never retrieved
-        return task is not None and not task.cancelling() and all(each in _watchers(task) for each in self.watchers)
+        return task is not None and not task.cancelling() and all(each in watchers(task) for each in self.watchers)
 
 
-def _watchers(task: Any) -> list[Any]:
+def _catches(frame: FrameType) -> bool:
+    """Whether a function of the user has an `except` clause."""
+    return not frame.f_globals.get("__name__", "").startswith(_LIBRARIES) and _EXCEPT in frame.f_code.co_code[::2]
+
+
+def watchers(task: Any) -> list[Any]:
     """The callbacks of a task. Those that one `gather` or task group has added to its tasks are equal."""
     callbacks = [each for each, _ in getattr(task, "_callbacks", None) or ()]
-    return [getattr(each, "__code__", None) if "TaskGroup._spawn" in repr(each) else each for each in callbacks]
+    of_anyio = [each for each in callbacks if getattr(each, "__qualname__", "").startswith("TaskGroup._spawn")]
+    return [getclosurevars(each).nonlocals.get("self", each) if each in of_anyio else each for each in callbacks]
 
 
 class Failures:
@@ -85,9 +101,9 @@ class Failures:
     def of(self, error: BaseException | None) -> Failure | None:
         return self._of.get(id(error))
 
-    def known_to(self, task: asyncio.Task[Any] | None, main_thread: int) -> list[Failure]:
+    def known_to(self, task: asyncio.Task[Any] | None) -> list[Failure]:
         """The pending failures on which the caller may be acting."""
-        known = [each for each in self.pending.copy() if not each.is_hidden_from(task, main_thread)]
+        known = [each for each in self.pending.copy() if not each.is_hidden_from(task)]
         cancel_hidden = any(isinstance(each.error, asyncio.CancelledError) for each in {*self.pending} - {*known})
         return [each for each in known if each.error is not None] if cancel_hidden else known
 

@@ -10,6 +10,7 @@ import asyncio
 import inspect
 import json
 import time
+from contextlib import suppress
 from contextvars import copy_context
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -48,8 +49,12 @@ class Function(NamedTuple):
     @property
     def conversion(self) -> Conversion:
         plain = getattr(self.function, "__func__", self.function)
-        shared = inspect.isfunction(plain) and "<locals>" not in plain.__qualname__  # each call creates a new closure
-        return _shared_conversion(plain) if shared else result_conversion(self.function)
+        if inspect.isfunction(plain) and inspect.isfunction(inner := inspect.unwrap(plain)):
+            with suppress(NameError, TypeError):  # its annotations have an unknown name, or no hash
+                known = _known(inner.__code__, inner.__module__, inner.__annotations__.get("return", ...))
+                known += () if known else [result_conversion(plain)]
+                return known[0]
+        return result_conversion(self.function)
 
     def loaded(self, name: str, text: str) -> Any:
         """Returns a stored result. Raises UnknownArgument if it does not fit, because newer code may have stored it."""
@@ -62,7 +67,10 @@ class Function(NamedTuple):
             ) from None
 
 
-_shared_conversion = lru_cache(maxsize=4096)(result_conversion)
+@lru_cache(maxsize=4096)
+def _known(*_: object) -> list[Conversion]:
+    """The place for the conversion of a function. Its code identifies it, because each call creates a new closure."""
+    return []
 
 
 class _Later(NamedTuple):

@@ -16,14 +16,16 @@ import json
 import math
 import time
 from collections import Counter, OrderedDict
+from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from itertools import count
+from itertools import count, islice
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.durations import seconds_between
 from rota.workers.running import branches
-from rota.workers.running.branches import LOOK_SECONDS, hops
+from rota.workers.running.branches import HOPS, LOOK_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -32,6 +34,8 @@ if TYPE_CHECKING:
     from rota.sched.model.steps import Step
     from rota.workers.running.branches import Branches
 
+_LOOKED = 100
+"""A replay checks its tasks before each outcome only while at most this many calls are in line."""
 _SLEEP = "_set_result_unless_cancelled"
 """The callback of the timer of `asyncio.sleep`."""
 
@@ -45,6 +49,8 @@ class Call:
     row: the stored row of this call, which has its checkpoint and its error (`sched/model/steps.py`).
     occurrence: how often the handler has called a step of this name in this attempt.
     attempts: how often its function has failed.
+    absorbs: its function has handled a cancel, so its replay ignores one, too.
+    inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     settling: it has taken a turn, and has not returned.
     first: set once the calls with earlier turns have returned.
     order: None unless the call is one of an async handler's tasks.
@@ -62,6 +68,8 @@ class Call:
     attempts: int = 0
     turn: int = 0
     settling: bool = False
+    absorbs: bool = False
+    inserted: bool = False
     first: asyncio.Event | None = None
     awaited: bool = False
     order: Order | None = None
@@ -102,9 +110,15 @@ class Order:
         self._scheduled = 0
         self._timers: dict[tuple[str, str, int], tuple[Any, Callable[..., None], float]] = {}
         self._held: list[Callable[[], None]] = []
-        self._missed = False
-        """Whether a stored timer was not found, so that a timer has to fire by itself."""
-        self._patience = math.inf
+        self._event = ""
+        """The latest begin, return or firing. It labels a timer that no step's begin has seen."""
+        self._live = False
+        """Whether the latest call was a new one."""
+        self._inserted: set[Call] = set()
+        """The new steps that run before the replay is over."""
+        self._latest: Step | None = None
+        self._since, self._patience = time.monotonic(), branches.PATIENCE
+        """When `_latest` was replayed, and how much longer the replay may wait for tasks that work."""
         self.settling: dict[Call, None] = {}
         """The calls that have taken a turn and have not returned, by their turns."""
         self.firings = 0
@@ -120,92 +134,133 @@ class Order:
         ready: Any = getattr(self._loop, "_ready", ())
         return bool(ready) and ready[-1] is self._mark
 
-    def returned(self) -> None:
-        if not self._quiet():
-            self._mark = self._loop.call_soon(int)
+    def returned(self, call: Call) -> None:
+        self._inserted.discard(call)
+        self._note_event(f"after {call.name}")
 
     def _place(self, call: Call) -> float:
         return self._places.get(call.outcome.step_name, math.inf) if call.outcome else math.inf
 
-    def _front(self) -> Step | None:
-        return next(iter((self._todo or {}).values()), None)
-
-    def _is_next(self, place: float) -> bool:
-        return (front := self._front()) is None or place <= self._places[front.step_name]
+    def _is_next(self, call: Call) -> bool:
+        if not self._todo:
+            return True
+        return self._place(call) <= self._places[next(iter(self._todo))] or (self._live and not call.outcome)
 
     async def begin(self, call: Call) -> None:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         try:
-            if self._line or not (self._quiet() and self._is_next(self._place(call))):
+            if self._line or not (self._quiet() and self._is_next(call)):
                 turn = self._loop.create_future()
                 heapq.heappush(self._line, (self._place(call), next(self._arrivals), call, turn))
                 if self._giver is None:
                     self._giver = self._loop.create_task(self._give_turns(), context=Context())
-                await turn
+                await _absorbing(turn) if call.absorbs else await turn
         finally:
             if call.outcome and self._todo:
                 self._todo.pop(call.outcome.step_name, None)
-            if self._held and not self._todo:
-                self._release()
+        self._live, call.inserted = not call.outcome, bool(self._todo) and not call.outcome
+        if call.inserted and call.signals is None:
+            self._inserted.add(call)
+        if self._live or not self._todo:
+            self._release()
 
     async def _give_turns(self) -> None:
         try:
             while self._line:
-                await hops()
+                await self._branches.settle()
+                self._note_timers_since_event()
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
-                if not self._line:
-                    return
-                if not self._is_next(place := self._line[0][0]):
-                    await self._catch_up(place)
-                elif place < math.inf:
-                    heapq.heappop(self._line)[-1].set_result(None)
+                if not self._line or self._fire_next():
+                    continue
+                first = self._line[0][2]
+                stored = first.outcome if self._place(first) < math.inf else None
+                if await self._has_to_wait(stored):
+                    continue
+                if stored is None:
+                    await self._admit(lambda _: True)
                 else:
-                    turns, self._line = {call: turn for *_, call, turn in sorted(self._line)}, []
-                    for call in await self._arrange(list(turns)):
-                        if not turns[call].done():
-                            turns[call].set_result(None)
+                    self._skip_before(stored)
+                    heapq.heappop(self._line)[-1].set_result(None)
+                self._since, self._latest = time.monotonic(), stored or self._latest
         finally:
             self._giver = None
 
-    async def _catch_up(self, place: float) -> None:
-        """Deals with the earliest stored row, which no call has asked for: fires its timer, waits for its call, or skips it."""
-        todo = self._todo
-        assert todo
-        front = next(iter(todo.values()))
-        if front.is_timer and self._fire(front):
-            del todo[front.step_name]
-            return
-        self._release()
-        following = next((self._places[name] for name, step in todo.items() if not step.is_timer), -1)
-        self._patience = min(self._patience, time.monotonic() + branches.PATIENCE)
-        if following != place and time.monotonic() < self._patience and not self._branches.ended:
-            look = self._branches.look()
-            if look.working or (look.timed and self._missed):
-                await asyncio.sleep(LOOK_SECONDS)
-                return
-        self._missed |= todo.popitem(last=False)[1].is_timer
-        while not (self._is_next(place) or next(iter(todo.values())).is_timer):  # a deploy has removed these steps
-            todo.popitem(last=False)
+    async def _admit(self, chosen: Callable[[Call], bool]) -> None:
+        """Lets calls begin that have no stored outcome."""
+        turns = {call: turn for *_, call, turn in sorted(self._line) if chosen(call)}
+        self._line = sorted(each for each in self._line if each[2] not in turns)
+        for call in await self._arrange(list(turns)):
+            if not turns[call].done():
+                turns[call].set_result(None)
+
+    async def _has_to_wait(self, stored: Step | None) -> bool:
+        """Waits a moment, and returns True, if the handler may not yet be where it was when it first got this outcome.
+
+        stored: the next outcome in line. None if all calls in line are new.
+        """
+        if not self._todo or self._branches.ended or (stored and len(self._line) > _LOOKED and self._is_first(stored)):
+            return False
+        asked = {call.outcome.step_name for *_, call, _ in self._line if call.outcome}
+        behind = stored is None or any(  # a step had begun by then, and has not begun now
+            row.step_name not in asked and not row.is_timer and (row.after_turn or 0) < stored.seen_at
+            for row in islice(self._todo.values(), _LOOKED)
+            if row.after_turn is not None or self._places[row.step_name] < self._places[stored.step_name]
+        )
+        look, waited = self._branches.look(), time.monotonic() - self._since
+        if look.working and self._patience > 0 and (behind or waited < _between(self._latest, stored)):
+            self._patience -= LOOK_SECONDS
+        elif stored is None or not behind:
+            return False
+        elif any(map(_is_new_step, (call for *_, call, _ in self._line))):  # a deploy has added it
+            await self._admit(_is_new_step)
+        elif not (self._inserted or (look.timed and waited < seconds_between(stored.begun_at, str(stored.ended_at)))):
+            return False
+        if behind:
+            self._release()
+        await asyncio.sleep(LOOK_SECONDS)
+        return True
+
+    def _is_first(self, stored: Step) -> bool:
+        return next(iter(self._todo or ()), None) == stored.step_name
+
+    def _skip_before(self, stored: Step) -> None:
+        """Forgets the earlier rows that nothing has asked for, because a deploy has removed their steps."""
+        while self._todo and self._places[next(iter(self._todo))] < self._places[stored.step_name]:
+            self._todo.popitem(last=False)
 
     # Timers.
 
     def note_timers(self, name: str) -> None:
         """Labels each new timer of the handler by the first step that sees it."""
-        scheduled = len(getattr(self._loop, "_scheduled", ()))
-        if self._quiet() and scheduled == self._scheduled:
-            return
-        self._scheduled, now = scheduled, self._loop.time()
+        if not (self._quiet() and self._scheduled == len(getattr(self._loop, "_scheduled", ()))):
+            self._label_timers(name)
+        self._event = f"in {name}"
+
+    def _note_event(self, event: str) -> None:
+        """Notes a return or a firing. The handler may react with a timer, for a step that is already running."""
+        self._event = event
+        if not self._quiet():
+            self._mark = self._loop.call_soon(self._note_timers_since_event, HOPS, context=Context())
+
+    def _note_timers_since_event(self, later: int = 0) -> None:
+        if later and self._branches.calls:
+            self._loop.call_soon(self._note_timers_since_event, later - 1, context=Context())
+        elif self._branches.calls:
+            self._label_timers(self._event)
+
+    def _label_timers(self, name: str) -> None:
+        self._scheduled, now = len(getattr(self._loop, "_scheduled", ())), self._loop.time()
         for timer in sorted(self._branches.timers()):
             if getattr(callback := timer._callback, "func", None) != self._on_timer:  # noqa: SLF001
                 kind = (name, getattr(callback, "__name__", ""))
                 self._labels[kind] += 1
-                label, length = (*kind, self._labels[kind]), timer.when() - now
-                self._timers[label] = (timer, callback, length)
+                label = (*kind, self._labels[kind])
+                self._timers[label] = (timer, callback, timer.when() - now)
                 timer._callback = partial(self._on_timer, label)  # noqa: SLF001
 
     def _on_timer(self, label: tuple[str, str, int], *args: Any) -> None:
-        if self._todo is not None and not self._todo:
+        if self._live or (self._todo is not None and not self._todo):
             self._let_fire(label, *args, new=True)
         elif label[1] == _SLEEP or self._branches.ended:
             self._let_fire(label, *args)
@@ -217,20 +272,25 @@ class Order:
         if timer and callback and not timer.cancelled():
             if new:
                 self.firings += 1
-                self._fired(json.dumps([*label, length]))
+                self._fired(json.dumps([*label, self._labels[label[:2]], length]))
             callback(*args)
+            self._note_event("after a timer")
 
     def _release(self) -> None:
         held, self._held = self._held, []
         for fire in held:
             fire()
 
-    def _fire(self, row: Step) -> bool:
-        """Fires the timer of a stored row now. Returns False if the handler has no such timer."""
-        name, kind, number, stored = json.loads(str(row.result))
-        timer, callback, length = self._timers.get((name, kind, number), (None, None, 0.0))
-        if timer is None or timer.cancelled() or abs(length - stored) > 0.25 + stored / 2:
+    def _fire_next(self) -> bool:
+        """Fires the timer of the earliest stored row. Returns False if that is no timer, or the handler does not have it."""
+        if not self._todo or not (row := next(iter(self._todo.values()))).is_timer:
             return False
+        name, kind, number, among, stored = json.loads(str(row.result))
+        timer, callback, length = self._timers.get((name, kind, number), (None, None, 0.0))
+        alike = among == self._labels[name, kind] or abs(length - stored) <= 0.25 + stored / 2
+        if timer is None or timer.cancelled() or not alike:
+            return False
+        del self._todo[row.step_name]
         if hasattr(scope := getattr(callback, "__self__", None), "deadline"):  # anyio's callback checks the clock
             scope.deadline = -math.inf  # type: ignore[union-attr]
         self._let_fire((name, kind, number), *(timer._args or ()))  # noqa: SLF001
@@ -246,10 +306,28 @@ class Order:
             await call.first.wait()
         before = -1
         while before < (before := self.firings):
-            await hops()
+            await self._branches.settle()
 
     def leave(self, call: Call) -> None:
         """Gives up a call's turn."""
         self.settling.pop(call, None)
         if (first := next(iter(self.settling), None)) and first.first:
             first.first.set()
+
+
+async def _absorbing(turn: asyncio.Future[None]) -> None:
+    with suppress(asyncio.CancelledError):
+        await asyncio.shield(turn)
+    await turn
+
+
+def _is_new_step(call: Call) -> bool:
+    return call.signals is None and call.outcome is None
+
+
+def _between(earlier: Step | None, later: Step | None) -> float:
+    """The seconds that first lay between two outcomes. A sandbox's clock stands still, so there it goes by their durations."""
+    if not (earlier and later):
+        return 0.0
+    gap = seconds_between(str(earlier.ended_at), str(later.ended_at))
+    return gap if gap > 0.001 else seconds_between(later.begun_at, earlier.begun_at)

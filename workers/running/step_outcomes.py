@@ -12,6 +12,7 @@ from rota.sched.base.errors import RotaError, Superseded, Unreachable
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, Suspend, UnknownArgument
 from rota.sched.model.policy import Retry
 from rota.sched.model.steps import (
+    SHOWN_BYTES,
     Step,
     timer_name,
 )
@@ -54,14 +55,14 @@ def go_on(steps: StepState, call: Call) -> Work[bool]:
     """Stores the failures that the handler has acted on by making this call. Returns whether there were any."""
     if call.order and call.order.settling:
         yield from steps.await_cancelled(call, call.order.settling.keys)
-    if not (steps.failures.pending and steps.failures.known_to(call.task, steps.thread)):
+    if not (steps.failures.pending and steps.failures.known_to(call.task)):
         return False
     yield from steps.locked(call, _store_failures(steps, call))
     return True
 
 
 def _store_failures(steps: StepState, call: Call) -> Work[None]:
-    if not (known := steps.failures.known_to(call.task, steps.thread)):
+    if not (known := steps.failures.known_to(call.task)):
         return
     steps.refuse_if_late(call)
     for each in known:
@@ -130,10 +131,19 @@ def _packed(failure: Failure, then: str) -> Step:
     assert row is not None
     if error is None:
         return row
-    data: dict[str, Any] = {"then": then, "last": step.last, "retries": step.retry is not None}
-    if row.error is not None:
-        data |= {"error": Packer().error(error), "trace": json.loads(describe(0, error))["traceback"]}
-    return row._replace(result=json.dumps(data))
+    data = failure.data | {"then": then, "last": step.last, "retries": step.retry is not None}
+    return row._replace(
+        result=json.dumps(data).ljust(SHOWN_BYTES + 1)
+    )  # so long that no client shows it, because it is not masked
+
+
+def packed(call: Call, error: BaseException) -> dict[str, Any]:
+    """What a resume needs to raise the error of a call again."""
+    return {
+        "error": Packer().error(error),
+        "trace": json.loads(describe(0, error))["traceback"],
+        "absorbs": call.cancelled,
+    }
 
 
 def _is_passing(error: BaseException | None) -> bool:

@@ -14,7 +14,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
-from rota.sched.handlers.exceptions import NoRetry, Suspend
+from rota.sched.handlers.exceptions import NoRetry, NoSignal, Suspend
 from rota.sched.model.attempts import entry
 from rota.sched.model.steps import Step
 from rota.sched.store.optional import Throwaway, lacks
@@ -22,7 +22,8 @@ from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import sleep
 from rota.workers.commits.transaction import TURN
 from rota.workers.running import branches
-from rota.workers.running.branches import LOOK_SECONDS, hops
+from rota.workers.running.branches import LOOK_SECONDS
+from rota.workers.running.step_failures import watchers
 from rota.workers.running.step_outcomes import go_on
 
 if TYPE_CHECKING:
@@ -48,11 +49,18 @@ class Parking:
         self._attempt, self._pools, self._steps = steps.attempt, steps.pools, steps
         self._parked: dict[Call, Step | Halt | None] = {}
         """Why each call is parked: for its wait, for a retry or hand-over, or until the handler cancels it again (None)."""
+        self._due: dict[Call, float] = {}
         self._looked = self._since = 0.0
         self._warned = False
         self._in_sandbox = not lacks(steps.store, Throwaway)
         self.tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
-        """The tasks that the run is known to have had."""
+        self.watched: WeakSet[asyncio.Task[Any]] = WeakSet()
+        """The tasks that the run is known to have had, and those of them whose end something like `gather` collects."""
+
+    def note(self, task: Any) -> None:
+        self.tasks.add(task)
+        if watchers(task):
+            self.watched.add(task)
 
     @property
     def stopping(self) -> bool:
@@ -66,6 +74,7 @@ class Parking:
     def park(self, call: Call, why: Step | Halt | None, seconds: float, tasks: Branches | None) -> Work[None]:
         """Returns after `seconds`. Raises Suspend if the attempt ends before."""
         began = time.monotonic()
+        self._due[call] = began + seconds
         self._parked[call], self._since = why, self._since or began
         try:
             while self._attempt.halt is None:
@@ -88,38 +97,52 @@ class Parking:
                 self._steps.halt(why)
             raise
         finally:
-            del self._parked[call]
+            del self._parked[call], self._due[call]
         raise Suspend
 
     def _end_if_idle(self, call: Call, tasks: Branches | None) -> Work[bool]:
         """Halts the attempt if its tasks only wait. Returns whether it has done so, or has to look again at once."""
-        most, stopping = 0.0, self.stopping
+        most, stopping, look = 0.0, self.stopping, None
         if tasks is not None:
             if time.monotonic() < self._looked:
                 return False
             self._looked = time.monotonic() + LOOK_SECONDS
-            yield hops()
-            look, changes = tasks.look(), self._steps.changes
+            changes = self._steps.changes
+            look = yield tasks.look_from_outside()
             self.tasks |= look.tasks
             if not (self._is_idle(call, look) or stopping):
                 return False
-            yield hops()
+            again = yield tasks.look_from_outside()
             if self._attempt.halt or changes != self._steps.changes or len(self._parked) < len(self._steps.calls):
                 return False
-            if tasks.ended or not (stopping or tasks.look() == look):
+            if tasks.ended or not (stopping or again == look):
                 return False
             stopping = stopping and bool(look.working or look.timed or look.locked)
             most = self._nap() if look.locked and not self._in_sandbox else 0.0
             self._raise_unheeded()
         else:
             stopping = False
-        if (yield from go_on(self._steps, call)):
+        if (yield from go_on(self._steps, call)) or (yield from self._sleep_in_backoff(call)):
             self._looked = 0.0
             return True
         with TURN:
             if len(self._parked) == len(self._steps.calls):
                 self._steps.halt(self._halt(most, stopping=stopping))
+        if tasks and look and self._attempt.halt:
+            tasks.suspend(look)
         return self._attempt.halt is not None
+
+    def _sleep_in_backoff(self, me: Call) -> Work[bool]:
+        """Turns the backoff of a step into a sleep if the run also has a wait, which could not end a run's retry delay."""
+        retries = [call for call, why in self._parked.items() if isinstance(why, Halt) and why.error]
+        if not (retries and any(isinstance(why, Step) for why in self._parked.values())):
+            return False
+        call, steps = retries[0], self._steps
+        keep = steps.keeping([steps.row_of(call)], backoff=max(0.0, self._due[call] - time.monotonic()))
+        _, (row,) = yield from steps.keep(me, keep)
+        if call in self._parked:
+            self._parked[call] = row
+        return True
 
     def _is_idle(self, call: Call, look: Look) -> bool:
         waited = time.monotonic() - self._since
@@ -131,6 +154,8 @@ class Parking:
                 cause = f"{getattr(look.working.get_coro(), '__qualname__', 'a task')} has worked outside the steps"
                 remedy = "move that work into a step, or end its task before the wait"
             why = f"the run cannot sleep in step {call.name!r}, because {cause} for {branches.PATIENCE:g} s: {remedy}"
+            if self._in_sandbox and all(isinstance(each, Halt) for each in self._parked.values()):
+                return True
             if self._in_sandbox:  # no signal can come, and no time passes
                 raise NoRetry(why)
             self._warned = True
@@ -146,15 +171,19 @@ class Parking:
     def _raise_unheeded(self) -> None:
         """Raises the exception of a task that nothing has retrieved, because a sleep would hide it.
 
-        If no retry is left, and something like `gather` waits to collect it, it becomes its step's outcome instead.
+        If no retry is left, the handler may still collect it after the sleep. But it must not wait for a signal that
+        this task should have asked for.
         """
+        only_sleeps = not any(call.signals for call in self._parked)
         for task in self.tasks:
             if getattr(task, "_log_traceback", False) and (error := task._exception) is not None:  # noqa: SLF001
-                found = self._steps.failures.behind(error)
-                if not (found and all(each.step.stored or (each.step.last and each.watchers) for each in found)):
+                step = self._steps.failures.blame(error)
+                final = step.last if step and step.attempts else self._attempt.is_last or isinstance(error, NoRetry)
+                replayed = isinstance(error, NoSignal) or (step and step.stored)
+                if not (replayed or (final and (only_sleeps or task in self.watched))):
                     task.exception()
-                    raise self._steps.refuse(error, self._steps.failures.blame(error))
-                for each in found:
+                    raise self._steps.refuse(error, step)
+                for each in self._steps.failures.behind(error):
                     each.task = None
 
     def _halt(self, most: float, *, stopping: bool) -> Halt:
@@ -169,9 +198,8 @@ class Parking:
                 "code that did, or redrive the run with --from-step and this step"
             )
         else:
-            halt = Halt(
-                sleep(attempt, [each for each in reasons if isinstance(each, Step)], most, self._steps.progress)
-            )
+            waits = sorted((each for each in reasons if isinstance(each, Step)), key=lambda each: bool(each.call_of))
+            halt = Halt(sleep(attempt, waits, most, self._steps.progress))
         if attempt.acted:  # a concurrent task or thread has done that
             raise NoRetry(f"the run cannot sleep in step {next(iter(self._parked)).name!r}, because {ACTED}")
         return halt

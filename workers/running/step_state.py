@@ -114,7 +114,8 @@ class StepState:
     def take_turn(self, call: Call) -> None:
         """Gives a call its place in the order of outcomes. The caller holds TURN."""
         if not call.settling:
-            call.turn = self._turn = self._turn + 1
+            self._turn += 1
+            call.turn = self.seen if call.inserted else self._turn
             call.settling = True
             if call.order:
                 call.order.settling[call] = None
@@ -142,7 +143,7 @@ class StepState:
         """The row of a call that has no result."""
         row = call.row if call.row and call.attempts else Step("", 0, "", None)
         place = {"step_name": call_name(call.name, call.occurrence), "number": call.number}
-        return row._replace(**place, after_turn=call.after_turn, call_of=call.name, checkpoint=None)  # type: ignore[arg-type]
+        return row._replace(**place, after_turn=call.after_turn, call_of=call.name, checkpoint=None, until=None)  # type: ignore[arg-type]
 
     # Requests.
 

@@ -8,8 +8,10 @@ and then replays its stored outcome, or gets a new one.
 from __future__ import annotations
 
 import asyncio
+import json
 import math
 import sys
+import threading
 import time
 from collections import Counter
 from contextlib import suppress
@@ -33,7 +35,7 @@ from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, summary_of, unsure
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import step_outcomes
-from rota.workers.running.branches import BRANCHES
+from rota.workers.running.branches import BRANCHES, LOOK_SECONDS
 from rota.workers.running.step_failures import Failure
 from rota.workers.running.step_functions import Function, StepAttempt
 from rota.workers.running.step_order import Call, Order
@@ -93,7 +95,7 @@ class Steps(StepState):
 
     # The way of each call.
 
-    def visit(  # noqa: C901 - the one way
+    def visit(  # noqa: C901, PLR0912 - the one way
         self,
         name: str,
         signals: Sequence[str] | None,
@@ -111,6 +113,8 @@ class Steps(StepState):
                 yield from self._find(call, rename)
                 if call.order:
                     yield call.order.begin(call)
+                elif call.outcome and not call.task:
+                    self._follow_threads(call.outcome)
                 self.refuse_if_late(call)
                 yield from step_outcomes.go_on(self, call)
                 if call.row and call.row.ended_at:
@@ -134,10 +138,10 @@ class Steps(StepState):
             raise
         finally:
             self._leave(call, tasks)
+            if call.order:
+                call.order.returned(call)
             with suppress(ValueError):  # the garbage collector closes a forgotten generator in any context
                 BRANCHES.reset(outside)
-        if call.order:
-            call.order.returned()
         return value
 
     def _enter(self, call: Call, tasks: Branches | None) -> None:
@@ -169,7 +173,7 @@ class Steps(StepState):
                     self._order.replay(in_turns(self.stored.values()))
             call.order = self._order
             tasks.calls.add(call.task)
-            self.parking.tasks.add(call.task)  # type: ignore[arg-type]
+            self.parking.note(call.task)
             self._order.note_timers(call.name)
 
     def _leave(self, call: Call, tasks: Branches | None) -> None:
@@ -198,6 +202,7 @@ class Steps(StepState):
             self.occurrences[call.name] += 1
         call.occurrence, call.after_turn = self.occurrences[call.name], self.seen
         call.stored, call.row = stored.get(call.name), stored.get(call_name(call.name, call.occurrence))
+        call.absorbs = bool(call.row and call.row.result and json.loads(call.row.result).get("absorbs"))
         if call.stored and (call.signals is None) != (call.stored.until is None):
             kind = "a wait" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
@@ -237,15 +242,41 @@ class Steps(StepState):
             yield call.order.deliver(call)
             if call.signals and self.branches and self.branches.ended:  # nothing would read the signal
                 raise asyncio.CancelledError
+        elif call.settling and not call.task and len(self.calls) > 1:  # threads
+            while any(each.settling and each.turn < call.turn for each in self.calls.copy()):
+                time.sleep(LOOK_SECONDS / 5)
+            time.sleep(LOOK_SECONDS / 5)
         self.seen = max(self.seen, call.turn or (call.outcome.seen_at if call.outcome else 0))
+
+    def _follow_threads(self, stored: Step) -> None:
+        """Lets a thread that the handler has started replay an outcome only after those with earlier turns.
+
+        Threads do not show what they wait for, so it gives up once the replay has stood still for a second.
+        """
+        if threading.get_ident() != self.thread:
+            seen, since = self.seen, time.monotonic()
+            turns = (each.turn for each in (self.stored or {}).values() if each.turn and not each.is_timer)
+            before = max((turn for turn in turns if turn < stored.seen_at), default=0)
+            while self.seen < before and time.monotonic() - since < 1:
+                seen, since = self.seen, since if seen == self.seen else time.monotonic()
+                time.sleep(LOOK_SECONDS / 5)
+            time.sleep(LOOK_SECONDS * bool(before))
 
     # Steps with a function.
 
     def _perform(self, call: Call, function: Function) -> Work[str]:
         """Calls the function until it has a result, or until the handler has to see its error."""
         attempt, call.retry = self.attempt, retry_of(function.function)
-        call.after_turn, call.attempts = self.seen, (call.row.attempts or 0) if call.row and self._retried else 0
+        row = call.row if call.row and (self._retried or call.row.until) else None
+        call.after_turn, call.attempts = self.seen, (row.attempts or 0) if row else 0
+        request = stored_steps(self.store, attempt.run.key, call.name)
+        if call.occurrence > 1 and (found := (yield from self.ask(call, request))):  # a cancel came during its commit
+            return str(found[0].result)
         self.new_number(call)
+        if row and row.until:  # the run has slept in the step's backoff, and another wait may have woken it
+            now, _ = yield from self.keep(call, self.keeping())
+            if row.until > now:
+                yield from self.parking.park(call, row, seconds_between(now, row.until), self.tasks_of(call))
         while True:
             if self.parking.stopping:
                 yield from self.parking.park(call, self.parking.hand_over(), math.inf, self.tasks_of(call))
@@ -263,7 +294,8 @@ class Steps(StepState):
             else:
                 self.failures.unfinished.pop(call.name, None)
                 attempt.renewed, self.bytes = time.monotonic(), self.bytes + len(text)
-                request = stored_steps(self.store, attempt.run.key, call.name)
+                if call.cancelled:
+                    yield from self.keep(call, self.keeping([self.row_of(call)._replace(result='{"absorbs": true}')]))
                 return text or str((yield from self.ask(call, request))[0].result)
             self.give_up_turn(call)
             yield from self.parking.park(call, backoff, backoff.end.seconds, self.tasks_of(call))
@@ -292,7 +324,8 @@ class Steps(StepState):
             self.take_turn(call)
         yield from self._deliver(call)
         last = not again if call.retry or isinstance(error, RetryAfter) else attempt.is_last
-        self.failures.add(Failure(error, step._replace(last=last), row._replace(turn=call.turn), task=call.task))
+        row, data = row._replace(turn=call.turn), step_outcomes.packed(call, error)
+        self.failures.add(Failure(error, step._replace(last=last), row, task=call.task, data=data))
         raise error
 
 

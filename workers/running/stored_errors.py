@@ -1,7 +1,7 @@
 """Turns the error of a step into JSON, and builds it again at a resume.
 
 The error comes back with its class, its arguments, its attributes and its cause. Its constructor is not called, and
-nothing is unpickled. A part that JSON cannot keep, such as the response of an HTTP client or a text with a secret,
+nothing is unpickled. A part that JSON cannot keep, such as the response of an HTTP client,
 comes back as a `Lost`. Any use of that ends the run, because the handler could otherwise take another path.
 """
 
@@ -15,31 +15,30 @@ from importlib import import_module
 from types import MemberDescriptorType
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from rota.sched.base.masks import mask_text
 from rota.sched.handlers.annotations import Conversion
 from rota.sched.handlers.exceptions import UnknownArgument
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-_SIZE, _DEPTH, _TEXT = 100_000, 8, 4000
-"""The most characters and levels of an error's data, and the most characters of the text of an error or lost object."""
+_SIZE, _DEPTH, _TEXT = 100_000, 8, 20_000
+"""The most characters and levels of an error's data, and the most characters of its text."""
 
 
 class Lost:
     """Stands for an object that was not stored. It has only the object's class, its text, and its numbers and flags."""
 
-    def __init__(self, data: dict[str, Any], refuse: Callable[[], BaseException]) -> None:
+    def __init__(self, data: dict[str, Any], refuse: Callable[[str], BaseException]) -> None:
         vars(self).update(data["numbers"], _rota_data=data, _rota_refuse=refuse)
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:
         with suppress(LookupError):
-            return Lost if self._rota_data["lost"].startswith("builtins:") else _find(self._rota_data["lost"])
+            return _find(self._rota_data["lost"])
         return Lost
 
     def __str__(self) -> str:
-        return str(self._rota_data["text"])
+        return self._refuse() if (text := self._rota_data["text"]) is None else str(text)
 
     def __repr__(self) -> str:
         return f"<{self._rota_data['lost']}, not stored>"
@@ -47,11 +46,10 @@ class Lost:
     def __getattr__(self, name: str) -> Any:
         if name.startswith("__"):
             raise AttributeError(name)
-        self._refuse()
+        raise vars(self)["_rota_refuse"](f".{name}")
 
     def _refuse(self, *_: object, **__: object) -> NoReturn:
-        refusal = vars(self)["_rota_refuse"]()
-        raise refusal
+        raise vars(self)["_rota_refuse"]("")
 
     __bool__ = __eq__ = __lt__ = __gt__ = __len__ = __iter__ = __getitem__ = __contains__ = __call__ = _refuse
     __hash__ = _refuse
@@ -68,16 +66,17 @@ class Packer:
         slots = {name: value for name, _ in _slots(kind) if (value := getattr(error, name, None)) is not None}
         attributes = {name: value for name, value in vars(error).items() if not name.startswith("_rota_")}
         args = (error.message, list(error.exceptions)) if isinstance(error, BaseExceptionGroup) else error.args
+        links = {"__context__": error.__context__, "__cause__": error.__cause__}
         return {
             "class": _path(kind),
             "base": _path(next(each for each in kind.__mro__ if _has_path(each))),
             "text": _text(error),
             "args": [self._value(each, depth + 1) for each in args],
-            "attributes": {name: self._value(each, depth + 1, name) for name, each in (slots | attributes).items()},
-            "cause": self.error(error.__cause__, depth + 2) if error.__cause__ and depth < _DEPTH else None,
+            "attributes": {name: self._value(each, depth + 1) for name, each in (slots | attributes).items()},
+            "links": {name: self.error(each, depth + 3) for name, each in links.items() if each and depth < _DEPTH},
         }
 
-    def _value(self, value: Any, depth: int, name: object = "") -> Any:  # noqa: PLR0911 - one for each kind
+    def _value(self, value: Any, depth: int) -> Any:  # noqa: PLR0911 - one for each kind
         kind = type(value)
         self._left -= 10
         if _is_number(value):
@@ -85,33 +84,29 @@ class Packer:
         if kind is Lost:
             return vars(value)["_rota_data"]
         if depth <= _DEPTH and self._left > 0:
-            if kind in {str, bytes} and self._keeps(text := value if kind is str else value.decode("latin-1"), name):
-                return value if kind is str else {"bytes": text}
-            if kind in {list, tuple, set, dict} and 10 * len(value) < self._left:
-                if kind is dict:
-                    return {
-                        "dict": [[self._value(k, depth + 1), self._value(v, depth + 1, k)] for k, v in value.items()]
-                    }
-                return {kind.__name__: [self._value(each, depth + 1, name) for each in value]}
-            if isinstance(value, BaseException):
-                return {"error": self.error(value, depth)}
+            if kind in {str, bytes} and self._keeps(value):
+                return value if kind is str else {"bytes": value.decode("latin-1")}
+            if kind is dict and 20 * len(value) < self._left:
+                return {"dict": [[self._value(k, depth + 1), self._value(v, depth + 1)] for k, v in value.items()]}
+            if kind in {list, tuple, set} and 10 * len(value) < self._left:
+                return {kind.__name__: [self._value(each, depth + 1) for each in value]}
+            if isinstance(value, BaseException | type):
+                return {"type": _path(value)} if isinstance(value, type) else {"error": self.error(value, depth)}
             with suppress(Exception):  # the serializers of a user's class may raise anything
                 if kind.__module__ != "builtins" and _has_path(kind):
                     dumped = Conversion(kind).dump(value, "value", self._left)
-                    if self._keeps(json.dumps(dumped), name):
-                        return {"object": _path(kind), "json": dumped}
+                    self._left -= len(json.dumps(dumped))
+                    return {"object": _path(kind), "json": dumped}
         attributes = getattr(value, "__dict__", {}) if self._left > 0 else {}
         numbers = {name: each for name, each in attributes.items() if type(name) is str and _is_number(each)}
-        text = _text(value) if self._left > 0 and kind.__module__ != "builtins" else "(not stored)"
-        self._left -= len(text) + 20 * len(numbers)
-        return {"lost": _path(kind), "text": text, "numbers": numbers}
+        self._left -= 20 * len(numbers)
+        whole = kind.__module__ != "builtins" and len(text := _text(value)) < _TEXT and self._keeps(text)
+        return {"lost": _path(kind), "text": text if whole else None, "numbers": numbers}
 
-    def _keeps(self, text: str, name: object) -> bool:
-        """Whether a text is short enough and has no secret that Rota recognizes."""
-        if len(text) > self._left or mask_text(named := f"{name}={text}") != named:
-            return False
-        self._left -= len(text)
-        return True
+    def _keeps(self, text: str | bytes) -> bool:
+        fits = len(text) <= self._left
+        self._left -= fits * len(text)
+        return fits
 
 
 def rebuilt(data: dict[str, Any], refuse: Callable[[str], BaseException], path: str = "error") -> BaseException:
@@ -143,16 +138,16 @@ def _built(kind: Any, data: dict[str, Any], refuse: Callable[[str], BaseExceptio
     object.__setattr__(error, "args", tuple(args))
     slots = dict(_slots(kind))
     for name, each in data["attributes"].items():
-        value = _value(each, refuse, f"{path}.{name}")
+        value = _value(each, refuse, f"{path}.{name.lstrip('_')}")
         with suppress(AttributeError):  # the slots of a group are read-only
             slots[name].__set__(error, value) if name in slots else vars(error).update({name: value})
-    if data["cause"]:
+    for name, link in data["links"].items():
         with suppress(TypeError):  # it cannot be built
-            object.__setattr__(error, "__cause__", rebuilt(data["cause"], refuse, f"{path}.__cause__"))
+            object.__setattr__(error, name, rebuilt(link, refuse, f"{path}.{name}"))
     return error
 
 
-def _value(data: Any, refuse: Callable[[str], BaseException], path: str) -> Any:
+def _value(data: Any, refuse: Callable[[str], BaseException], path: str) -> Any:  # noqa: PLR0911 - one for each kind
     match data:
         case {"bytes": text}:
             return text.encode("latin-1")
@@ -165,9 +160,13 @@ def _value(data: Any, refuse: Callable[[str], BaseException], path: str) -> Any:
             with suppress(TypeError):  # it cannot be built
                 return rebuilt(error, refuse, path)
             data = {"lost": error["class"], "text": error["text"], "numbers": {}}
+        case {"type": name}:
+            with suppress(LookupError):
+                return _find(name)
+            data = {"lost": "builtins:object", "text": None, "numbers": {}}
         case {"object": name, "json": dumped}:
             return Conversion(_find(name)).load(dumped, path)
-    return Lost(data, lambda: refuse(path)) if isinstance(data, dict) else data
+    return Lost(data, lambda part: refuse(path + part)) if isinstance(data, dict) else data
 
 
 def _is_number(value: object) -> bool:
@@ -176,7 +175,7 @@ def _is_number(value: object) -> bool:
 
 def _text(value: object) -> str:
     try:
-        return mask_text(str(value)[:_TEXT])
+        return str(value)[:_TEXT]
     except Exception:  # noqa: BLE001 - a user's __str__
         return ""
 

@@ -46,7 +46,8 @@ def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
     if not run.get("refusal"):
         option = f" --from-step={word(step)}" if (step := final_step(run)) else ""
-        return Reason("dead", text, f"rota redrive {run_id(run)}{option}")
+        acted = step and run["errors"][-1].get("stored")  # only a person can tell from which step a redrive is safe
+        return Reason("dead", text, f"rota show {run_id(run)}" if acted else f"rota redrive {run_id(run)}{option}")
     if run.get("replaced_by"):
         text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."
     elif run["refusal"] == TOOK_EFFECT:

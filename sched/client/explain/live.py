@@ -158,7 +158,8 @@ def _more_room(run: Row, cause: Row) -> str:
 def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Reason]:
     """One reason for each wait that has not ended."""
     found = []
-    waits = [step for step in steps if step["scheduled_for"] == run["scheduled_for"] and not step["ended_at"]]
+    own = (step for step in steps if step["scheduled_for"] == run["scheduled_for"])
+    waits = [step for step in own if not (step["ended_at"] or step["error"])]
     for wait in waits if run["retry_at"] > status.now else ():
         until = f"until {time_text(wait['until'])}" if wait["until"] else "without a timeout"
         if signals := wait["signals"]:

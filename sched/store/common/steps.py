@@ -126,6 +126,7 @@ def keep_calls(  # noqa: PLR0913 - one request
     ends: bool = False,
     renews: bool = False,
     cancelled: Sequence[str] = (),
+    backoff: float | None = None,
 ) -> Steps[tuple[str, list[Step]] | None]:
     """Stores calls and timers. Returns the store's time and the rows, or None as `decide` does.
 
@@ -133,6 +134,7 @@ def keep_calls(  # noqa: PLR0913 - one request
 
     ends: the rows become outcomes.
     cancelled: waits whose outcome the handler has not got. They are deleted, and their signals are free again.
+    backoff: the seconds until the call's next attempt, for a run that sleeps meanwhile. It sets `until`.
     """
     if (now := (yield from store.lock_attempt(key, fence))) is None:
         return None
@@ -142,6 +144,7 @@ def keep_calls(  # noqa: PLR0913 - one request
         if old.ended_at is None:
             checkpoint, ended_at = row.checkpoint or old.checkpoint, now if ends else None
             old = row._replace(begun_at=row.begun_at or now, ended_at=ended_at, checkpoint=checkpoint)
+            old = old if backoff is None else old._replace(until=shifted(now, backoff))
             yield from store.write_wait(key, old, renews=renews)
         kept.append(old)
     if cancelled:

@@ -168,6 +168,14 @@ def test_a_resumed_retry_gets_the_limits_that_have_changed_during_its_pause(hous
     assert [each.key for each in gate.begin()] == [run.key]
 
 
+def test_a_job_that_has_ended_during_its_pause_cannot_be_resumed(house: House) -> None:
+    gate, first, _ = _behind_one(house)
+    house.change(first.key.job_id, Pause(_ME))
+    gate.end(first)
+    with pytest.raises((NotFound, Refused)):
+        house.change(first.key.job_id, Resume(_ME))
+
+
 def test_the_pause_of_a_running_job_stops_its_retry(house: House) -> None:
     gate, first, _ = _behind_one(house)
     paused = house.change(first.key.job_id, Pause(_ME))

@@ -29,6 +29,8 @@ SERVED_SECONDS = 7 * 86_400.0
 """A queue without jobs is kept this long after a worker last served it, or after its app has lost its handler."""
 PORTION = 1000
 """The most ended runs that one transaction deletes."""
+SHORTER_SECONDS = 150
+"""The store reports a scheduler's shorter `history_keep` for this long after that scheduler's last round."""
 MEMBER_SECONDS = 2 * 86_400.0
 """The rows of schedulers and workers are kept this long after their processes have ended."""
 
@@ -77,7 +79,11 @@ def _forget(store: Base, keep: float, before: str) -> Steps[int]:
         yield from _forget_with_jobs(table)
     yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)
     yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
-    yield Query(sa.update(t.store).values(kept_at=now, keep_s=keep))
+    s = t.store.c
+    replaces = sa.or_(
+        s.keep_s.is_(None), s.keep_s >= keep * 0.999, ~s.kept_at.between(shifted(now, -SHORTER_SECONDS), now)
+    )
+    yield Query(sa.update(t.store).where(replaces).values(kept_at=now, keep_s=keep))
     return len(gone)
 
 

@@ -21,6 +21,7 @@ from rota.sched.store.transaction import transaction
 from tests.clock import clock_of
 from tests.field.conftest import make_role  # noqa: F401 - a fixture
 from tests.store.conftest import PostgresTestbed
+from tests.store.stores import on_every_store
 from tests.waiting import until
 
 pytestmark = pytest.mark.tier("core")
@@ -298,3 +299,10 @@ def test_the_shortest_history_keep_applies_whichever_scheduler_comes_first(house
     house.bed.pass_time(120)
     again(house, 36_500 * DAY)
     assert results(house)["keep_s"] == 36_500 * DAY
+
+
+@on_every_store
+def test_the_status_has_the_shortest_history_keep(place):
+    for keep in (KEEP, 10 * KEEP):
+        place.house.keep_house(keep)
+    assert place.house.run(place.store.status()).history["keep_s"] == KEEP

@@ -10,6 +10,7 @@ from contextlib import closing, nullcontext, suppress
 from contextvars import copy_context
 
 import pytest
+import rota
 import sqlalchemy as sa
 from rota import App, Client, Conflict, Context, Limit, NoRetry, NotFound, Refused, Retry, after, every
 from rota.sched.base.errors import Superseded, Unreachable
@@ -37,6 +38,7 @@ class Shop:
     def __init__(self, place):
         self.place, self.house, self.app, self.calls = place, place.house, App("shop"), []
         self.client, self.pools = Client(place.store), Pools(place.store, 4)
+        self.loop = asyncio.Runner()
 
     def submit(self, function, when=None, handler=None, **options):
         handler = self.app.handler(**handler or {})(function)
@@ -51,7 +53,9 @@ class Shop:
     def call(self, attempt):
         try:
             value = copy_context().run(RunContext(attempt, self.pools, Trusted()).call)
-            return asyncio.run(self._awaited(value)) if inspect.iscoroutine(value) else value, None
+            return self.loop.run(self._awaited(value), context=copy_context()) if inspect.iscoroutine(
+                value
+            ) else value, None
         except BaseException as error:  # noqa: BLE001
             return None, error
 
@@ -75,7 +79,8 @@ class Shop:
 
     def close(self):
         self.client.close()
-        asyncio.run(self.pools.close())
+        with self.loop:
+            self.loop.run(self.pools.close())
 
 
 @pytest.fixture
@@ -675,3 +680,23 @@ def test_a_run_whose_task_waits_for_a_lock_wakes_by_itself(shop, monkeypatch):
     assert shop.run() == ["sleep"]
     shop.calls.append("free")
     assert (shop.run(601), shop.run(DAY), shop.calls) == (["sleep"], [], ["free", "asked"])
+
+
+@on_every_store
+def test_a_wait_ends_during_the_backoff_of_a_step_beside_it(shop):
+    @rota.step(retry=Retry(attempts=2, base="1d", cap="1d"))
+    def charge():
+        shop.calls.append("charge")
+        raise KeyError
+
+    async def pays(ctx: Context):
+        async def remind():
+            await ctx.astep("remind", shop.calls.append, await ctx.await_for("go"))
+
+        await asyncio.gather(ctx.astep("charge", charge), remind(), ctx.await_for("never"))
+
+    job = shop.submit(pays)
+    assert shop.run() == ["sleep"]
+    shop.client.signal(job, "go", "reminder")
+    assert shop.run() == ["sleep"]
+    assert (shop.run(DAY), shop.calls) == (["dead"], ["charge", "reminder", "charge"])

@@ -2,7 +2,6 @@
 
 import asyncio
 import errno
-import shlex
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -10,6 +9,7 @@ from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
 
+import anyio
 import pydantic
 import pytest
 import sqlalchemy as sa
@@ -55,7 +55,8 @@ def test_a_saga_that_has_refunded_never_ships(start, way):
     assert (outcomes(box), len(ship.calls), len(refunds)) == (["dead", "dead"], 1, way != "finally")
     assert reason(box, job).startswith("step 'ship': ")
     assert "@step(retry=...)" in reason(box, job)
-    assert shlex.split(box.client.explain(job)[0].remedy)[-1] == "--from-step=ship"
+    assert reason(box, job).endswith("--from-step=ship`")
+    assert box.client.explain(job)[0].remedy.startswith("rota show ")
     box.client.redrive(job, from_step="ship")
     box.run_due()
     assert (outcomes(box)[-1], len(ship.calls)) == ("succeeded", 2)
@@ -137,13 +138,8 @@ def test_a_run_is_not_retried_after_a_step_has_acted_on_an_error_of_other_code(s
     assert (outcomes(box), refunds) == ([outcome], [1])
 
 
-@pytest.mark.parametrize("way", ["tasks", "threads"])
-def test_a_sibling_that_begins_a_step_does_not_store_the_error(start, way):
+def test_a_sibling_that_begins_a_step_does_not_store_the_error(start):
     ship = failing(KeyError())
-
-    def in_threads(ctx: Context):
-        with ThreadPoolExecutor(1) as threads:
-            list(threads.map(ctx.step, ["ship", "other"], [ship, int]))
 
     async def in_tasks(ctx: Context):
         async def chain():
@@ -156,7 +152,7 @@ def test_a_sibling_that_begins_a_step_does_not_store_the_error(start, way):
             if end:
                 raise end
 
-    box, _ = start(in_tasks if way == "tasks" else in_threads)
+    box, _ = start(in_tasks)
     box.advance("1h")
     assert outcomes(box) == ["retry", "succeeded"]
 
@@ -224,13 +220,18 @@ def test_a_stored_error_has_its_class_and_its_data(start, error):
     ("look", "seen"),
     [
         (lambda error: str(error.response.status_code), "402"),
-        (lambda error: error.response.text, "uses `error.response` of step 'ship', which was not stored"),
+        (lambda error: error.response.text, "uses `error.response.text` of step 'ship', which was not stored"),
         (lambda error: bool(error.response), "uses `error.response`"),
-        (lambda error: error.url.upper(), "uses `error.url`"),
+        (lambda error: f"{error.body}", "uses `error.body`"),
+        (lambda error: f"{error.kind is KeyError} {error.note}", "True invalid token: expired"),
     ],
 )
 def test_the_use_of_a_part_that_was_not_stored_ends_the_run(start, look, seen):
-    assert seen in resumed(start, DeclinedError(response=Response(), url="postgres://ann:hunter2@db/shop"), look)
+    assert seen in resumed(
+        start,
+        DeclinedError(response=Response(), body="x" * 200_000, kind=KeyError, note="invalid token: expired"),
+        look,
+    )
 
 
 def test_an_error_that_cannot_be_built_ends_the_run_and_one_whose_class_is_gone_waits_for_a_newer_worker(
@@ -268,3 +269,56 @@ def test_the_failed_step_is_listed_and_its_traceback_has_no_frame_of_rota(start)
     ]
     frames = [line for line in view.dead[0]["errors"][-1]["traceback"].splitlines() if line.startswith("  File")]
     assert [line.rpartition(" ")[2] for line in frames] == ["flow", "ship"]
+
+
+@pytest.mark.parametrize("way", ["two groups of anyio", "threads", "a flag"])
+def test_an_error_is_stored_if_another_task_or_thread_may_act_on_it(start, way):
+    ship = failing(KeyError())
+
+    def in_threads(ctx: Context):
+        with ThreadPoolExecutor(1) as threads:
+            if error := threads.submit(ctx.step, "ship", ship).exception():
+                threads.submit(ctx.step, "refund", int).result()
+                raise error
+
+    async def in_groups(ctx: Context):
+        try:
+            async with anyio.create_task_group() as group:
+                group.start_soon(ctx.astep, "ship", ship)
+        except* KeyError:
+            async with anyio.create_task_group() as group:
+                group.start_soon(ctx.astep, "refund", int)
+            raise
+
+    async def with_flag(ctx: Context):
+        async def ships():
+            try:
+                await ctx.astep("ship", ship)
+            except KeyError:
+                failed.set()
+                raise
+
+        async def refunds():
+            await failed.wait()
+            await ctx.astep("refund", int)
+
+        failed = asyncio.Event()
+        raise (await asyncio.gather(ships(), refunds(), return_exceptions=True))[0]
+
+    box, _ = start({"threads": in_threads, "a flag": with_flag}.get(way, in_groups))
+    assert outcomes(box) == ["dead"]
+
+
+def test_an_error_is_stored_as_it_was_raised(start):
+    ship, used = failing(DeclinedError(mirrors=["a", "b"])), []
+
+    def flow(ctx: Context):
+        try:
+            ctx.step("ship", ship)
+        except DeclinedError as error:
+            ctx.step(mirror := error.mirrors.pop(), used.append, mirror)
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert used == ["b"]

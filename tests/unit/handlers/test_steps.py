@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import date, timedelta
@@ -566,18 +566,104 @@ def test_a_wait_ends_while_a_step_runs_beside_it(start):
 
 
 def test_a_resume_fires_a_timeout_without_waiting_for_it(start):
-    length = [0.3]
+    length, fired = [0.05], []
 
     async def flow(ctx: Context):
-        began = asyncio.get_running_loop().time()
         with suppress(TimeoutError):
             async with asyncio.timeout(*length) as limit:
                 await ctx.await_for("never")
-        fired.append(asyncio.get_running_loop().time() >= began + length[0] if limit.expired() else None)
+        fired.append(limit.expired())
         await ctx.asleep("rest", "1d")
 
-    fired = []
     box, _ = start(flow)
-    length[0] = 0.69  # about the same timer, with room for a slow machine
+    length[0] = 3600
     box.advance("2d")
-    assert (outcomes(box), fired) == (["sleep", "succeeded"], [True, False])
+    assert (outcomes(box), fired) == (["sleep", "succeeded"], [True, True])
+
+
+async def late_timer(ctx, deployed):
+    task = asyncio.create_task(ctx.astep("slow", after_a_while, 1, 0.5))
+    await ctx.astep("other", int)
+    return bool((await asyncio.wait([task], timeout=0.01))[0]), await ctx.astep("after", int), await task
+
+
+async def added_step(ctx, deployed):
+    if deployed:
+        await ctx.astep("added", int)
+    return await late_timer(ctx, deployed)
+
+
+async def first_of(*parts):
+    return [await each for each in asyncio.as_completed([asyncio.ensure_future(part) for part in parts])]
+
+
+async def longer_winner(ctx, deployed):
+    async def winner():
+        await asyncio.gather(asyncio.gather(asyncio.gather(asyncio.gather(ctx.astep("quick", int)))))
+        await (ctx.astep("added", int) if deployed else asyncio.sleep(0))
+        return await ctx.astep("second", str, await asyncio.to_thread(str, "quick"))
+
+    return await first_of(ctx.astep("slow", after_a_while, "slow", 0.5), winner())
+
+
+async def handled_cancel(ctx, deployed):
+    async def collect():
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        return "a part"
+
+    async with asyncio.timeout(0.3):
+        return await ctx.astep("collect", collect)
+
+
+@pytest.mark.parametrize("hidden", [False, True], ids=["asyncio", "a loop that hides its timers"])
+@pytest.mark.parametrize("race", [late_timer, added_step, longer_winner, handled_cancel])
+def test_a_race_ends_in_the_same_way_at_each_resume(start, monkeypatch, race, hidden):
+    seen = []
+
+    async def flow(ctx: Context):
+        seen.append(await race(ctx, bool(seen)))
+        await asyncio.gather(ctx.asleep("rest", "1d"), ctx.asleep("more", "2d"))
+
+    if hidden:
+        monkeypatch.setattr(branches, "_timers", lambda: None)
+    box, _ = start(flow)
+    box.advance("3d")
+    assert (outcomes(box), seen) == (["sleep", "sleep", "succeeded"], seen[:1] * 3)
+
+
+def test_threads_get_their_results_in_the_same_order_at_each_resume(start):
+    seen = []
+
+    def flow(ctx: Context):
+        with ThreadPoolExecutor(2) as threads:
+            calls = {threads.submit(ctx.step, str(n), time.sleep, n): n for n in (0.5, 0)}
+            seen.append([calls[each] for each in as_completed(calls)])
+        ctx.sleep("rest", "1d")
+
+    box, _ = start(flow)
+    box.advance("2d")
+    assert seen == [seen[0]] * 2
+
+
+@pytest.mark.parametrize("join", ["wait", "gather"])
+def test_a_suspended_wait_does_not_look_like_one_that_has_ended(start, join):
+    went_on = []
+
+    async def flow(ctx: Context):
+        tasks = [asyncio.create_task(each) for each in (ctx.await_for("go"), ctx.asleep("rest", "1d"))]
+        await (asyncio.wait(tasks) if join == "wait" else asyncio.gather(*tasks, return_exceptions=True))
+        went_on.append(1)
+
+    box, _ = start(flow)
+    assert (outcomes(box), went_on) == (["sleep"], [])
+
+
+def test_a_gather_collects_the_timeouts_of_its_waits(start):
+    async def flow(ctx: Context):
+        waits = [ctx.await_for(str(n), timeout=f"{n}h") for n in (1, 2)]
+        return [type(each).__name__ for each in await asyncio.gather(*waits, return_exceptions=True)]
+
+    box, job = start(flow)
+    box.advance("3h")
+    assert box.client.wait(job, 0) == ["NoSignal"] * 2

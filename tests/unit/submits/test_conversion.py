@@ -22,8 +22,10 @@ from jsonschema import Draft202012Validator
 from pydantic import BaseModel, Field, PlainSerializer, SecretStr, TypeAdapter, computed_field, field_validator
 from pydantic_core import to_jsonable_python
 from rota import Client
+from rota.cli.files.cells import Digits, with_decimals
 from rota.sched.apps.app import App
 from rota.sched.base.errors import UsageError
+from rota.sched.handlers.annotations import Conversion
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.handlers.handler import Handler
 from rota.sched.handlers.signature import check_args
@@ -543,3 +545,16 @@ class Computed(BaseModel, extra="forbid"):
 def test_a_class_that_cannot_read_its_own_json_is_refused_with_a_remedy(hint, value, remedy):
     with pytest.raises(UsageError, match=remedy):
         echo(hint).call(value)
+
+
+@pytest.mark.parametrize(
+    ("kind", "wanted"),
+    [
+        (Decimal | int, ["5.000000000000000001"]),
+        (Decimal | float | None, ["5.000000000000000001"]),
+        (float | str, [5.0]),
+    ],
+)
+def test_a_number_in_a_file_keeps_its_digits_for_a_decimal_in_a_union(kind, wanted):
+    schema = Conversion(list[kind] | None).schema
+    assert with_decimals(schema, json.loads("[5.000000000000000001]", parse_float=Digits)) == wanted

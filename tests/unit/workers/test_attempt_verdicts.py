@@ -107,7 +107,7 @@ def test_a_run_whose_last_attempt_fails_is_dead(error):
 def test_a_signal_decides_the_verdict(error, kind, reason, seconds):
     verdict = judge(an_attempt(), None, raised(error), 0)
     assert (verdict.kind, verdict.reason, verdict.seconds) == (kind, reason, seconds)
-    assert (verdict.error is None) == (kind in {"cancelled", "release"})
+    assert (verdict.error is None) == (kind == "cancelled")
 
 
 def test_the_last_attempt_can_still_snooze():

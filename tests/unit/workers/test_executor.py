@@ -10,7 +10,7 @@ from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts import attempt as attempts_module
 from rota.workers.running import executor as module
 from rota.workers.running.executor import Executor
-from rota.workers.running.steps import StepAttempt
+from rota.workers.running.step_functions import StepAttempt
 from rota.workers.runtime.run_threads import Threads
 from rota.workers.service import Worker
 
@@ -74,7 +74,8 @@ async def test_a_run_that_keeps_others_out_outlasts_the_thread_of_its_cancelled_
     working, gate = threading.Event(), threading.Event()
 
     async def handler():
-        CURRENT.set(SimpleNamespace(_attempt=StepAttempt(attempt, "pay") if in_step else attempt))
+        own = StepAttempt(SimpleNamespace(attempt=attempt, pools=None), SimpleNamespace(name="pay"), None)
+        CURRENT.set(SimpleNamespace(_attempt=own if in_step else attempt))
         await asyncio.to_thread(lambda: (working.set(), gate.wait(BOUND)))
 
     attempt = Attempt(handler, is_async=True, timeout=0.2 if end == "timeout" else None)

@@ -68,7 +68,10 @@ NOTE_PAUSE = """
 insert into rota.paused_run select job_id, scheduled_for, %(by)s, %(at)s, %(reason)s from rota.run where job_id = %(id)s
 order by scheduled_for on conflict do nothing returning 1
 """
-FORGET_PAUSE = "delete from rota.paused_run where job_id = %(id)s returning 1"
+FORGET_PAUSE = """
+with gone as (delete from rota.paused_run where job_id = %(id)s returning job_id, scheduled_for)
+select 1 from gone join rota.run using (job_id, scheduled_for)
+"""
 
 # A paused run is held with an empty name (NO_QUEUE) as the queue in its gates, so that no admission starts it.
 # If another transaction has locked the schedule or the row in `paused_run`, it may be a resume that has not seen this
