@@ -88,7 +88,7 @@ def _in_unions(schemas: list[Any], value: Any) -> Any:
         return value
     inner: dict[Any, list[Any]] = {}
     for step, schema, member in (part for union in options for each in union for part in parts(each, value)):
-        inner.setdefault(step, []).extend([schema] * (member is value[step]))
+        inner.setdefault(step, []).extend([schema] * (member is _part(value, [step])))
     if isinstance(value, list):
         return [_in_unions(inner.get(n, []), each) for n, each in enumerate(value)]
     return {key: _in_unions(inner.get(key, []), each) for key, each in value.items()}

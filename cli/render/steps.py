@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from rota.cli.render.output import brief, duration, when
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.client.explain.reasons import is_sleep
-from rota.sched.model.steps import CANCELLED, FOREVER, SHOWN, SHOWN_BYTES
+from rota.sched.model.steps import CANCELLED, EARLIER, FOREVER, SHOWN, SHOWN_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -77,6 +77,8 @@ def signal_value(signal: Row, most: int = 200) -> str:
 def signal_fate(signal: Row) -> str:
     """Says which wait has taken a signal, and for which run it was sent."""
     run = f", for the run of {when(signal['scheduled_for'])} UTC" if signal["scheduled_for"] else ""
+    if signal["taken_by"] == EARLIER:
+        return "taken by an earlier job with the same key"
     return f"taken by wait {signal['taken_by']!r}{run}" if signal["taken_by"] else f"not taken by a wait{run}"
 
 

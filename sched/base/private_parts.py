@@ -109,6 +109,8 @@ PARTS = (
          "An async run does not sleep while one of its timeouts is pending."),
     Part("asyncio.tasks:_GatheringFuture", "_children", None,
          "An async run can sleep while one of its tasks gathers the others."),
+    Part("asyncio.tasks", "_todo|as_completed", None,
+         "The same, for `as_completed`, whose iterator has `_todo` since Python 3.13."),
     Part("asyncio.taskgroups:TaskGroup", "_tasks", None,
          "The same, for a task group."),
     Part("asyncpg.connection:Connection", "_params", None,

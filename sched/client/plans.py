@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Generator
+from contextlib import suppress
 from copy import copy
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import NotMigrated, RotaError, Unreachable
+from rota.sched.base.errors import NotMigrated, Refused, RotaError, Unreachable
 from rota.sched.client.alarm import Nap
 from rota.sched.handlers.context import CURRENT
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
@@ -73,6 +74,14 @@ def surely(
                 raise
         else:
             return answer
+
+
+def signalling(send: Transaction[T], remedy: str) -> Plan[T]:
+    """Sends a signal. Tries again after a refusal, because the job may just have passed its key on to a successor."""
+    for _ in range(3):
+        with suppress(Refused):
+            return (yield from surely(lambda _: send, remedy))
+    return (yield from surely(lambda _: send, remedy))
 
 
 def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:

@@ -403,7 +403,6 @@ class WriteMethods(Base):
             Refused: the job has ended, is a schedule, or has 10,000 signals. A dead run keeps the signal for its redrive.
             Conflict: the key belongs to another signal of the job.
         """
-        from rota.sched.base.errors import Refused
         from rota.sched.client.show import named, naming
         from rota.sched.handlers.steps import new_signal
         from rota.sched.store.common.steps import keeping_steps, send_signal
@@ -412,14 +411,9 @@ class WriteMethods(Base):
         job, tick = yield from naming(self.store, str(target) if isinstance(target, RunKey) else named(target))
         send = send_signal(keeping_steps(self.store), job, tick, signal)
         remedy = "send it again with the same key" if key else "`rota show` lists the signals of the job"
-        sent: Signalled
-        if connection is not None:
-            sent = yield connection, send
-        else:
-            try:
-                sent = yield from plans.surely(lambda _: send, remedy)
-            except Refused:  # the job may have ended just before the commit, and passed its key on to a successor
-                sent = yield from plans.surely(lambda _: send, remedy)
+        sent: Signalled = (
+            (yield connection, send) if connection is not None else (yield from plans.signalling(send, remedy))
+        )
         return sent if key else sent._replace(duplicate=False)
 
     @request

@@ -36,6 +36,8 @@ FOREVER = "9999-12-01T00:00:00.000000Z"
 """The end of a wait without a timeout."""
 SLEEPING = "sleeping"
 """The state that lists show for a run that is asleep."""
+KEPT_KEYS, EARLIER = 200, " earlier job"
+"""A successor gets copies of this many signals that its predecessors have taken. EARLIER is their `taken_by`."""
 CANCELLED = "cancelled"
 """The error that a job's view shows for a step or wait which the handler has cancelled."""
 SHOWN, SHOWN_BYTES = 100, 2000

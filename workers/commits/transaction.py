@@ -105,10 +105,13 @@ class HandlerTransaction:
         """
         if error is not None or self._attempt.step is None or self._checkpoint is not None:
             return False
-        if self._async:
-            self._attempt.close_block = lambda error: run_awaited(self._close(error))
-        else:
-            self._attempt.close_later(self._close_now)
+        with TURN:
+            if self._attempt.completed:  # the step was cancelled, so `_complete` refuses
+                return False
+            if self._async:
+                self._attempt.close_block = lambda error: run_awaited(self._close(error))
+            else:
+                self._attempt.close_later(self._close_now)
         return True
 
     def _end_if_forked(self, error: BaseException | None) -> None:
@@ -223,6 +226,8 @@ class HandlerTransaction:
 
     def _complete(self) -> Work[None]:
         attempt, store = self._attempt, self._pools.store
+        if attempt.step is not None and attempt.completed:
+            refuse_if_over(attempt, self._pools)
         yield self._prepare(to_end=True)
         self._takes_calls = False
         yield from self._write_pending()

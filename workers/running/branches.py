@@ -4,7 +4,8 @@ A run that sleeps ends its attempt, so it may sleep only if that cuts off no wor
 a task waits for. So `Branches.look` knows a few ways of waiting for other tasks, and takes everything else for work. A
 wrong guess therefore keeps a wait in the worker, and changes no result.
 
-The run's tasks and timers are those whose context variables have its `Branches`. Nothing here changes the event loop.
+The run's tasks and timers are those whose context variables have its `Branches`. Only a loop that hides its timers
+is changed, so that it reports them.
 """
 
 from __future__ import annotations
@@ -12,9 +13,8 @@ from __future__ import annotations
 import asyncio
 import gc
 import inspect
-import math
-from contextvars import Context, ContextVar
-from itertools import takewhile
+from contextvars import Context, ContextVar, copy_context
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from rota.sched.handlers.exceptions import Suspend
@@ -63,11 +63,16 @@ class Branches:
         self.main = asyncio.current_task()
         self.calls: set[asyncio.Task[Any] | None] = set()
         """The tasks that are inside a step or a wait."""
+        self.noted: set[_Timer] = set()
+        if _timers(loop := asyncio.get_running_loop()) is None and type(loop.call_at) is not partial:
+            _note_timers(loop)
         BRANCHES.set(self)
 
     def timers(self) -> list[Any]:
-        """The pending timers that the handler has started outside steps. Only asyncio's own loop shows them."""
-        return [each for each in _timers() or () if each._context.get(BRANCHES) is self and not each.cancelled()]  # noqa: SLF001
+        """The pending timers that the handler has started outside steps."""
+        if (scheduled := _timers(asyncio.get_running_loop())) is None:
+            return list(self.noted)
+        return [each for each in scheduled if each._context.get(BRANCHES) is self and not each.cancelled()]  # noqa: SLF001
 
     async def settle(self) -> None:
         """Yields until the run's tasks have reacted to the latest event, but not for ever."""
@@ -93,9 +98,7 @@ class Branches:
             task for task in (*found, *self.calls) if task and (task in self.calls or not _is_of_client(task))
         )
         working, locked, timed = None, False, bool(self.timers())
-        hides_timers = _timers() is None
         for task in tasks:
-            timed = timed or (hides_timers and _has_timeout(task))
             if task in self.calls:
                 continue
             frames = [frame for _, frame in _chain(task) if frame and frame.f_code.co_name != "wait"]
@@ -167,8 +170,45 @@ async def outlasting(work: Awaitable[T], abandon: Callable[[], bool] = lambda: F
     return future.result()
 
 
-def _timers() -> list[Any] | None:
-    return getattr(asyncio.get_running_loop(), "_scheduled", None)
+class _Timer:
+    """A timer of a handler on a loop that does not show its own, with the members of asyncio's that Rota uses."""
+
+    handle: Any = None
+
+    def __init__(self, among: set[_Timer], when: float, callback: Callable[..., Any], args: tuple[Any, ...]) -> None:
+        self._among, self.when, self._callback, self._args = among, partial(float, when), callback, args
+        among.add(self)
+
+    def run(self) -> None:
+        self._among.discard(self)
+        self._callback(*self._args)
+
+    def cancel(self) -> None:
+        self._among.discard(self)
+        if self.handle is not None:
+            self.handle.cancel()
+        self.handle = None
+
+    def cancelled(self) -> bool:
+        return self.handle is None
+
+
+def _timers(loop: Any) -> list[Any] | None:
+    return getattr(loop, "_scheduled", None)
+
+
+def _note_timers(loop: Any) -> None:
+    """Makes a loop such as uvloop tell each handler's `Branches` about its timers."""
+    call_at, call_later = loop.call_at, loop.call_later
+
+    def start(way: Any, time: float, callback: Any, *args: Any, context: Context | None = None) -> Any:
+        if (branches := BRANCHES.get()) is None:
+            return way(time, callback, *args, context=context)
+        timer = _Timer(branches.noted, time if way is call_at else loop.time() + time, callback, args)
+        timer.handle = Context().run(way, time, timer.run, context=context or copy_context())
+        return timer
+
+    loop.call_at, loop.call_later = partial(start, call_at), partial(start, call_later)
 
 
 def _variables(task: Any) -> Any:
@@ -247,22 +287,3 @@ def _comes_from(future: Any, tasks: Collection[object]) -> bool:
         if getattr(callback, "__qualname__", "") == "shield.<locals>._outer_done_callback":
             return _comes_from(inspect.getclosurevars(callback).nonlocals.get("inner"), tasks)
     return False
-
-
-def _has_timeout(task: asyncio.Task[Any]) -> bool:
-    """Whether a task is inside a timeout. This is for a loop such as uvloop, which does not show its timers."""
-    for part, frame in takewhile(lambda each: _module(each[1]) != __name__, _chain(task)):
-        if frame and _function(frame) and frame.f_locals.get("timeout") is not None:
-            return True
-        for each in (each.__self__ if inspect.ismethod(each) else each for each in gc.get_referents(part)):
-            each = next((one for one in _held(each) if type(one).__name__ == "CancelScope"), each)  # noqa: PLW2901
-            if isinstance(each, asyncio.Timeout) and each.when() is not None and "active" in repr(each):
-                return True
-            if type(each).__name__ == "CancelScope" and getattr(each, "deadline", math.inf) < math.inf:
-                return True
-    return False
-
-
-def _held(manager: Any) -> list[Any]:
-    """The objects in the frame of a context manager that is a generator, such as anyio's `fail_after`."""
-    return gc.get_referents(manager.gen) if type(manager).__name__ == "_GeneratorContextManager" else []

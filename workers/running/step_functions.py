@@ -189,6 +189,8 @@ class StepAttempt:
                 self.steps.take_turn(self.call)
             self.step_end = self.steps.end_of(self.call, text, time.monotonic() - began)
         except BaseException as error:
+            with TURN:
+                self.commit = "confirmed"  # so a thread that is still inside a block rolls it back
             if self.close_block is not None and not isinstance(error, GeneratorExit):
                 yield outlasting(self.close_block(error)) if self.awaited else self.close_block(error)
             raise

@@ -214,7 +214,9 @@ class Order:
             return False
         elif any(map(_is_new_step, (call for *_, call, _ in self._line))):  # a deploy has added it
             await self._admit(_is_new_step)
-        elif not (self._inserted or (look.timed and waited < seconds_between(stored.begun_at, str(stored.ended_at)))):
+        elif not (
+            self._inserted or (look.timed and waited < 1 + seconds_between(stored.begun_at, str(stored.ended_at)))
+        ):
             return False
         if behind:
             self._release()
@@ -251,7 +253,7 @@ class Order:
 
     def _label_timers(self, name: str) -> None:
         self._scheduled, now = len(getattr(self._loop, "_scheduled", ())), self._loop.time()
-        for timer in sorted(self._branches.timers()):
+        for timer in sorted(self._branches.timers(), key=lambda timer: timer.when()):
             if getattr(callback := timer._callback, "func", None) != self._on_timer:  # noqa: SLF001
                 kind = (name, getattr(callback, "__name__", ""))
                 self._labels[kind] += 1

@@ -110,12 +110,12 @@ class Parking:
             changes = self._steps.changes
             look = yield tasks.look_from_outside()
             self.tasks |= look.tasks
-            if not (self._is_idle(call, look) or stopping):
+            if not (self._for_limit() or self._is_idle(call, look) or stopping):
                 return False
             again = yield tasks.look_from_outside()
             if self._attempt.halt or changes != self._steps.changes or len(self._parked) < len(self._steps.calls):
                 return False
-            if tasks.ended or not (stopping or again == look):
+            if tasks.ended or not (stopping or self._for_limit() or again == look):
                 return False
             stopping = stopping and bool(look.working or look.timed or look.locked)
             most = self._nap() if look.locked and not self._in_sandbox else 0.0
@@ -132,10 +132,14 @@ class Parking:
             tasks.suspend(look)
         return self._attempt.halt is not None
 
+    def _for_limit(self) -> bool:
+        """Whether a step's error has to reach the handler's limit or breaker, which only the end of the attempt does."""
+        return any(isinstance(why, Halt) and why.end.hold is not None for why in self._parked.values())
+
     def _sleep_in_backoff(self, me: Call) -> Work[bool]:
         """Turns the backoff of a step into a sleep if the run also has a wait, which could not end a run's retry delay."""
         retries = [call for call, why in self._parked.items() if isinstance(why, Halt) and why.error]
-        if not (retries and any(isinstance(why, Step) for why in self._parked.values())):
+        if self._for_limit() or not (retries and any(isinstance(why, Step) for why in self._parked.values())):
             return False
         call, steps = retries[0], self._steps
         keep = steps.keeping([steps.row_of(call)], backoff=max(0.0, self._due[call] - time.monotonic()))
@@ -189,7 +193,7 @@ class Parking:
     def _halt(self, most: float, *, stopping: bool) -> Halt:
         attempt, reasons = self._attempt, self._parked.values()
         if ends := [each for each in reasons if isinstance(each, Halt)]:
-            halt = min(ends, key=lambda each: (each.error is None, each.end.seconds))
+            halt = min(ends, key=lambda each: (each.end.hold is None, each.error is None, each.end.seconds))
         elif stopping:
             halt = self.hand_over()
         elif hung := next((call for call, why in self._parked.items() if why is None), None):

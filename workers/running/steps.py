@@ -267,16 +267,10 @@ class Steps(StepState):
     def _perform(self, call: Call, function: Function) -> Work[str]:
         """Calls the function until it has a result, or until the handler has to see its error."""
         attempt, call.retry = self.attempt, retry_of(function.function)
-        row = call.row if call.row and (self._retried or call.row.until) else None
-        call.after_turn, call.attempts = self.seen, (row.attempts or 0) if row else 0
         request = stored_steps(self.store, attempt.run.key, call.name)
         if call.occurrence > 1 and (found := (yield from self.ask(call, request))):  # a cancel came during its commit
             return str(found[0].result)
-        self.new_number(call)
-        if row and row.until:  # the run has slept in the step's backoff, and another wait may have woken it
-            now, _ = yield from self.keep(call, self.keeping())
-            if row.until > now:
-                yield from self.parking.park(call, row, seconds_between(now, row.until), self.tasks_of(call))
+        yield from self._continue_attempts(call)
         while True:
             if self.parking.stopping:
                 yield from self.parking.park(call, self.parking.hand_over(), math.inf, self.tasks_of(call))
@@ -298,8 +292,21 @@ class Steps(StepState):
                     yield from self.keep(call, self.keeping([self.row_of(call)._replace(result='{"absorbs": true}')]))
                 return text or str((yield from self.ask(call, request))[0].result)
             self.give_up_turn(call)
-            yield from self.parking.park(call, backoff, backoff.end.seconds, self.tasks_of(call))
+            seconds = backoff.end.seconds if backoff.end.hold is None else math.inf
+            yield from self.parking.park(call, backoff, seconds, self.tasks_of(call))
             self.refuse_if_late(call)
+
+    def _continue_attempts(self, call: Call) -> Work[None]:
+        """Takes over the failures of a call from earlier attempts of the run, and the rest of its backoff."""
+        row = call.row if call.row and (self._retried or call.row.until) else None
+        call.after_turn, call.attempts = self.seen, (row.attempts or 0) if row else 0
+        if call.retry and call.attempts >= call.retry.attempts:  # those were its attempts before a redrive
+            call.attempts = 0
+        self.new_number(call)
+        if row and row.until:  # the run has slept in the step's backoff, and another wait may have woken it
+            now, _ = yield from self.keep(call, self.keeping())
+            if row.until > now:
+                yield from self.parking.park(call, row, seconds_between(now, row.until), self.tasks_of(call))
 
     def _failed(self, call: Call, own: StepAttempt, error: BaseException) -> Work[Halt]:
         """Returns the backoff before the step's own retry. Otherwise raises the error, once it is the handler's turn to see it."""

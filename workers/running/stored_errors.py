@@ -32,7 +32,7 @@ class Lost:
         vars(self).update(data["numbers"], _rota_data=data, _rota_refuse=refuse)
 
     @property  # type: ignore[misc]
-    def __class__(self) -> type:
+    def __class__(self) -> Any:
         with suppress(LookupError):
             return _find(self._rota_data["lost"])
         return Lost

@@ -159,13 +159,16 @@ def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Reason
     """One reason for each wait that has not ended."""
     found = []
     own = (step for step in steps if step["scheduled_for"] == run["scheduled_for"])
-    waits = [step for step in own if not (step["ended_at"] or step["error"])]
+    waits = [step for step in own if not step["ended_at"] and (step["until"] or not step["error"])]
     for wait in waits if run["retry_at"] > status.now else ():
         until = f"until {time_text(wait['until'])}" if wait["until"] else "without a timeout"
         if signals := wait["signals"]:
             text = f"{run_text(run)} waits for signal {' or '.join(map(repr, signals))}, {until}."
             text += " To send a value other than null, add it to the command as JSON, such as true."
             found.append(Reason("waits_for_signal", text, f"rota signal {run_id(run)} {argument(signals[0])}"))
+        elif wait["error"]:
+            text = f"Step {wait['step_name']!r} of {run_text(run, 'the')} has failed with {wait['error']}, and backs off {until}."
+            found.append(Reason("retrying", text))
         elif wait["until"] > status.now:
             found.append(Reason("sleeping", f"{run_text(run)} sleeps in step {wait['step_name']!r}, {until}."))
     if run["retry_at"] <= status.now:

@@ -52,11 +52,14 @@ class Stepping(Finding, KeptSteps, Protocol):
     def mark_outcomes(self, key: RunKey) -> Steps[None]:
         """Sets `Policy.outcomes` in a locked run."""
 
-    def first_signals(self, key: RunKey) -> Steps[dict[str, str]]:
-        """For each name of the signals that a run has not taken, the time at which the oldest was sent."""
+    def first_signals(self, key: RunKey, *, taken: bool = False) -> Steps[dict[str, str]]:
+        """For each name of a run's unread signals, the time at which the oldest was sent. `taken` includes all others."""
 
     def move_signals(self, key: RunKey, successor: str) -> Steps[None]:
-        """Gives the signals that a run has not taken to another job, except those whose keys that job already has."""
+        """Gives the signals that a run has not taken to another job, except those whose keys that job already has.
+
+        That job also gets copies of the latest taken signals (KEPT_KEYS), marked as EARLIER, so that it knows their keys.
+        """
 
     def take_signal(self, key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
         """Marks the oldest signal that matches a wait, and was sent before its deadline, as taken.
@@ -149,7 +152,7 @@ def keep_calls(  # noqa: PLR0913 - one request
         kept.append(old)
     if cancelled:
         yield from store.forget_steps(key, cancelled, give_back=True)
-    if ends:
+    if ends or any(row.checkpoint for row in rows):
         yield from store.mark_outcomes(key)
     return now, kept
 
@@ -168,14 +171,15 @@ def with_signals(
         return submit
 
     def steps() -> Steps[list[JobRef]]:
-        successors = []
+        successors = []  # of runs that have just ended. One that still runs is replaced, and locked only by the submit
         for n in takers:
             key, job = jobs[n]
-            if (yield from store.first_signals(key)) and (yield from store.lock_key(job)) == key.job_id:
+            if (yield from store.first_signals(key, taken=True)) and (yield from store.lock_key(job)) == key.job_id:
                 successors.append(n)
         refs = yield from submit.steps()
-        for n in successors:
-            if not refs[n].duplicate:
+        replaced = yield from store.replacements({jobs[n][0].job_id for n in takers})
+        for n in takers:
+            if not refs[n].duplicate and (n in successors or replaced.get(jobs[n][0].job_id) == refs[n].id):
                 yield from store.move_signals(jobs[n][0], refs[n].id)
         return refs
 

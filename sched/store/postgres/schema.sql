@@ -1000,7 +1000,7 @@ create index signal_checked on rota.signal (checked_at);
 
 -- Wakes the run that waits for a signal. This runs at the commit, so a sender's open transaction blocks no run. It
 -- locks the job's rows in `job`, `dead` and `run`. Otherwise the run could check for the signal and go to sleep before
--- the commit is visible. If the run has ended since the signal was accepted, the commit fails. A replica session skips
+-- the commit is visible. If the job has ended or was replaced by now, the commit fails. A replica session skips
 -- that check, because it also copies old signals, and an error would stop a replication.
 create function rota.wake_for_signal() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 declare
@@ -1009,13 +1009,13 @@ begin
   perform from rota.job where id = new.job_id and new.scheduled_for is null for key share;
   perform from rota.dead where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true) for key share;
   perform from rota.run where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true) for no key update;
-  if not found and current_setting('session_replication_role') <> 'replica' and not exists (
+  if current_setting('session_replication_role') <> 'replica' and (exists (select from rota.replaced_job where job_id = new.job_id) or not exists (
     select from rota.job where id = new.job_id and new.scheduled_for is null
     union all select from rota.run where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true)
     union all select from rota.dead where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true)
-  ) then
+  )) then
     raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('job ', new.job_id,
-      ' has ended before this commit, so nothing would receive signal ', quote_literal(new.signal_name), ': see `rota show`');
+      ' was replaced or has ended before this commit, so nothing would receive signal ', quote_literal(new.signal_name), ': see `rota show`');
   end if;
   moment := clock_timestamp();
   update rota.run r set retry_at = moment, ready_at = moment, claimed_at = moment, due_at = moment

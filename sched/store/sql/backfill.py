@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
+from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import AFTER_COMMIT
 from rota.sched.model.backfill import Recorded, rest_of_series
 from rota.sched.model.limits.gates import gates
@@ -16,6 +17,7 @@ from rota.sched.model.planning import takes_turns
 from rota.sched.model.run import claimed
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import limits_of
+from rota.sched.store.sql.steps import mark_outcomes
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.timing.plan import SERIES, series_end
 
@@ -63,6 +65,9 @@ def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill
     if begun := [old.scheduled_for for old in replaced.values() if old.begun_at or old.lineage or old.backfill]:
         waits = (s.ended_at.is_(None), s.call_of.is_(None))
         yield Query(sa.delete(t.step).where(s.job_id == job_id, s.scheduled_for.in_(begun), *waits))
+        with_calls = (s.job_id == job_id, s.scheduled_for.in_(begun), s.step_name.like(" %"))
+        for (at,) in (yield Query(sa.select(s.scheduled_for).where(*with_calls).distinct())):
+            yield from mark_outcomes(RunKey(job_id, at))
     for old in replaced.values():
         yield from _move_series(store, schedule, old)
 

@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.base.storable import loads
-from rota.sched.model.steps import MOST_SIGNALS, SHOWN, SHOWN_BYTES, Step
+from rota.sched.model.steps import EARLIER, KEPT_KEYS, MOST_SIGNALS, SHOWN, SHOWN_BYTES, Step
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import MOST_KEYS
+from rota.sched.store.sql.on_conflict import replacements
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
 
@@ -103,13 +104,17 @@ def mark_outcomes(key: RunKey) -> Steps[None]:
     )
 
 
-def first_signals(key: RunKey) -> Steps[dict[str, str]]:
-    oldest = sa.select(_g.signal_name, sa.func.min(_g.sent_at)).where(*_sent_to(key), _g.taken_by.is_(None))
-    return dict((yield Query(oldest.group_by(_g.signal_name))))
+def first_signals(key: RunKey, *, taken: bool = False) -> Steps[dict[str, str]]:
+    oldest = sa.select(_g.signal_name, sa.func.min(_g.sent_at)).where(*_sent_to(key)).group_by(_g.signal_name)
+    return dict((yield Query(oldest if taken else oldest.where(_g.taken_by.is_(None)))))
 
 
 def move_signals(key: RunKey, successor: str) -> Steps[None]:
     known = [each for (each,) in (yield Query(sa.select(_g.signal_key).where(_g.job_id == successor)))]
+    taken = sa.select(t.signal).where(*_sent_to(key), _g.taken_by.is_not(None), _g.signal_key.not_in(known))
+    if rows := (yield Query(taken.order_by(_g.sent_at.desc()).limit(KEPT_KEYS))):
+        own = {"job_id": successor, "scheduled_for": None, "taken_by": EARLIER}
+        yield Query(sa.insert(t.signal), [row._asdict() | own for row in rows])
     unread = sa.update(t.signal).where(*_sent_to(key), _g.taken_by.is_(None), _g.signal_key.not_in(known))
     yield Query(unread.values(job_id=successor, scheduled_for=None))
 
@@ -138,6 +143,8 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
         return "schedule"
     if not (any(run.live or run.state == "dead" for run in runs) or (jobs and tick is None)):
         return "ended" if runs or tick is None else "unknown"
+    if (yield from replacements([job_id])):
+        return "ended"
     if (yield Query(sa.select(sa.func.count()).where(_g.job_id == job_id)))[0][0] >= MOST_SIGNALS:
         return "full"
     now = yield from store.now()

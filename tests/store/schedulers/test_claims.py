@@ -278,7 +278,7 @@ def test_schedules_that_a_dead_scheduler_left_behind_are_found_at_once(house):
         return len(house.run(house.store.fire(one, 100)).dispatches)
 
     house.submit(*[house.job(when=Schedule(every=60)) for _ in range(50)])
-    house.bed.pass_time(119)
+    house.bed.pass_time(90)
     mine = fired()
     assert 0 < mine < 50
     assert fired() == 0

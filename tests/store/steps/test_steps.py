@@ -700,3 +700,57 @@ def test_a_wait_ends_during_the_backoff_of_a_step_beside_it(shop):
     shop.client.signal(job, "go", "reminder")
     assert shop.run() == ["sleep"]
     assert (shop.run(DAY), shop.calls) == (["dead"], ["charge", "reminder", "charge"])
+
+
+@on_every_store
+def test_a_job_that_has_handed_over_takes_no_signal_and_its_successor_knows_the_keys(shop):
+    successor = shop.app.handler(waits).call()
+
+    def chats(ctx: Context):
+        ctx.wait_for("go")
+        ctx.step("hand over", lambda: ctx.follow(successor, key="chat", on_conflict="replace"))
+        with pytest.raises(Refused, match="has ended"):
+            shop.client.signal(ctx.job_id, "go")
+
+    shop.submit(chats, key="chat")
+    shop.client.signal("chat", "go", key="webhook")
+    assert shop.run() == ["succeeded"]
+    assert shop.client.signal("chat", "go", key="webhook").duplicate
+    assert [*shop.run(2), *shop.run(2)] == ["sleep"]
+
+
+@on_every_store
+def test_a_backfilled_run_with_a_stored_error_is_marked_for_newer_workers(shop):
+    def pays(ctx: Context):
+        with suppress(ValueError):
+            ctx.step("pay", int, "x")
+        waits(ctx)
+
+    job = shop.submit(pays, every("30d"))
+    assert shop.run(30 * DAY) == ["sleep"]
+    tick = shop.client.get(job).runs[0]["scheduled_for"]
+    shop.client.cancel(f"{job.id}@{tick}")
+    shop.client.backfill(job, tick, tick)
+    assert shop.client.get(job).runs[0]["policy"] == {"outcomes": True}
+
+
+@on_every_store
+def test_a_block_that_a_thread_leaves_after_the_cancel_of_its_step_rolls_back(shop):
+    inside, cancelled = threading.Event(), threading.Event()
+
+    def writes(ctx):
+        with ctx.transaction() as connection:
+            connection.execute(sa.text(INSERT), {"id": 1})
+            inside.set()
+            assert cancelled.wait(BOUND)
+
+    async def pays(ctx: Context):
+        task = asyncio.create_task(ctx.astep("slow", asyncio.to_thread, writes, ctx))
+        await asyncio.to_thread(inside.wait, BOUND)
+        task.cancel()
+        await asyncio.wait([task])
+        cancelled.set()
+        await ctx.astep("again", shop.charge, ctx, 1)  # the same row, which an open transaction would block
+
+    shop.submit(pays)
+    assert (shop.run(), shop.place.charges()) == (["succeeded"], [1])

@@ -13,7 +13,7 @@ import anyio
 import pydantic
 import pytest
 import sqlalchemy as sa
-from rota import Cancel, Context, NoRetry, Retry, RetryAfter, Snooze, UsageError, step
+from rota import Cancel, Context, Limit, NoRetry, Retry, RetryAfter, Snooze, UsageError, step
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import after_a_while, outcomes, reason
@@ -322,3 +322,15 @@ def test_an_error_is_stored_as_it_was_raised(start):
     box, _ = start(flow)
     box.advance("1h")
     assert used == ["b"]
+
+
+def test_the_limit_of_a_handler_hears_of_a_step_that_fails_beside_a_wait(start):
+    ship = failing(RetryAfter("10m", limit=True))
+
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.astep("ship", step(retry=Retry())(ship)), ctx.await_for("go"))
+
+    box, _ = start(flow, limit=Limit("carrier", running=5))
+    box.client.submit(box.app.handlers["flow"].call())
+    box.advance("5m")
+    assert (outcomes(box), len(ship.calls)) == (["snooze"], 1)

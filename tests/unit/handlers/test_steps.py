@@ -14,6 +14,7 @@ import pytest
 from rota import App, Context, NoSignal, Retry, UsageError
 from rota.testing import Sandbox
 from rota.workers.running import branches, step_state
+from rota.workers.runtime import event_loop
 
 
 @pytest.fixture
@@ -616,17 +617,24 @@ async def handled_cancel(ctx, deployed):
         return await ctx.astep("collect", collect)
 
 
-@pytest.mark.parametrize("hidden", [False, True], ids=["asyncio", "a loop that hides its timers"])
+@pytest.fixture(params=["asyncio", "a loop that hides its timers"])
+def any_loop(request, monkeypatch):
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+        if request.param != "asyncio":  # Rota changes such a loop, so no other test may get it
+            monkeypatch.setattr(branches, "_timers", lambda _: None)
+            monkeypatch.setattr(event_loop, "take", lambda: runner)
+            monkeypatch.setattr(event_loop, "give_back", lambda _: None)
+        yield
+
+
 @pytest.mark.parametrize("race", [late_timer, added_step, longer_winner, handled_cancel])
-def test_a_race_ends_in_the_same_way_at_each_resume(start, monkeypatch, race, hidden):
+def test_a_race_ends_in_the_same_way_at_each_resume(any_loop, start, race):
     seen = []
 
     async def flow(ctx: Context):
         seen.append(await race(ctx, bool(seen)))
         await asyncio.gather(ctx.asleep("rest", "1d"), ctx.asleep("more", "2d"))
 
-    if hidden:
-        monkeypatch.setattr(branches, "_timers", lambda: None)
     box, _ = start(flow)
     box.advance("3d")
     assert (outcomes(box), seen) == (["sleep", "sleep", "succeeded"], seen[:1] * 3)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rota.sched.base.ids import RunKey
 from rota.sched.model.backfill import Fill, Recorded
 from rota.sched.model.job import INHERITED
 from rota.sched.store.postgres.fragments import (
@@ -17,6 +18,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.claim import expires
+from rota.sched.store.postgres.jobs.steps import mark_outcomes
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.timing.plan import SERIES
 
@@ -58,6 +60,10 @@ unwaited as (delete from rota.step where job_id = %(id)s and scheduled_for = any
 uncancelled as (delete from rota.cancelled_run where job_id = %(id)s and scheduled_for = any(%(tick)s::timestamptz[]))
 select pg_notify('{WAKE_CHANNEL}', {late("min(ready_at)", "true")}) from added
 """
+WITH_CALLS = f"""
+select distinct {tick("scheduled_for")} from rota.step
+where job_id = %(id)s and scheduled_for = any(%(tick)s::timestamptz[]) and starts_with(step_name, ' ')
+"""
 
 
 def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
@@ -72,3 +78,5 @@ def kept_seconds() -> Steps[float | None]:
 def add_fills(job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:  # noqa: ARG001 - history keeps each series
     arrays = {name: [getattr(fill, name) for fill in fills] for name in Fill._fields}
     yield Query(ADD, {"id": job_id, **arrays})
+    for (at,) in (yield Query(WITH_CALLS, {"id": job_id, **arrays})):
+        yield from mark_outcomes(RunKey(job_id, at))

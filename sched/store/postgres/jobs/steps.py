@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.limits import JOB
-from rota.sched.model.steps import SHOWN, SHOWN_BYTES, Step
+from rota.sched.model.steps import EARLIER, KEPT_KEYS, SHOWN, SHOWN_BYTES, Step
 from rota.sched.store.postgres.fragments import DURABLE, SAME_RUN, WAKE_CHANNEL, sleeps_past, tick
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
@@ -94,8 +94,16 @@ set {", ".join(f"{name} = excluded.{name}" for name in Step._fields[1:])}
 """
 MARK_OUTCOMES = f"""update rota.run set policy = coalesce(policy, '{{}}') || '{{"outcomes": true}}' where {_OF_RUN}"""
 _UNREAD = _OPEN_SIGNAL.format("%(id)s", "%(tick)s")
-FIRST_SIGNALS = f"select signal_name, {tick('min(sent_at)')} from rota.signal g where {_UNREAD} group by signal_name"
+_SENT_TO = "g.job_id = %(id)s and coalesce(g.scheduled_for = %(tick)s, true)"
+FIRST_SIGNALS = f"""
+select signal_name, {tick("min(sent_at)")} from rota.signal g where {_SENT_TO} and (taken_by is null or %(taken)s) group by signal_name
+"""
 MOVE_SIGNALS = f"""
+with copied as (
+  insert into rota.signal (job_id, key, signal_name, value, sent_at, sent_by, taken_by)
+  select %(to)s, key, signal_name, value, sent_at, sent_by, '{EARLIER}' from rota.signal g
+  where {_SENT_TO} and taken_by is not null order by sent_at desc limit {KEPT_KEYS} on conflict do nothing
+)
 update rota.signal g set job_id = %(to)s, scheduled_for = null
 where {_UNREAD} and not exists (select from rota.signal o where o.job_id = %(to)s and o.key = g.key)
 """
@@ -180,8 +188,8 @@ def mark_outcomes(key: RunKey) -> Steps[None]:
     yield Query(MARK_OUTCOMES, _run(key))
 
 
-def first_signals(key: RunKey) -> Steps[dict[str, str]]:
-    return dict((yield Query(FIRST_SIGNALS, _run(key))))
+def first_signals(key: RunKey, *, taken: bool = False) -> Steps[dict[str, str]]:
+    return dict((yield Query(FIRST_SIGNALS, {**_run(key), "taken": taken})))
 
 
 def move_signals(key: RunKey, successor: str) -> Steps[None]:

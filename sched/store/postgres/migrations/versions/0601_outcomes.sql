@@ -8,13 +8,13 @@ begin
   perform from rota.job where id = new.job_id and new.scheduled_for is null for key share;
   perform from rota.dead where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true) for key share;
   perform from rota.run where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true) for no key update;
-  if not found and current_setting('session_replication_role') <> 'replica' and not exists (
+  if current_setting('session_replication_role') <> 'replica' and (exists (select from rota.replaced_job where job_id = new.job_id) or not exists (
     select from rota.job where id = new.job_id and new.scheduled_for is null
     union all select from rota.run where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true)
     union all select from rota.dead where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true)
-  ) then
+  )) then
     raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('job ', new.job_id,
-      ' has ended before this commit, so nothing would receive signal ', quote_literal(new.signal_name), ': see `rota show`');
+      ' was replaced or has ended before this commit, so nothing would receive signal ', quote_literal(new.signal_name), ': see `rota show`');
   end if;
   moment := clock_timestamp();
   update rota.run r set retry_at = moment, ready_at = moment, claimed_at = moment, due_at = moment
