@@ -113,7 +113,7 @@ class Order:
         self._event = ""
         """The latest begin, return or firing. It labels a timer that no step's begin has seen."""
         self._live = False
-        """Whether the latest call was a new one."""
+        """Whether the latest call had no outcome to return, so that timers have to fire by themselves."""
         self._inserted: set[Call] = set()
         """The new steps that run before the replay is over."""
         self._latest: Step | None = None
@@ -158,7 +158,7 @@ class Order:
         finally:
             if call.outcome and self._todo:
                 self._todo.pop(call.outcome.step_name, None)
-        self._live, call.inserted = not call.outcome, bool(self._todo) and not call.outcome
+        self._live, call.inserted = self._place(call) == math.inf, bool(self._todo) and not call.outcome
         if call.inserted and call.signals is None:
             self._inserted.add(call)
         if self._live or not self._todo:
@@ -177,7 +177,9 @@ class Order:
                 stored = first.outcome if self._place(first) < math.inf else None
                 if await self._has_to_wait(stored):
                     continue
-                if stored is None:
+                if stored is None and self._hides_timer():
+                    self._todo.popitem(last=False)  # type: ignore[union-attr]
+                elif stored is None:
                     await self._admit(lambda _: True)
                 else:
                     self._skip_before(stored)
@@ -222,6 +224,11 @@ class Order:
             self._release()
         await asyncio.sleep(LOOK_SECONDS)
         return True
+
+    def _hides_timer(self) -> bool:
+        """Whether the earliest stored row, which nothing asks for, lies before the timeout of a cancelled call in line."""
+        cancelled = [call.outcome.seen_at for *_, call, _ in self._line if call.outcome]
+        return bool(self._todo and cancelled and next(iter(self._todo.values())).seen_at <= max(cancelled))
 
     def _is_first(self, stored: Step) -> bool:
         return next(iter(self._todo or ()), None) == stored.step_name
@@ -290,9 +297,11 @@ class Order:
         name, kind, number, among, stored = json.loads(str(row.result))
         timer, callback, length = self._timers.get((name, kind, number), (None, None, 0.0))
         alike = among == self._labels[name, kind] or abs(length - stored) <= 0.25 + stored / 2
-        if timer is None or timer.cancelled() or not alike:
+        if number > self._labels[name, kind] or (timer and not alike):
             return False
         del self._todo[row.step_name]
+        if timer is None or timer.cancelled():  # a sleep may have ended by itself
+            return True
         if hasattr(scope := getattr(callback, "__self__", None), "deadline"):  # anyio's callback checks the clock
             scope.deadline = -math.inf  # type: ignore[union-attr]
         self._let_fire((name, kind, number), *(timer._args or ()))  # noqa: SLF001

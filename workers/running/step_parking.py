@@ -130,6 +130,8 @@ class Parking:
                 self._steps.halt(self._halt(most, stopping=stopping))
         if tasks and look and self._attempt.halt:
             tasks.suspend(look)
+            for task in [each for each in self.tasks if each.done() and not each.cancelled()]:
+                task.exception()  # the resume raises it again, so asyncio must not log it
         return self._attempt.halt is not None
 
     def _for_limit(self) -> bool:
