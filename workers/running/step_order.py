@@ -107,6 +107,8 @@ class Order:
         self._arrivals, self._labels = count(), Counter[tuple[str, str]]()
         self._giver: asyncio.Task[None] | None = None
         self._mark: object = None
+        self._marker: object = None
+        """A callback that the latest return has scheduled, and the task that has returned."""
         self._scheduled = 0
         self._timers: dict[tuple[str, str, int], tuple[Any, Callable[..., None], float]] = {}
         self._held: list[Callable[[], None]] = []
@@ -132,7 +134,7 @@ class Order:
     def _quiet(self) -> bool:
         """Whether the current task has neither yielded nor started a task since its last call returned."""
         ready: Any = getattr(self._loop, "_ready", ())
-        return bool(ready) and ready[-1] is self._mark
+        return bool(ready) and ready[-1] is self._mark and self._marker is asyncio.current_task()
 
     def returned(self, call: Call) -> None:
         self._inserted.discard(call)
@@ -250,6 +252,7 @@ class Order:
         """Notes a return or a firing. The handler may react with a timer, for a step that is already running."""
         self._event = event
         if not self._quiet():
+            self._marker = asyncio.current_task()
             self._mark = self._loop.call_soon(self._note_timers_since_event, HOPS, context=Context())
 
     def _note_timers_since_event(self, later: int = 0) -> None:
