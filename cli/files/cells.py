@@ -66,7 +66,7 @@ def plain(value: Any) -> Any:
 
 def with_decimals(schema: Mapping[str, Any], value: Any) -> Any:
     """Like `plain`, but a number in the place of a Decimal becomes the text of its digits."""
-    whole = plain([value := _in_unions([schema], value)])
+    whole = plain([value := _in_unions(schema, value)])
     while (found := fault({"items": schema}, whole)) and found.wants_decimal:
         number = _part([value], found.steps)
         if type(number) not in {int, Digits} or isinstance(found.value, str):
@@ -75,23 +75,19 @@ def with_decimals(schema: Mapping[str, Any], value: Any) -> Any:
     return whole[0]
 
 
-def _in_unions(schemas: list[Any], value: Any) -> Any:
-    """Replaces each number with a fraction by its text if its union has a Decimal. Another member could take it rounded."""
-    options = [
-        [each for part in schema.get("anyOf", ()) for each in part.get("anyOf", [part])] or [schema]
-        for schema in schemas
-    ]
-    if isinstance(value, Digits):
-        wanted = options and all(any(each.get("format") == "decimal" for each in union) for union in options)
-        return value.text if wanted else value
-    if not isinstance(value, dict | list):
-        return value
-    inner: dict[Any, list[Any]] = {}
-    for step, schema, member in (part for union in options for each in union for part in parts(each, value)):
-        inner.setdefault(step, []).extend([schema] * (member is _part(value, [step])))
-    if isinstance(value, list):
-        return [_in_unions(inner.get(n, []), each) for n, each in enumerate(value)]
-    return {key: _in_unions(inner.get(key, []), each) for key, each in value.items()}
+def _in_unions(schema: Mapping[str, Any], value: Any) -> Any:
+    """Replaces each number with a fraction by its text if a Decimal can take it. Another member could take it rounded."""
+    if options := schema.get("anyOf"):
+        changed = ((option, each) for option in options if (each := _in_unions(option, value)) != value)
+        fits = (each for option, each in changed if not (found := fault(option, plain(each))) or found.wants_decimal)
+        return next(fits, value)
+    if isinstance(value, Digits) and schema.get("format") == "decimal":
+        return value.text
+    copy: Any = value.copy() if isinstance(value, dict | list) else value
+    for step, inner, member in parts(schema, value):
+        if member is _part(value, [step]):  # and not its key
+            copy[step] = _in_unions(inner, member)
+    return copy
 
 
 def _part(value: Any, steps: Iterable[Any]) -> Any:

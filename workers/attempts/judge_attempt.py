@@ -114,6 +114,11 @@ def sleep(attempt: Attempt, waits: Sequence[Step], most: float, progress: str | 
 def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     """The reason for the death of a run whose handler has acted on an error, and has then raised it."""
     summary, then = summary_of(error), f"step {step.then!r}"
+    if step.name and not step.stored:
+        return (
+            f"step {step.name!r}: {summary}; its handler has submitted a job while it handled this error, so a retry could "
+            "take another path. Move the submit into a step. Check what that job has done before you redrive the run"
+        )
     if not step.stored:
         return (
             f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "

@@ -280,7 +280,7 @@ class RunContext:
         store = self._pools.store
         for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
             txn = all_or_none(submit_jobs(store, batch, own_transaction=own))
-            txn = with_signals(store, txn, [(self._whole.run.key, job) for job in batch])
+            txn = with_signals(store, txn, [(self._whole.run.key, job) for job in batch], self.fence)
             if block is None:
                 refs += yield from self._request(self._fenced(txn), awaited=awaited)
             else:
@@ -296,6 +296,9 @@ class RunContext:
         if self._attempt.halt:
             self._check_in_time()
         self._whole.acted |= self._attempt.step is None
+        if self._own_steps and self._attempt.step is None:
+            for failure in self._own_steps.failures.behind(sys.exception()):
+                failure.step = failure.step._replace(then=failure.step.then or "a submit")
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if the attempt no longer owns its run. Requests after the run's success are allowed."""

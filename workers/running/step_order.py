@@ -179,9 +179,7 @@ class Order:
                 stored = first.outcome if self._place(first) < math.inf else None
                 if await self._has_to_wait(stored):
                     continue
-                if stored is None and self._hides_timer():
-                    self._todo.popitem(last=False)  # type: ignore[union-attr]
-                elif stored is None:
+                if stored is None:
                     await self._admit(lambda _: True)
                 else:
                     self._skip_before(stored)
@@ -219,7 +217,8 @@ class Order:
         elif any(map(_is_new_step, (call for *_, call, _ in self._line))):  # a deploy has added it
             await self._admit(_is_new_step)
         elif not (
-            self._inserted or (look.timed and waited < 1 + seconds_between(stored.begun_at, str(stored.ended_at)))
+            self._inserted
+            or ((look.timed or self._held) and waited < 1 + seconds_between(stored.begun_at, str(stored.ended_at)))
         ):
             return False
         if behind:
@@ -227,17 +226,14 @@ class Order:
         await asyncio.sleep(LOOK_SECONDS)
         return True
 
-    def _hides_timer(self) -> bool:
-        """Whether the earliest stored row, which nothing asks for, lies before the timeout of a cancelled call in line."""
-        cancelled = [call.outcome.seen_at for *_, call, _ in self._line if call.outcome]
-        return bool(self._todo and cancelled and next(iter(self._todo.values())).seen_at <= max(cancelled))
-
     def _is_first(self, stored: Step) -> bool:
         return next(iter(self._todo or ()), None) == stored.step_name
 
     def _skip_before(self, stored: Step) -> None:
         """Forgets the earlier rows that nothing has asked for, because a deploy has removed their steps."""
         while self._todo and self._places[next(iter(self._todo))] < self._places[stored.step_name]:
+            if (row := next(iter(self._todo.values()))).is_timer and row.turn == stored.turn:
+                return  # a deploy has added the step, perhaps before the timer
             self._todo.popitem(last=False)
 
     # Timers.
@@ -298,16 +294,19 @@ class Order:
         if not self._todo or not (row := next(iter(self._todo.values()))).is_timer:
             return False
         name, kind, number, among, stored = json.loads(str(row.result))
-        timer, callback, length = self._timers.get((name, kind, number), (None, None, 0.0))
-        alike = among == self._labels[name, kind] or abs(length - stored) <= 0.25 + stored / 2
-        if number > self._labels[name, kind] or (timer and not alike):
-            return False
+        live = {label: each[2] for label, each in self._timers.items() if label[1] == kind and not each[0].cancelled()}
+        alike = [label for label, length in live.items() if abs(length - stored) <= 0.1 + stored / 4]
+        if (label := (name, kind, number)) not in live or not (among == self._labels[name, kind] or label in alike):
+            if kind == _SLEEP and number <= self._labels[name, kind]:  # it has ended by itself
+                return bool(self._todo.pop(row.step_name))
+            if len(alike) != 1 or self._inserted or (look := self._branches.look()).working or look.locked:
+                return False
+            label = alike[0]  # another step has seen it first this time
         del self._todo[row.step_name]
-        if timer is None or timer.cancelled():  # a sleep may have ended by itself
-            return True
+        timer, callback, _ = self._timers[label]
         if hasattr(scope := getattr(callback, "__self__", None), "deadline"):  # anyio's callback checks the clock
             scope.deadline = -math.inf  # type: ignore[union-attr]
-        self._let_fire((name, kind, number), *(timer._args or ()))  # noqa: SLF001
+        self._let_fire(label, *(timer._args or ()))  # noqa: SLF001
         timer.cancel()
         return True
 

@@ -21,7 +21,7 @@ from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import describe
 from rota.workers.commits.transaction import TURN
 from rota.workers.running.step_failures import Failure
-from rota.workers.running.stored_errors import Packer, rebuilt
+from rota.workers.running.stored_errors import Packer, is_stand_in, rebuilt
 
 if TYPE_CHECKING:
     from rota.sched.store.transaction import Work
@@ -120,7 +120,9 @@ def stored_error(steps: StepState, call: Call, row: Step) -> BaseException:
     except Exception as cause:
         why = f"the stored error of step {call.name!r} cannot be raised again, because its class cannot be built"
         raise NoRetry(f"{why}: {remedy}. It was {row.error}") from cause
-    steps.failures.add(_stored_failure(error, row))
+    steps.failures.add(failure := _stored_failure(error, row))
+    if is_stand_in(error):
+        steps.expected[str(failure.step.then)] = call.name
     steps.seen = max(steps.seen, row.seen_at)
     return error
 

@@ -153,7 +153,8 @@ class Parking:
     def _is_idle(self, call: Call, look: Look) -> bool:
         waited = time.monotonic() - self._since
         if not (look.working or look.timed):
-            return not look.locked or self._in_sandbox or waited > LOCK_SECONDS
+            replays = None in self._parked.values()  # the task with the lock may still cancel that call
+            return not look.locked or self._in_sandbox or (waited > LOCK_SECONDS and not replays)
         if waited > branches.PATIENCE and not self._warned:
             cause, remedy = "a timeout of asyncio is pending", "use the option `timeout` of the wait instead"
             if look.working:

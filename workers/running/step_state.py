@@ -64,6 +64,8 @@ class StepState:
         """Held while a task reads the steps or stores errors, which the other tasks need, too."""
         self._count = self.bytes = self.number = self._turn = self.seen = 0
         """The run's steps and bytes of results, its highest number and turn, and the highest turn that the handler has got."""
+        self.expected: dict[str, str] = {}
+        """The steps that have to come next, each with the step whose error was rebuilt without its real class."""
         self.calls: set[Call] = set()
         """The calls in progress."""
         self.changes = 0
@@ -86,7 +88,16 @@ class StepState:
     def end(self, error: BaseException | None) -> FailedStep | None:
         """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
         self.stored = {}
+        if self.expected and self.attempt.halt is None and error is None:
+            self.attempt.halt = Halt(judge(self.attempt, None, strayed := self.strayed(), 0.5), strayed)
         return self.failures.blame(error)
+
+    def strayed(self) -> NoRetry:
+        then, name = next(iter(self.expected.items()))
+        return NoRetry(
+            f"the handler has not gone on to step {then!r} again, probably because the class of the stored error of step {name!r} "
+            "did not exist yet: catch a base class that can be imported, or raise an error of your own in the step's function"
+        )
 
     def halt(self, halt: Halt) -> None:
         if self.attempt.halt is None and not self.attempt.over:

@@ -116,6 +116,9 @@ class Steps(StepState):
                 elif call.outcome and not call.task:
                     self._follow_threads(call.outcome)
                 self.refuse_if_late(call)
+                self.expected.pop(call.name, None)
+                if self.expected and not call.outcome:
+                    raise self.strayed()
                 yield from step_outcomes.go_on(self, call)
                 if call.row and call.row.ended_at:
                     if call.row.error is None:  # it waits until the handler cancels it again

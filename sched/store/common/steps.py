@@ -163,15 +163,20 @@ def first_signals(store: Stepping, key: RunKey) -> Steps[dict[str, str]]:
 
 
 def with_signals(
-    store: Any, submit: Transaction[list[JobRef]], jobs: Sequence[tuple[RunKey, NewJob]]
+    store: Any, submit: Transaction[list[JobRef]], jobs: Sequence[tuple[RunKey, NewJob]], fence: int | None = None
 ) -> Transaction[list[JobRef]]:
-    """Returns a submit in which a job that takes over the key of its submitting run also gets that run's unread signals."""
+    """Returns a submit in which a job that takes over the key of its submitting run also gets that run's unread signals.
+
+    fence: that of the submitting run, if the transaction has not locked it yet. The lock holds back further signals.
+    """
     takers = [n for n, (_, job) in enumerate(jobs) if job.key is not None and job.on_conflict != "refuse"]
     if not takers or lacks(store, KeptSteps):
         return submit
 
     def steps() -> Steps[list[JobRef]]:
-        successors = []  # of runs that have just ended. One that still runs is replaced, and locked only by the submit
+        if fence is not None:
+            yield from store.lock_attempt(jobs[0][0], fence)
+        successors = []  # of runs that have just ended. One that still runs is replaced
         for n in takers:
             key, job = jobs[n]
             if (yield from store.first_signals(key, taken=True)) and (yield from store.lock_key(job)) == key.job_id:

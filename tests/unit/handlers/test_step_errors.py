@@ -334,3 +334,31 @@ def test_the_limit_of_a_handler_hears_of_a_step_that_fails_beside_a_wait(start):
     box.client.submit(box.app.handlers["flow"].call())
     box.advance("5m")
     assert (outcomes(box), len(ship.calls)) == (["snooze"], 1)
+
+
+def test_a_run_is_not_retried_after_it_has_submitted_a_job_because_of_an_error(start):
+    def flow(ctx: Context):
+        try:
+            ctx.step("ship", failing(KeyError()))
+        except KeyError:
+            ctx.submit(test_steps.other(ctx))
+            raise
+
+    box, job = start(flow)
+    assert "has submitted a job while it handled this error" in reason(box, job)
+
+
+def test_a_handler_does_not_take_another_path_for_a_class_that_is_created_on_demand(start):
+    kinds = [type("NoSuchKey", (KeyError,), {})]
+
+    def flow(ctx: Context):
+        try:
+            ctx.step("read", failing(kinds[0]()))
+        except KeyError as error:
+            if isinstance(error, kinds[0]):
+                ctx.sleep("rest", 60)
+
+    box, job = start(flow)
+    kinds[0].__qualname__ = "of another process"
+    box.advance("1h")
+    assert "has not gone on to step 'rest' again" in reason(box, job)

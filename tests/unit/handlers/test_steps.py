@@ -594,6 +594,16 @@ async def added_step(ctx, deployed):
     return await late_timer(ctx, deployed)
 
 
+async def beside_a_listener(ctx, deployed):
+    listener = asyncio.create_task(ctx.await_for("abort"))
+    for n in range(2 + deployed):
+        await ctx.astep(f"load {n}", int)
+    task = asyncio.create_task(ctx.astep("slow", after_a_while, 1, 0.5))
+    in_time = bool((await asyncio.wait([task], timeout=0.01))[0])
+    listener.cancel()
+    return in_time, await ctx.astep("after", int), await task
+
+
 async def first_of(*parts):
     return [await each for each in asyncio.as_completed([asyncio.ensure_future(part) for part in parts])]
 
@@ -627,7 +637,7 @@ def any_loop(request, monkeypatch):
         yield
 
 
-@pytest.mark.parametrize("race", [late_timer, added_step, longer_winner, handled_cancel])
+@pytest.mark.parametrize("race", [late_timer, added_step, beside_a_listener, longer_winner, handled_cancel])
 def test_a_race_ends_in_the_same_way_at_each_resume(any_loop, start, race):
     seen = []
 

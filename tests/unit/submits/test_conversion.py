@@ -552,9 +552,10 @@ def test_a_class_that_cannot_read_its_own_json_is_refused_with_a_remedy(hint, va
     [
         (Decimal | int, ["5.000000000000000001"]),
         (Decimal | float | None, ["5.000000000000000001"]),
+        (Decimal, ["5.000000000000000001"]),
         (float | str, [5.0]),
     ],
 )
 def test_a_number_in_a_file_keeps_its_digits_for_a_decimal_in_a_union(kind, wanted):
-    schema = Conversion(list[kind] | None).schema
+    schema = Conversion(list[int] | list[kind] | None).schema
     assert with_decimals(schema, json.loads("[5.000000000000000001]", parse_float=Digits)) == wanted
