@@ -185,6 +185,9 @@ class Order:
                     self._skip_before(stored)
                     heapq.heappop(self._line)[-1].set_result(None)
                 self._since, self._latest = time.monotonic(), stored or self._latest
+        except Exception as error:  # noqa: BLE001 - the calls raise it, instead of waiting for ever
+            for *_, turn in (each for each in self._line if not each[-1].done()):
+                turn.set_exception(error)
         finally:
             self._giver = None
 

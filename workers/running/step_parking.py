@@ -50,7 +50,8 @@ class Parking:
         self._parked: dict[Call, Step | Halt | None] = {}
         """Why each call is parked: for its wait, for a retry or hand-over, or until the handler cancels it again (None)."""
         self._due: dict[Call, float] = {}
-        self._looked = self._since = 0.0
+        self._looked = self._since = self._busy_at = 0.0
+        """When the tasks may be checked next, since when no step has run, and when something last kept the run awake."""
         self._warned = False
         self._in_sandbox = not lacks(steps.store, Throwaway)
         self.tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
@@ -72,7 +73,7 @@ class Parking:
         return Halt(self._attempt.end("release", error=note))
 
     def park(self, call: Call, why: Step | Halt | None, seconds: float, tasks: Branches | None) -> Work[None]:
-        """Returns after `seconds`. Raises Suspend if the attempt ends before."""
+        """Returns after `seconds` if the run stays in the worker. Raises Suspend if the attempt ends before."""
         began = time.monotonic()
         self._due[call] = began + seconds
         self._parked[call], self._since = why, self._since or began
@@ -81,12 +82,14 @@ class Parking:
                 if tasks and tasks.ended:
                     raise asyncio.CancelledError  # noqa: TRY301 - as if the handler had cancelled it
                 if len(self._parked) < len(self._steps.calls):  # ending now would cut off a step
-                    self._since = time.monotonic() if self._steps.failures.unfinished else self._since
+                    if self._steps.failures.unfinished:
+                        self._since = self._busy_at = time.monotonic()
                 elif (yield from self._end_if_idle(call, tasks)):
                     continue
-                if (left := began + seconds - (now := time.monotonic())) <= 0:
+                left = began + seconds - (now := time.monotonic())
+                if left <= 0 and self._busy_at > began:  # otherwise many waits would keep each other awake
                     return
-                pause = min(left, 0.1, max(LOOK_SECONDS, (now - self._since) / 4))
+                pause = min(left if left > 0 else 0.1, 0.1, max(LOOK_SECONDS, (now - self._since) / 4))
                 if tasks is None:
                     time.sleep(pause)
                 else:
@@ -111,6 +114,7 @@ class Parking:
             look = yield tasks.look_from_outside()
             self.tasks |= look.tasks
             if not (self._for_limit() or self._is_idle(call, look) or stopping):
+                self._busy_at = time.monotonic()
                 return False
             again = yield tasks.look_from_outside()
             if self._attempt.halt or changes != self._steps.changes or len(self._parked) < len(self._steps.calls):

@@ -13,8 +13,10 @@ import anyio
 import pytest
 from rota import App, Context, NoSignal, Retry, UsageError
 from rota.testing import Sandbox
-from rota.workers.running import branches, step_state
+from rota.workers.running import branches, step_state, step_waits
 from rota.workers.runtime import event_loop
+
+from tests.waiting import BOUND
 
 
 @pytest.fixture
@@ -685,3 +687,12 @@ def test_a_gather_collects_the_timeouts_of_its_waits(start):
     box, job = start(flow)
     box.advance("3h")
     assert box.client.wait(job, 0) == ["NoSignal"] * 2
+
+
+def test_many_waits_do_not_keep_each_other_in_the_worker(start, monkeypatch):
+    async def flow(ctx: Context):
+        await asyncio.gather(*(ctx.await_for(str(n)) for n in range(30)))
+
+    monkeypatch.setattr(step_waits, "POLL_SECONDS", (0.001, 0.001))
+    box, _ = start(flow, timeout=BOUND)
+    assert outcomes(box) == ["sleep"]
