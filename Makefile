@@ -94,7 +94,7 @@ crossings: setup ## test random combinations of features on a virtual clock, wit
 
 handlers: setup ## check that randomly generated handlers commit what the documentation says, with new seeds (ROUNDS=20 SEED=)
 	@ROTA_HANDLERS_ROUNDS=$(or $(ROUNDS),20) ROTA_HANDLERS_SEED=$(or $(SEED),$$(date +%s)) \
-	  $(FOR_TESTS) -- $(VENV)/pytest -n 3 tests/handlers tests/store/writes/test_sqlalchemy_statements.py
+	  $(FOR_TESTS) -- $(VENV)/pytest -n 3 --tiers=core,rest,repeat tests/handlers tests/store/writes/test_sqlalchemy_statements.py
 
 model: python ## check a model of the protocol under every order of steps and crashes (CASES="names", see tests/model)
 	@$(PYTHON) -B tests/model/cases.py $(CASES)

@@ -69,7 +69,7 @@ def test_the_sandbox_takes_the_path_of_plain_python(seed, tmp_path):
 
 
 @seeds
-@pytest.mark.tier("rest")
+@pytest.mark.tier("repeat")
 def test_workers_and_killed_processes_take_the_path_of_plain_python(seed, store_url, broker_url, tmp_path):
     dice, played = random.Random(seed), []
     with fleet_on(store_url, broker_url, tmp_path) as fleet, Client.open(store_url) as client:
