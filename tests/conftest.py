@@ -72,6 +72,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("time_report"):
         config.pluginmanager.register(TimeReport())
+    if hasattr(config, "workerinput"):
+        config.pluginmanager.register(schedule.Alone(Path(config.getoption("basetemp")).parent))
     gc.set_threshold(20_000)  # most objects of a test are freed before a collection examines them
     # On SIGTERM, fixtures are torn down as on Ctrl-C.
     signal.signal(signal.SIGTERM, signal.default_int_handler)

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import fcntl
 import re
 from argparse import ArgumentTypeError
 from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 from xdist.scheduler import LoadGroupScheduling
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
 
 TIERS = ("core", "rest", "repeat")
 """`make test` runs the first tier, `make test-rest` the second, and `make test-all` all three."""
@@ -19,7 +24,6 @@ FIRST = (
     "tests/integration/console/test_console",
     "tests/integration/project/test_doc_pages",
     "tests/broker/test_outages",
-    "tests/chaos/",
     "tests/store/conformance/test_mariadb",
     "tests/examples/",
     "tests/field/",
@@ -39,6 +43,35 @@ class ByFile(LoadGroupScheduling):
     def _split_scope(self, nodeid: str) -> str:
         scope = super()._split_scope(nodeid)
         return nodeid.partition("::")[0] if scope == nodeid else scope
+
+
+class Alone:
+    """Lets the other processes of a run wait while a test with the mark `alone` runs. `folder` is the same for all of them."""
+
+    def __init__(self, folder: Path) -> None:
+        self._door, self._room = (folder / "door").open("w"), (folder / "room").open("w")
+
+    @pytest.hookimpl(
+        wrapper=True, tryfirst=True
+    )  # first, so that the wait does not count towards the test's time limit
+    def pytest_runtest_protocol(
+        self, item: pytest.Item, nextitem: pytest.Item | None
+    ) -> Generator[None, object, object]:
+        alone = item.get_closest_marker("alone")
+        fcntl.flock(self._door, fcntl.LOCK_EX)
+        fcntl.flock(self._room, fcntl.LOCK_EX if alone else fcntl.LOCK_SH)
+        if not alone:
+            fcntl.flock(self._door, fcntl.LOCK_UN)
+        try:
+            return (yield)
+        finally:
+            fcntl.flock(self._room, fcntl.LOCK_UN)
+            if not (alone and nextitem and nextitem.get_closest_marker("alone")):
+                fcntl.flock(self._door, fcntl.LOCK_UN)
+
+    def pytest_unconfigure(self) -> None:
+        self._door.close()
+        self._room.close()
 
 
 def tiers(text: str) -> set[str]:

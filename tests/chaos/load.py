@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     from world import World
 
 RESEND = 5.0
-"""Send a command again after this many seconds without an answer."""
+"""Send a command again after this many seconds without an answer. Each further pause is twice as long, or the copies of an
+outage would keep the schedulers busy for minutes."""
 WHY = "cancelled by the chaos run"
 CRON = {"Europe/Paris": 2, "Australia/Lord_Howe": 3, "Asia/Kolkata": 5}
 EVERY = {1.0: "skip", 1.5: "wait", 2.5: "allow"}
@@ -168,8 +169,8 @@ class AmqpSender:
         self._world = world
         self._acks = acks
         self._commands: SimpleQueue[Command] = SimpleQueue()
-        self._open: dict[str, tuple[Command, float]] = {}
-        """Unanswered commands by key, with the time when each was last sent (monotonic)."""
+        self._open: dict[str, tuple[Command, float, float]] = {}
+        """Unanswered commands by key, each with the time at which to send it (monotonic), and the pause after that."""
 
     @property
     def idle(self) -> bool:
@@ -203,11 +204,8 @@ class AmqpSender:
             channel = connection.channel()
             answers = str(channel.queue_declare("", exclusive=True).method.queue)
             channel.basic_consume(answers, self._answered, auto_ack=True)
-            for key, (command, _) in list(self._open.items()):
-                self._open[key] = (
-                    command,
-                    0.0,
-                )  # send again: the answer may have gone to the previous connection's queue
+            for key, (command, *_) in list(self._open.items()):  # the answer may have gone to the previous queue
+                self._open[key] = (command, 0.0, RESEND)
             while not self._world.stopping.is_set():
                 self._send(channel, answers)
                 connection.process_data_events(time_limit=0.1)
@@ -218,11 +216,11 @@ class AmqpSender:
     def _send(self, channel: BlockingChannel, answers: str) -> None:
         while not self._commands.empty():
             command = self._commands.get()
-            self._open[command.key] = (command, 0.0)
+            self._open[command.key] = (command, 0.0, RESEND)
         now = time.monotonic()
-        for key, (command, sent) in list(self._open.items()):
-            if now - sent > RESEND:
-                self._open[key] = (command, now)
+        for key, (command, at, pause) in list(self._open.items()):
+            if now >= at:
+                self._open[key] = (command, now + pause, min(2 * pause, 8 * RESEND))
                 body = json.dumps(command.body).encode()
                 properties = _properties(command, answers)
                 properties.user_id = urlsplit(self._world.broker_url).username
@@ -230,7 +228,7 @@ class AmqpSender:
 
     def _answered(self, _channel: Any, _method: Any, properties: pika.BasicProperties, body: bytes) -> None:
         answer = json.loads(body)
-        command, _ = self._open.get(str(properties.correlation_id), (None, 0.0))
+        command, *_ = self._open.get(str(properties.correlation_id), (None,))
         if command is None:
             return  # the second answer to a repeated command
         if answer["ok"]:

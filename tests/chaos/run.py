@@ -252,7 +252,8 @@ class Run:
         last = self.accounts.value("select count(*) from demo_effect")
         newer = "select count(distinct job) from (select job from demo_effect order by time offset %s) e where job = any(%s::uuid[])"
         ids = list(self.acks.schedules)
-        self._reaches(lambda: self.accounts.value(newer, last, ids) == len(ids), ANSWERED / 2)
+        if not self._reaches(lambda: self.accounts.value(newer, last, ids) == len(ids), SETTLE):  # behind the backlog
+            self.acks.errors.append(f"some schedules did not tick again within {SETTLE:.0f} s")
         for job in self.acks.schedules:
             retry_until_answered(self.world, partial(self.client.cancel, job))
         self._reaches(lambda: self._bonuses() > 0, SETTLE)

@@ -147,20 +147,43 @@ def test_it(shared, number): ...
 """
 
 
-@pytest.mark.tier("rest")
-def test_a_file_runs_in_one_process_without_its_repeats_and_the_run_reports_its_time(tmp_path):
+def run_in_two_processes(tmp_path, **files):
     (tmp_path / "part").mkdir()
-    (tmp_path / "part/test_file.py").write_text(TESTS)
-    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = tier\n")
+    for name, text in files.items():
+        (tmp_path / f"part/test_{name}.py").write_text(text)
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers =\n tier\n alone\n")
     (tmp_path / "tests").symlink_to(ROOT / "tests")
     env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
     env["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
     options = ["-p", "xdist", "-p", "tests.conftest", "-n2", "--dist=loadgroup", "--time-report", "part"]
-    output = subprocess.check_output([sys.executable, "-m", "pytest", *options], cwd=tmp_path, env=env, text=True)
+    return subprocess.check_output([sys.executable, "-m", "pytest", *options], cwd=tmp_path, env=env, text=True)
+
+
+@pytest.mark.tier("rest")
+def test_a_file_runs_in_one_process_without_its_repeats_and_the_run_reports_its_time(tmp_path):
+    output = run_in_two_processes(tmp_path, file=TESTS)
     assert "9 passed" in output
     assert len([*tmp_path.glob("made-*")]) == 1
     assert re.search(r"count  folder\n +[\d.]+ +100% +9  part\n", output)
     assert re.search(r"count  fixture\n(.+\n)*.*% +1  shared\n", output)
+
+
+CROWDED = """
+import os, pathlib, time, pytest
+
+@pytest.mark.parametrize("number", [*range(5), pytest.param(5, marks=pytest.mark.alone), *range(6, 20)])
+def test_it(number):
+    (mine := pathlib.Path(f"running-{os.getpid()}")).touch()
+    time.sleep(0.3 if number == 5 else 0.02)
+    running = [*pathlib.Path().glob("running-*")]
+    mine.unlink()
+    assert number != 5 or running == [mine]
+"""
+
+
+@pytest.mark.tier("rest")
+def test_no_other_test_runs_beside_one_that_needs_all_cores(tmp_path):
+    assert "40 passed" in run_in_two_processes(tmp_path, first=CROWDED, second=CROWDED)
 
 
 KILLED = """
