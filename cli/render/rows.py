@@ -238,6 +238,11 @@ def _future(view: JobView, job: Row) -> Iterator[str]:
         yield f"  {change_text(change)}"
 
 
+def failed_part(error: Row) -> str:
+    """The step or attempt that had an error. Each stored step restarts the count of attempts, so there it would mislead."""
+    return f"step {error['step']!r}" if error.get("step") else f"attempt {error.get('attempt')}"
+
+
 def _run(title: str, run: Row, state: str, more: Iterable[str], *, whole: bool, trace: bool) -> Iterator[str]:
     """Describes a run. With `whole`, also its arguments. With `trace`, also its logs, and the traceback of its latest error."""
     key, ended = output.run_id(run["job_id"], run["scheduled_for"]), run.get("ended_at") or run.get("died_at")
@@ -258,15 +263,16 @@ def _run(title: str, run: Row, state: str, more: Iterable[str], *, whole: bool, 
     yield from more
     for redrive in run["lineage"] or []:
         at = output.when(redrive["at"])
-        yield f"  redriven at {at} by {redrive['by']}, after {redrive['attempts']} attempts: {redrive['reason']}"
+        attempts = count_text(redrive["attempts"], "attempt")
+        yield f"  redriven at {at} by {redrive['by']}, after {attempts}: {redrive['reason']}"
     errors = [error for error in run["errors"] or [] if not is_sleep(error)]  # the steps list each wait
     for error in errors:
         after = ", after its commit" if error.get("after_commit") else ""
-        yield f"  attempt {error.get('attempt')}{after}: {error.get('type')}: {error.get('message')}"
+        yield f"  {failed_part(error)}{after}: {error.get('type')}: {error.get('message')}"
         if trace and error is next(each for each in reversed(errors) if each.get("traceback")):
             yield from (f"{output.CONTINUED}{line}" for line in error["traceback"].splitlines())
         if trace and error.get("log"):
-            yield f"  log of attempt {error.get('attempt')}, in UTC:"
+            yield f"  log of {failed_part(error)}, in UTC:"
             yield from (f"{output.CONTINUED}{part}" for line in error["log"] for part in log_line(line).split("\n"))
 
 

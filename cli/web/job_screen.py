@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.cli.render.rows import failed_part
 from rota.cli.render.steps import left_out, steps_of, wakes_at
 from rota.cli.web.batches import batch
 from rota.cli.web.formats import described, duration, run_id
@@ -126,6 +127,7 @@ class Moment(NamedTuple):
     at: str
     text: str
     bad: bool = False
+    redriven: bool = False
 
 
 def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
@@ -148,7 +150,6 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
         idle = run.get("state") in {"waiting", "held", "retrying"}
         which = "the latest attempt" if slept or idle or not attempt else f"attempt {attempt}"
         found.append(Moment(run["begun_at"], f"{which} began{where}"))  # a snoozed attempt does not keep its number
-    found += _breaks(run, steps)
     # The store reads its clock twice, so an error can have a later time than the end or retry that it causes.
     failed = ""
     for error in run["errors"] or []:
@@ -156,21 +157,25 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
             found.append(Moment(error["at"], f"fell asleep: {error['message']}"))
         elif isinstance(error, dict) and error.get("at"):
             failed, what = error["at"], "" if error.get("interruption") else f"{error.get('type')}: "
-            found.append(Moment(failed, f"attempt {error.get('attempt')}: {what}{error.get('message')}", bad=True))
+            found.append(Moment(failed, f"{failed_part(error)}: {what}{error.get('message')}", bad=True))
+    found += _breaks(run, steps)
     if run.get("retry_at") and run.get("state") != "sleeping":
         found.append(Moment(max(run["retry_at"], failed), "the next attempt starts"))
     if end := run.get("ended_at") or run.get("died_at"):
         outcome = run.get("outcome", "dead")
         found.append(Moment(end if outcome == "succeeded" else max(end, failed), outcome, bad=outcome == "dead"))
-    found.sort(key=lambda each: each.at)
+    found.sort(key=lambda each: (each.at, not each.redriven))
     return [(each, _after(seconds_between(origin, each.at))) for each in found]
 
 
 def _breaks(run: Row, steps: Sequence[Row]) -> Iterator[Moment]:
     """The earlier deaths of a run with their redrives, and the begins and ends of its waits."""
+    failures = [error["at"] for error in run["errors"] or [] if isinstance(error, dict) and error.get("at")]
     for redrive in run.get("lineage") or []:
-        yield Moment(redrive["died_at"], f"dead: {redrive['reason']}", bad=True)
-        yield Moment(redrive["at"], f"redriven by {redrive['by']}")
+        died = max([redrive["died_at"], *(at for at in failures if at < redrive["at"])])
+        yield Moment(died, f"dead: {redrive['reason']}", bad=True)
+        again = [at for at in (run["due_at"], run["claimed_at"]) if at and died < at]
+        yield Moment(min([redrive["at"], *again]), f"redriven by {redrive['by']}", redriven=True)
     for wait in (step for step in steps if step["signals"] is not None):
         yield Moment(wait["begun_at"], f"wait {wait['step_name']!r} began")
         if wait["ended_at"]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import sys
 import zlib
 from collections import Counter
 from decimal import Decimal
@@ -149,17 +148,19 @@ class Walk:
 
     async def do_try(self, n, path, body, caught, raises, last):
         try:
-            await self.run(body, path)
-        except DeclinedError as error:
-            if caught is None:
-                raise
-            path.append(f"failed {error.n} {error.amount!r} {error}")
-            await self.run(caught, path)
-            if raises:
-                raise
+            try:
+                await self.run(body, path)
+            except DeclinedError as error:
+                if caught is None:
+                    raise
+                path.append(f"failed {error.n} {error.amount!r} {error}")
+                await self.run(caught, path)
+                if raises:
+                    raise
+        except DeclinedError as error:  # not by `sys.exception()`, which forgets the callers' errors after a cancel
+            path.append(f"failed {error.n}")
+            raise
         finally:
-            if isinstance(error := sys.exception(), DeclinedError):
-                path.append(f"failed {error.n}")
             await self.run(last, path)
 
     async def do_again(self, n, path):

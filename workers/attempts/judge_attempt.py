@@ -111,6 +111,11 @@ def sleep(attempt: Attempt, waits: Sequence[Step], most: float, progress: str | 
     return attempt.end("snooze", error=note, seconds=most, redispatch=True, sleeps=names)
 
 
+def wait_again(name: str) -> str:
+    """The end of the message for a wait that has timed out."""
+    return f": to wait again, redrive the run with --from-step {name!r}"
+
+
 def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     """The reason for the death of a run whose handler has acted on an error, and has then raised it."""
     summary, then = summary_of(error), f"step {step.then!r}"
@@ -124,6 +129,7 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
             f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "
             f"path. Move the code that has failed into a step. Check what {then} has done before you redrive the run"
         )
+    summary = summary.removesuffix(wait_again(str(step.name)))
     retries = "" if step.retry else " To retry the step before its handler sees the error, use @step(retry=...)."
     return (
         f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {step.then!r}, so each resume "
@@ -286,6 +292,7 @@ def describe(
     footnote, trace = vars(error).get(FOOTNOTE, ""), trace or (step.trace if step else None)
     entry = {
         **({"step": step.name, "stored": step.stored} if step and step.name else {}),
+        **({"then": step.then} if step and step.then else {}),
         **vars(error).get(DETAILS, {}),
         "attempt": attempt,
         "type": _name(error),

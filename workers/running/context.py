@@ -36,6 +36,7 @@ from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
 from rota.workers.running import call_handler, step_waits
 from rota.workers.running.branches import in_branch
+from rota.workers.running.step_failures import StepStoppedError
 from rota.workers.running.step_state import IN_STEP
 from rota.workers.running.steps import Steps as RunSteps
 
@@ -153,7 +154,11 @@ class RunContext:
         self._record(writes.of_jobs([job._replace(joins=self.job_id) for job in jobs], shared.known))
 
     def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        return run_now(self._steps.step(name, function, args, kwargs, sys.exception(), awaited=False))
+        try:
+            return run_now(self._steps.step(name, function, args, kwargs, sys.exception(), awaited=False))
+        except StepStoppedError as error:
+            stop = self._steps.failures.unwrapped(error)
+        raise stop
 
     def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
         return self._to_await(name, self._steps.step(name, function, args, kwargs, sys.exception(), awaited=True))

@@ -26,6 +26,10 @@ if TYPE_CHECKING:
 _IN_BRANCH, _EXCEPT, _LIBRARIES = in_branch.__code__, opmap["CHECK_EXC_MATCH"], ("asyncio.", "anyio.", "sentry_sdk.")
 
 
+class StepStoppedError(RuntimeError):
+    """Carries the StopIteration of a step's function, which Python lets leave no generator or coroutine."""
+
+
 @dataclass(eq=False)
 class Failure:
     """An error or cancellation that a call has raised, or a timer that has fired.
@@ -91,12 +95,27 @@ class Failures:
         """Those that are not stored."""
         self.unfinished: dict[str, None] = {}
         """The steps whose functions are running, or were cancelled."""
+        self.missed: list[tuple[BaseException, FailedStep]] = []
+        """The errors of waits that have timed out, after which no step has begun yet."""
+        self._acted_on: dict[int, FailedStep] = {}
+        """Those after which one has begun. They need no row, because each resume raises them again anyway."""
+
+    def note_step(self, name: str) -> None:
+        while self.missed:
+            error, wait = self.missed.pop()
+            self._acted_on[id(error)] = wait._replace(then=name)
 
     def add(self, failure: Failure) -> None:
         if failure.error is not None:
             self._of[id(failure.error)] = failure
         if failure.row and not failure.step.stored:
             self.pending.append(failure)
+
+    def unwrapped(self, error: StepStoppedError) -> BaseException:
+        """Returns the StopIteration of a step, and lets it stand for the step's failure."""
+        if failure := self.of(error):
+            self._of[id(error.__cause__)] = failure
+        return error.__cause__ or error
 
     def of(self, error: BaseException | None) -> Failure | None:
         return self._of.get(id(error))
@@ -109,6 +128,8 @@ class Failures:
 
     def blame(self, error: BaseException | None) -> FailedStep | None:
         """Says what an error that leaves the handler has to do with its steps. A step that may not run again comes first."""
+        if wait := self._acted_on.get(id(error)):
+            return wait
         found = [each.step for each in self.behind(error)]
         if not found and isinstance(error, TimeoutError):
             found = [FailedStep(name) for name in list(self.unfinished)[-1:]]

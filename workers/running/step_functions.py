@@ -25,6 +25,7 @@ from rota.sched.store.transaction import run_awaited, run_now
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running.branches import outlasting
+from rota.workers.running.step_failures import StepStoppedError
 from rota.workers.running.step_state import IN_STEP, StepState
 from rota.workers.runtime.run_threads import SERVING
 
@@ -177,6 +178,8 @@ class StepAttempt:
                     value = yield value
             except Exception as error:
                 self._refuse_strays(error)
+                if isinstance(error, StopIteration):
+                    raise StepStoppedError("the function has raised StopIteration") from error
                 raise
             self._refuse_strays(None)
             text = self._dumped(function, value)

@@ -91,6 +91,7 @@ def _store_failures(steps: StepState, call: Call) -> Work[None]:
 
 def note_handled(steps: StepState, error: BaseException | None, name: str) -> None:
     """Notes that a step begins while the handler handles an error that no step has raised, and no resume can repeat."""
+    steps.failures.note_step(name)
     if isinstance(error, Exception) and not isinstance(error, Cancel) and not steps.failures.of(error):
         if (step := steps.failures.blame(error)) and step.stored:
             return

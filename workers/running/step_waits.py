@@ -12,6 +12,7 @@ from rota.sched.base.durations import seconds, seconds_between
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import loads
 from rota.sched.handlers.exceptions import NoRetry, NoSignal
+from rota.sched.model.policy import Retry
 from rota.sched.model.steps import (
     MOST_AWAITED,
     Step,
@@ -20,7 +21,7 @@ from rota.sched.model.steps import (
 )
 from rota.sched.store.common.steps import decide
 from rota.workers.attempts.attempt import FailedStep
-from rota.workers.attempts.judge_attempt import DETAILS
+from rota.workers.attempts.judge_attempt import DETAILS, wait_again
 from rota.workers.commits.transaction import TURN
 from rota.workers.running.step_failures import Failure
 
@@ -72,10 +73,11 @@ def wait_for(  # noqa: PLR0913 - as `ctx.wait_for`
         value = loads(str(step.result))
         return (step.signal_name, value) if several else value
     if default is ...:
-        remedy = f"to wait again, redrive the run with --from-step {step.step_name!r}"
-        missing = NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}: {remedy}")
+        remedy = wait_again(step.step_name)
+        missing = NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}{remedy}")
         vars(missing)[DETAILS] = {"step": step.step_name}
         steps.failures.add(Failure(missing, FailedStep()))
+        steps.failures.missed.append((missing, FailedStep(step.step_name, Retry(), stored=True)))
         raise missing
     return default
 

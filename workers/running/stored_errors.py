@@ -7,19 +7,22 @@ comes back as a `Lost`. Any use of that ends the run, because the handler could 
 
 from __future__ import annotations
 
+import builtins
 import json
 import math
+import sys
 from contextlib import suppress
-from functools import reduce
+from enum import Enum
+from functools import cache, reduce
 from importlib import import_module
-from types import MemberDescriptorType
+from types import FunctionType, MemberDescriptorType, ModuleType
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from rota.sched.handlers.annotations import Conversion
 from rota.sched.handlers.exceptions import UnknownArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
 _SIZE, _DEPTH, _TEXT = 100_000, 8, 20_000
 """The most characters and levels of an error's data, and the most characters of its text."""
@@ -41,7 +44,7 @@ class Lost:
         return self._refuse() if (text := self._rota_data["text"]) is None else str(text)
 
     def __repr__(self) -> str:
-        return f"<{self._rota_data['lost']}, not stored>"
+        return self._rota_data.get("repr") or f"<{self._rota_data['lost']}, not stored>"
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("__"):
@@ -76,20 +79,25 @@ class Packer:
             "links": {name: self.error(each, depth + 3) for name, each in links.items() if each and depth < _DEPTH},
         }
 
-    def _value(self, value: Any, depth: int) -> Any:  # noqa: PLR0911 - one for each kind
+    def _value(self, value: Any, depth: int) -> Any:  # noqa: C901, PLR0911 - one for each kind
         kind = type(value)
         self._left -= 10
         if _is_number(value):
             return value
         if kind is Lost:
             return vars(value)["_rota_data"]
+        if kind is float:
+            return {"float": repr(value)}
+        if name := _global_name(value):
+            return {"global": name}
+        if kind in {str, bytes} and self._keeps(value):
+            return value if kind is str else {"bytes": value.decode("latin-1")}
         if depth <= _DEPTH and self._left > 0:
-            if kind in {str, bytes} and self._keeps(value):
-                return value if kind is str else {"bytes": value.decode("latin-1")}
-            if kind is dict and 20 * len(value) < self._left:
-                return {"dict": [[self._value(k, depth + 1), self._value(v, depth + 1)] for k, v in value.items()]}
-            if kind in {list, tuple, set} and 10 * len(value) < self._left:
-                return {kind.__name__: [self._value(each, depth + 1) for each in value]}
+            if kind in {dict, list, tuple, set, frozenset} and 20 * len(value) < self._left:
+                items = [self._value(each, depth + 1) for each in value]
+                if kind in {list, tuple} or '{"lost":' not in json.dumps(items):  # a Lost has no hash
+                    values = [self._value(each, depth + 1) for each in value.values()] if kind is dict else []
+                    return {kind.__name__: list(zip(items, values, strict=True)) if kind is dict else items}
             if isinstance(value, BaseException | type):
                 return {"type": _path(value)} if isinstance(value, type) else {"error": self.error(value, depth)}
             with suppress(Exception):  # the serializers of a user's class may raise anything
@@ -101,7 +109,9 @@ class Packer:
         numbers = {name: each for name, each in attributes.items() if type(name) is str and _is_number(each)}
         self._left -= 20 * len(numbers)
         whole = kind.__module__ != "builtins" and len(text := _text(value)) < _TEXT and self._keeps(text)
-        return {"lost": _path(kind), "text": text if whole else None, "numbers": numbers}
+        shown = _text(value, repr)
+        shown = shown if len(shown) < _TEXT and self._keeps(shown) else ""
+        return {"lost": _path(kind), "text": text if whole else None, "repr": shown, "numbers": numbers}
 
     def _keeps(self, text: str | bytes) -> bool:
         fits = len(text) <= self._left
@@ -119,14 +129,37 @@ def rebuilt(data: dict[str, Any], refuse: Callable[[str], BaseException], path: 
         if data["class"] != data["base"]:  # a function has defined it, perhaps several times
             kinds = tuple(each for each in _subclasses(kind) if _path(each) == data["class"] and not _is_copy(each))
             kind = kinds[0] if len(kinds) == 1 else _copy(data["class"], kinds or (kind,))
-        trial = _built(kind, data, lambda _: AttributeError(), path)
-        if _text(trial) != data["text"]:
-            kind = _copy(data["class"], (kind,), __str__=lambda _: data["text"])
-        return _built(kind, data, refuse, path)
+        if _text(_built(kind, data, lambda _: AttributeError(), path)) == data["text"]:
+            return _built(kind, data, refuse, path)
+        error = _built(_with_stored_text(kind), data, refuse, path)
+        whole = {"lost": "builtins:str", "text": None, "numbers": {}}
+        cut = len(data["text"]) >= _TEXT
+        vars(error)["_rota_text"] = Lost(whole, lambda _: refuse(f"str({path})")) if cut else data["text"]
+        return error  # noqa: TRY300 - as the other return
     except LookupError as error:
         raise UnknownArgument(
             f"it needs {error}, which this code lacks: keep that name, for example by an import"
         ) from None
+
+
+@cache
+def _with_stored_text(kind: Any) -> type:
+    """Lets the instances of a class have a stored text, for a `__str__` that needs a lost part.
+
+    A subclass would not pass `type(error) is kind`, so this changes the class itself if Python allows that.
+    """
+    own = vars(kind).get("__str__")
+
+    def text(error: Any) -> str:
+        if "_rota_text" in vars(error):
+            return str(vars(error)["_rota_text"])
+        return own.__get__(error)() if own else super(kind, error).__str__()  # type: ignore[no-any-return]
+
+    try:
+        kind.__str__ = text
+    except TypeError:
+        kind, own = _copy(_path(kind), (kind,), __str__=text), None
+    return kind  # type: ignore[no-any-return]
 
 
 def _built(kind: Any, data: dict[str, Any], refuse: Callable[[str], BaseException], path: str) -> BaseException:
@@ -151,8 +184,10 @@ def _value(data: Any, refuse: Callable[[str], BaseException], path: str) -> Any:
     match data:
         case {"bytes": text}:
             return text.encode("latin-1")
-        case {"list": items} | {"tuple": items} | {"set": items}:
-            kind = {"list": list, "tuple": tuple, "set": set}[next(iter(data))]
+        case {"float": text}:
+            return float(text)
+        case {"list": items} | {"tuple": items} | {"set": items} | {"frozenset": items}:
+            kind = getattr(builtins, next(iter(data)))
             return kind(_value(each, refuse, f"{path}[{n}]") for n, each in enumerate(items))
         case {"dict": items}:
             return {_value(k, refuse, path): _value(v, refuse, f"{path}[{k!r}]") for k, v in items}
@@ -160,9 +195,9 @@ def _value(data: Any, refuse: Callable[[str], BaseException], path: str) -> Any:
             with suppress(TypeError):  # it cannot be built
                 return rebuilt(error, refuse, path)
             data = {"lost": error["class"], "text": error["text"], "numbers": {}}
-        case {"type": name}:
+        case {"type": name} | {"global": name}:
             with suppress(LookupError):
-                return _find(name)
+                return _find(name, type if "type" in data else object)
             data = {"lost": "builtins:object", "text": None, "numbers": {}}
         case {"object": name, "json": dumped}:
             return Conversion(_find(name)).load(dumped, path)
@@ -173,9 +208,28 @@ def _is_number(value: object) -> bool:
     return value is None or type(value) in {bool, int} or (type(value) is float and math.isfinite(value))
 
 
-def _text(value: object) -> str:
+def _global_name(value: Any) -> str | None:
+    """The path of a member of an enum, a function or a sentinel. A handler may compare these with `is`."""
+    paths: Iterable[str] = ()
+    if isinstance(value, Enum):
+        paths = [f"{_path(type(value))}.{value.name}"]
+    elif isinstance(value, FunctionType):
+        paths = [f"{value.__module__}:{value.__qualname__}"]
+    elif type(value) is object:
+        modules = [(name, vars(each)) for name, each in sys.modules.copy().items() if type(each) is ModuleType]
+        paths = (
+            f"{module}:{name}" for module, names in modules for name, each in names.copy().items() if each is value
+        )
+    for path in paths:
+        with suppress(LookupError):
+            if _find(path, object) is value:
+                return path
+    return None
+
+
+def _text(value: object, way: Callable[[object], str] = str) -> str:
     try:
-        return str(value)[:_TEXT]
+        return way(value)[:_TEXT]
     except Exception:  # noqa: BLE001 - a user's __str__
         return ""
 
@@ -192,12 +246,12 @@ def _path(kind: type) -> str:
     return f"{kind.__module__}:{kind.__qualname__}"
 
 
-def _find(path: str) -> Any:
-    """The class with this path. Raises LookupError if there is none."""
+def _find(path: str, of_type: type = type) -> Any:
+    """The class or other object with this path. Raises LookupError if there is none."""
     module, name = path.split(":", 1)
     with suppress(ImportError, AttributeError):
         if not module.endswith(".__main__") and isinstance(
-            kind := reduce(getattr, name.split("."), import_module(module)), type
+            kind := reduce(getattr, name.split("."), import_module(module)), of_type
         ):
             return kind
     raise LookupError(f"the class {module}.{name}")

@@ -42,12 +42,17 @@ def final_step(run: Row) -> str | None:
     return None
 
 
+def has_acted(run: Row) -> bool:
+    """Whether a handler has acted on the error that has killed its run. Only a person can then tell which redrive is safe."""
+    return any(isinstance(error, dict) and "then" in error for error in (run.get("errors") or [])[-1:])
+
+
 def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
     if not run.get("refusal"):
         option = f" --from-step={word(step)}" if (step := final_step(run)) else ""
-        acted = step and run["errors"][-1].get("stored")  # only a person can tell from which step a redrive is safe
-        return Reason("dead", text, f"rota show {run_id(run)}" if acted else f"rota redrive {run_id(run)}{option}")
+        remedy = f"rota show {run_id(run)}" if has_acted(run) else f"rota redrive {run_id(run)}{option}"
+        return Reason("dead", text, remedy)
     if run.get("replaced_by"):
         text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."
     elif run["refusal"] == TOOK_EFFECT:

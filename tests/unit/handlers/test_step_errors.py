@@ -8,12 +8,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
+from enum import Enum
 
 import anyio
 import pydantic
 import pytest
 import sqlalchemy as sa
-from rota import Cancel, Context, Limit, NoRetry, Retry, RetryAfter, Snooze, UsageError, step
+from rota import Cancel, Context, Limit, NoRetry, NoSignal, Retry, RetryAfter, Snooze, UsageError, step
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import after_a_while, outcomes, reason
@@ -134,8 +135,50 @@ def test_a_run_is_not_retried_after_a_step_has_acted_on_an_error_of_other_code(s
         finally:
             ctx.step("refund", refunds.append, 1)
 
-    box, _ = start(flow)
+    box, job = start(flow)
     assert (outcomes(box), refunds) == ([outcome], [1])
+    assert "redrive" not in (box.client.explain(job)[0].remedy or "")
+
+
+@pytest.mark.parametrize("refunds", [False, True])
+def test_explain_offers_to_wait_again_only_if_the_handler_has_not_acted_on_the_timeout(start, refunds):
+    def flow(ctx: Context):
+        try:
+            ctx.wait_for("stock", timeout=60)
+        except NoSignal:
+            if refunds:
+                ctx.step("refund", int)
+                ctx.sleep("rest", 60)
+            raise
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert box.client.explain(job)[0].remedy.startswith("rota show " if refunds else "rota redrive ")
+    assert ("beginning with 'refund'" in reason(box, job), "to wait again" in reason(box, job)) == (
+        refunds,
+        not refunds,
+    )
+
+
+def test_a_sync_handler_gets_the_stop_iteration_of_a_step(start):
+    find = failing(StopIteration("none"))
+
+    def flow(ctx: Context):
+        try:
+            ctx.step("find", find)
+        except StopIteration as stop:
+            ctx.sleep(f"found {stop.value}", 60)
+            raise
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), len(find.calls)) == (["sleep", "dead"], 1)
+    assert reason(box, job).startswith("step 'find': StopIteration: none; its handler has acted")
+
+
+def test_explain_names_the_step_that_backs_off(start):
+    box, job = start(lambda ctx: ctx.step("ship", step(retry=Retry(base=600))(failing(KeyError()))))
+    assert box.client.explain(job)[0].text.startswith("Step 'ship' of the run")
 
 
 def test_a_sibling_that_begins_a_step_does_not_store_the_error(start):
@@ -173,6 +216,18 @@ class DeclinedError(OSError):
         vars(self).update(more)
 
 
+class WordyError(Exception):
+    def __str__(self):
+        return self.args[0].text
+
+
+class Why(Enum):
+    FUNDS = (51, "no funds")
+
+
+NOTHING = object()
+
+
 def local_error():
     class LocalError(KeyError):
         pass
@@ -205,6 +260,8 @@ def resumed(start, error, look):
         UnicodeDecodeError("utf-8", b"\xff", 0, 1, "invalid"),
         sa.exc.IntegrityError("insert", (1,), sqlite3.IntegrityError("twice")),
         local_error(),
+        ValueError("declined", Response()),
+        DeclinedError(why=Why.FUNDS, default=NOTHING, check=local_error, most=float("inf"), ids=frozenset({1})),
     ],
     ids=lambda error: type(error).__name__,
 )
@@ -223,15 +280,29 @@ def test_a_stored_error_has_its_class_and_its_data(start, error):
         (lambda error: error.response.text, "uses `error.response.text` of step 'ship', which was not stored"),
         (lambda error: bool(error.response), "uses `error.response`"),
         (lambda error: f"{error.body}", "uses `error.body`"),
+        (lambda error: f"{error.why is Why.FUNDS} {error.default is NOTHING}", "True True"),
+        (lambda error: error.large["key 1"], "uses `error.large`"),
         (lambda error: f"{error.kind is KeyError} {error.note}", "True invalid token: expired"),
     ],
 )
 def test_the_use_of_a_part_that_was_not_stored_ends_the_run(start, look, seen):
-    assert seen in resumed(
-        start,
-        DeclinedError(response=Response(), body="x" * 200_000, kind=KeyError, note="invalid token: expired"),
-        look,
+    small = {
+        "response": Response(),
+        "kind": KeyError,
+        "note": "invalid token: expired",
+        "why": Why.FUNDS,
+        "default": NOTHING,
+    }
+    large = {f"key {n}".ljust(99 * (n > 1)): n for n in range(2000)}
+    assert seen in resumed(start, DeclinedError(**small, body="x" * 200_000, large=large), look)
+
+
+def test_an_error_keeps_its_class_if_its_text_needs_a_part_that_was_not_stored(start):
+    assert (
+        resumed(start, WordyError(Response()), lambda error: f"{type(error) is WordyError} {error}") == "True no funds"
     )
+    assert str(WordyError(Response())) == "no funds"
+    assert "uses `str(error)`" in resumed(start, KeyError("x" * 200_000 + "declined"), str)
 
 
 def test_an_error_that_cannot_be_built_ends_the_run_and_one_whose_class_is_gone_waits_for_a_newer_worker(

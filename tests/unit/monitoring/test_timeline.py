@@ -61,3 +61,14 @@ def test_a_run_that_has_woken_is_due_again():
         "the latest attempt began",
         "succeeded",
     ]
+
+
+def test_a_death_comes_after_its_error_and_a_redrive_before_the_next_claim():
+    def at(n):
+        return f"2026-01-01T00:00:00.00000{n}Z"
+
+    run = {"attempt": 1, "owner": None, "scheduled_for": at(0), "due_at": at(3), "claimed_at": at(3), "begun_at": None}
+    run["errors"] = [{"attempt": 1, "step": "ship", "type": "KeyError", "message": "7", "at": at(2)}]
+    run["lineage"] = [{"died_at": at(1), "reason": "it failed", "at": at(4), "by": "ann"}]
+    texts = [moment.text for moment, _ in timeline(run)]
+    assert texts[:4] == ["scheduled", "step 'ship': KeyError: 7", "dead: it failed", "redriven by ann"]
