@@ -44,7 +44,7 @@ def draw(dice, *, concurrent):
         elif kind == "gather":
             more = [[body(depth) for _ in range(2)]]
         elif kind == "timeout":
-            more = [dice.choice(TIMEOUTS), dice.choice(["step", "wait"])]
+            more = [dice.choice(TIMEOUTS), dice.choice(["step", "wait", "sleep", "event"])]
         elif kind == "race":
             more = [dice.choice(["ok", "sleep", "signal", "fail"]), dice.choice(["step", "wait"]), dice.random() < 0.5]
         return [kind, next(numbers), *more]
@@ -136,7 +136,14 @@ class Walk:
         function = self.effect if kind == "ok" else getattr(self, kind.replace(" ", "_"))
         return await self.call("step", f"{kind} {n}", function, n, [*path])
 
+    async def after_a_step(self, what, n):
+        """Hangs outside the steps, where the timeout nearly always finds it."""
+        await self.ctx.astep(f"before {n}", int)
+        await (asyncio.sleep(LONG) if what == "sleep" else asyncio.Event().wait())
+
     def never(self, what, n):
+        if what in {"sleep", "event"}:
+            return self.after_a_step(what, n)
         return self.ctx.astep(f"hang {n}", self.hang, n) if what == "step" else self.ctx.await_for(f"never {n}")
 
     async def run(self, nodes, path):
@@ -184,25 +191,26 @@ class Walk:
     async def do_timeout(self, n, path, way, what):
         import anyio  # noqa: PLC0415 - only this needs it
 
+        short = SHORT if what in {"step", "wait"} else 5 * SHORT
         try:
             if way == "wait_for":
-                return await asyncio.wait_for(self.never(what, n), SHORT)
+                return await asyncio.wait_for(self.never(what, n), short)
             if way in {"wait", "shield"}:
                 task = asyncio.create_task(self.never(what, n))
                 try:
                     if way == "shield":
-                        return await asyncio.wait_for(asyncio.shield(task), SHORT)
-                    if (await asyncio.wait([task], timeout=SHORT))[0]:
+                        return await asyncio.wait_for(asyncio.shield(task), short)
+                    if (await asyncio.wait([task], timeout=short))[0]:
                         return task.result()
                     raise TimeoutError
                 finally:
                     task.cancel()
             if way == "anyio":
-                with anyio.fail_after(SHORT):
+                with anyio.fail_after(short):
                     return await self.never(what, n)
-            async with asyncio.timeout(LONG if way == "inner" else SHORT):
+            async with asyncio.timeout(LONG if way == "inner" else short):
                 try:
-                    async with asyncio.timeout({"inner": SHORT, "outer": LONG}.get(way)):
+                    async with asyncio.timeout({"inner": short, "outer": LONG}.get(way)):
                         return await self.never(what, n)
                 except TimeoutError:
                     path.append(f"failed {n} inside")

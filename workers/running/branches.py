@@ -92,6 +92,16 @@ class Branches:
 
         return await asyncio.get_running_loop().create_task(look(), context=Context())
 
+    async def held_by_caller(self) -> list[object]:
+        """The objects of the current task's coroutines, including the exits of their open `with` blocks."""
+        task: Any = asyncio.current_task()
+
+        async def held() -> list[object]:
+            await asyncio.sleep(0)  # an eager task begins while its parent still runs
+            return gc.get_referents(*(part for part, _ in _chain(task)))
+
+        return await asyncio.get_running_loop().create_task(held(), context=Context()) if task is not self.main else []
+
     def look(self) -> Look:
         found = (task for task in asyncio.all_tasks() if _variables(task).get(BRANCHES) is self)
         tasks = frozenset(
@@ -116,8 +126,10 @@ class Branches:
                 task._fut_waiter.set_exception(Suspend())  # type: ignore[attr-defined]  # noqa: SLF001
             task.add_done_callback(lambda task: task.cancelled() or task.exception())
 
-    def wake(self) -> None:
+    def wake(self, *, failed: bool = False) -> None:
         """Ends the waits that stay in the worker. Cancels the main task if their exceptions do not reach it."""
+        if failed and not self.ended:
+            self.suspend(self.look())
         if self.changed and not self.changed.done():
             self.changed.set_result(None)
         awaited = getattr(self.main, "_fut_waiter", None)

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field
-from dis import opmap
-from inspect import getclosurevars
+from dis import get_instructions, opmap
+from inspect import getclosurevars, isbuiltin
 from itertools import takewhile
+from sysconfig import get_path
 from traceback import walk_tb
+from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any
 
 from rota.workers.attempts.attempt import FailedStep
@@ -19,11 +21,12 @@ from rota.workers.running.branches import in_branch
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from types import FrameType
+    from types import CodeType, FrameType
 
     from rota.sched.model.steps import Step
 
 _IN_BRANCH, _EXCEPT, _LIBRARIES = in_branch.__code__, opmap["CHECK_EXC_MATCH"], ("asyncio.", "anyio.", "sentry_sdk.")
+_BARE_EXCEPT, _INSTALLED = bytes([opmap["PUSH_EXC_INFO"], opmap["POP_TOP"]]), (get_path("stdlib"), "<frozen")
 
 
 class StepStoppedError(RuntimeError):
@@ -69,14 +72,44 @@ class Failure:
         ]
         if frames and (frames[0] is not self.root or any(map(_catches, frames))):
             return False
+        unread = self.task._log_traceback  # noqa: SLF001 - its exception was never retrieved
+        if not (unread or (self.watchers and all(map(_only_collects, self.watchers)))):
+            return False
         if not self.watchers:
-            return bool(self.task._log_traceback)  # noqa: SLF001 - its exception was never retrieved
+            return True
         return task is not None and not task.cancelling() and all(each in watchers(task) for each in self.watchers)
+
+
+def _only_collects(watcher: Any) -> bool:
+    """Whether a task's callback keeps the task's error from other code until all its tasks have ended or are cancelled."""
+    name = getattr(watcher, "__qualname__", type(watcher).__name__)
+    return name.startswith(("gather.", "TaskGroup")) or isbuiltin(watcher)  # such as `set.discard`
 
 
 def _catches(frame: FrameType) -> bool:
     """Whether a function of the user has an `except` clause."""
-    return not frame.f_globals.get("__name__", "").startswith(_LIBRARIES) and _EXCEPT in frame.f_code.co_code[::2]
+    return not frame.f_globals.get("__name__", "").startswith(_LIBRARIES) and _has_except(frame.f_code)
+
+
+def _has_except(code: CodeType) -> bool:
+    return _EXCEPT in (operations := code.co_code[::2]) or _BARE_EXCEPT in operations
+
+
+def reads_errors(manager: Any) -> bool:
+    """Whether an object of a suspended coroutine is a context manager of the app that looks at errors, as a breaker does."""
+    owner = manager.__self__ if type(manager) is MethodType else manager
+    if type(owner).__name__.endswith("GeneratorContextManager"):
+        code = getattr(owner.gen, "gi_code", None) or owner.gen.ag_code
+        return _is_of_app(code) and _has_except(code)
+    if type(manager) not in {MethodType, FunctionType} or manager.__name__ not in {"__exit__", "__aexit__"}:
+        return False
+    code = manager.__code__
+    return _is_of_app(code) and any(each.argval in code.co_varnames[1:4] for each in get_instructions(code))
+
+
+def _is_of_app(code: CodeType) -> bool:
+    """A library's context manager, such as an HTTP client, looks at errors too, but tells no other task of the run."""
+    return not code.co_filename.startswith(_INSTALLED) and "-packages" not in code.co_filename
 
 
 def watchers(task: Any) -> list[Any]:

@@ -154,8 +154,7 @@ class Order:
             if self._line or not (self._quiet() and self._is_next(call)):
                 turn = self._loop.create_future()
                 heapq.heappush(self._line, (self._place(call), next(self._arrivals), call, turn))
-                if self._giver is None:
-                    self._giver = self._loop.create_task(self._give_turns(), context=Context())
+                self._tend()
                 await _absorbing(turn) if call.absorbs else await turn
         finally:
             if call.outcome and self._todo:
@@ -166,14 +165,21 @@ class Order:
         if self._live or not self._todo:
             self._release()
 
+    def _tend(self) -> None:
+        if self._giver is None and (self._line or self._awaits_timer()):
+            self._giver = self._loop.create_task(self._give_turns(), context=Context())
+
     async def _give_turns(self) -> None:
         try:
-            while self._line:
+            while self._line or self._awaits_timer():
                 await self._branches.settle()
                 self._note_timers_since_event()
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
-                if not self._line or self._fire_next():
+                if not self._line:
+                    await self._fire_between_calls()
+                    continue
+                if self._fire_next():
                     continue
                 first = self._line[0][2]
                 stored = first.outcome if self._place(first) < math.inf else None
@@ -250,14 +256,20 @@ class Order:
     def _note_event(self, event: str) -> None:
         """Notes a return or a firing. The handler may react with a timer, for a step that is already running."""
         self._event = event
+        if self._timers and self._todo:
+            self._tend()
         if not self._quiet():
             self._marker = asyncio.current_task()
             self._mark = self._loop.call_soon(self._note_timers_since_event, HOPS, context=Context())
 
     def _note_timers_since_event(self, later: int = 0) -> None:
-        if later and self._branches.calls:
+        if self._timers and not self._branches.calls:
+            self._timers = {label: each for label, each in self._timers.items() if not each[0].cancelled()}
+        if not (self._branches.calls or self._timers):  # so a new timer races with nothing
+            return
+        if later:
             self._loop.call_soon(self._note_timers_since_event, later - 1, context=Context())
-        elif self._branches.calls:
+        else:
             self._label_timers(self._event)
 
     def _label_timers(self, name: str) -> None:
@@ -277,6 +289,7 @@ class Order:
             self._let_fire(label, *args)
         else:
             self._held.append(partial(self._let_fire, label, *args, new=True))
+            self._tend()
 
     def _let_fire(self, label: tuple[str, str, int], *args: Any, new: bool = False) -> None:
         timer, callback, length = self._timers.pop(label, (None, None, 0))
@@ -291,6 +304,23 @@ class Order:
         held, self._held = self._held, []
         for fire in held:
             fire()
+
+    def _awaits_timer(self) -> bool:
+        """Whether the replay may depend on a timer although no call is in line."""
+        return not (self._live or self._branches.ended) and bool(self._held or self._fired_between_calls())
+
+    def _fired_between_calls(self) -> bool:
+        """Whether the next row is a timer that has fired before the remaining calls began, as in an `asyncio.sleep`."""
+        rows = iter((self._todo or {}).values())
+        if not (self._timers and (timer := next(rows, None)) and timer.is_timer):
+            return False
+        return not any(row.number < timer.number and not row.is_timer for row in islice(rows, _LOOKED))
+
+    async def _fire_between_calls(self) -> None:
+        if self._awaits_timer() and not (self._fired_between_calls() and self._fire_next()):
+            if time.monotonic() - self._since > branches.PATIENCE:  # after a deploy, the awaited call may never come
+                self._release()
+            await asyncio.sleep(LOOK_SECONDS)
 
     def _fire_next(self) -> bool:
         """Fires the timer of the earliest stored row. Returns False if that is no timer, or the handler does not have it."""

@@ -123,14 +123,16 @@ class Parking:
                 return False
             stopping = stopping and bool(look.working or look.timed or look.locked)
             most = self._nap() if look.locked and not self._in_sandbox else 0.0
-            self._raise_unheeded()
+            self._fail_for_unheeded()
         else:
             stopping = False
-        if (yield from go_on(self._steps, call)) or (yield from self._sleep_in_backoff(call)):
+        if not self._attempt.halt and (
+            (yield from go_on(self._steps, call)) or (yield from self._sleep_in_backoff(call))
+        ):
             self._looked = 0.0
             return True
         with TURN:
-            if len(self._parked) == len(self._steps.calls):
+            if not self._attempt.halt and len(self._parked) == len(self._steps.calls):
                 self._steps.halt(self._halt(most, stopping=stopping))
         if tasks and look and self._attempt.halt:
             tasks.suspend(look)
@@ -179,8 +181,8 @@ class Parking:
         age = time.time() - max(begins).timestamp() if begins else 0.0
         return min(max(NAP_SECONDS[0], age / 4), NAP_SECONDS[1])
 
-    def _raise_unheeded(self) -> None:
-        """Raises the exception of a task that nothing has retrieved, because a sleep would hide it.
+    def _fail_for_unheeded(self) -> None:
+        """Halts the attempt with the exception of a task that nothing has retrieved, because a sleep would hide it.
 
         If no retry is left, the handler may still collect it after the sleep. But it must not wait for a signal that
         this task should have asked for.
@@ -193,7 +195,8 @@ class Parking:
                 replayed = isinstance(error, NoSignal) or (step and step.stored)
                 if not (replayed or (final and (only_sleeps or task in self.watched))):
                     task.exception()
-                    raise self._steps.refuse(error, step)
+                    self._steps.refuse(error, step)
+                    return
                 for each in self._steps.failures.behind(error):
                     each.task = None
 

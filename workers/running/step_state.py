@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 from contextvars import ContextVar
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.chance import CHANCE
@@ -103,7 +104,7 @@ class StepState:
         if self.attempt.halt is None and not self.attempt.over:
             self.attempt.halt = halt
             if self.branches and (main := self.branches.main):
-                main.get_loop().call_soon_threadsafe(self.branches.wake)
+                main.get_loop().call_soon_threadsafe(partial(self.branches.wake, failed=halt.error is not None))
 
     def refuse_if_late(self, call: Call) -> None:
         attempt = self.attempt

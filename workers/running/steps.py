@@ -36,7 +36,7 @@ from rota.workers.attempts.judge_attempt import judge, summary_of, unsure
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import step_outcomes
 from rota.workers.running.branches import BRANCHES, LOOK_SECONDS
-from rota.workers.running.step_failures import Failure
+from rota.workers.running.step_failures import Failure, reads_errors
 from rota.workers.running.step_functions import Function, StepAttempt
 from rota.workers.running.step_order import Call, Order
 from rota.workers.running.step_parking import ACTED, Parking
@@ -330,12 +330,13 @@ class Steps(StepState):
         again = end.kind in {"retry", "snooze"}
         if call.retry and again and isinstance(error, Exception):
             return Halt(end, error)
+        seen = (tasks := self.tasks_of(call)) and any(map(reads_errors, (yield tasks.held_by_caller())))
         with TURN:
             self.take_turn(call)
         yield from self._deliver(call)
         last = not again if call.retry or isinstance(error, RetryAfter) else attempt.is_last
         row, data = row._replace(turn=call.turn), step_outcomes.packed(call, error)
-        self.failures.add(Failure(error, step._replace(last=last), row, task=call.task, data=data))
+        self.failures.add(Failure(error, step._replace(last=last), row, task=None if seen else call.task, data=data))
         raise error
 
 

@@ -4,7 +4,7 @@ import asyncio
 import errno
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
@@ -433,3 +433,47 @@ def test_a_handler_does_not_take_another_path_for_a_class_that_is_created_on_dem
     kinds[0].__qualname__ = "of another process"
     box.advance("1h")
     assert "has not gone on to step 'rest' again" in reason(box, job)
+
+
+class Breaker:
+    def __init__(self, errors):
+        self.errors = errors
+
+    def __enter__(self): ...
+
+    def __exit__(self, kind, error, trace):
+        self.errors += [error] * isinstance(error, KeyError)
+
+
+@contextmanager
+def noting(errors):
+    try:
+        yield
+    except KeyError as error:
+        errors.append(error)
+        raise
+
+
+@pytest.mark.parametrize("way", [Breaker, noting, "callback", "nothing"])
+def test_an_error_is_stored_if_a_context_manager_or_callback_may_tell_a_sibling(start, way):
+    ship, sent = failing(KeyError()), []
+
+    async def flow(ctx: Context):
+        errors, turn = [], asyncio.Semaphore()
+
+        async def one(n):
+            async with turn:
+                await asyncio.sleep(0.01)
+                with way(errors) if callable(way) else suppress(OSError):
+                    await ctx.astep(f"backup {n}" if errors else f"ship {n}", sent.append if n else lambda _: ship(), n)
+            await ctx.asleep(f"rest {n}", 60)
+
+        tasks = [asyncio.create_task(one(n)) for n in range(2)]
+        for task in tasks if way == "callback" else ():
+            task.add_done_callback(lambda task: errors.append(task.exception()))
+        ends.append(repr(await asyncio.gather(*tasks, return_exceptions=True)))
+
+    ends = []
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (sent, ends) == ([1], ["[None, None]" if way == "nothing" else "[KeyError(), None]"])

@@ -629,6 +629,24 @@ async def handled_cancel(ctx, deployed):
         return await ctx.astep("collect", collect)
 
 
+async def timeout_in_a_sleep(ctx, deployed):
+    reached = []
+    with suppress(TimeoutError):
+        async with asyncio.timeout(0.5):
+            for n, seconds in enumerate([0.02, 0.02, 1]):
+                await ctx.astep(f"poll {n}", int)
+                await asyncio.sleep(seconds)
+                reached.append(n)
+    return reached
+
+
+async def timeout_of_an_event(ctx, deployed):
+    with anyio.move_on_after(0.3) as scope:
+        await asyncio.gather(ctx.astep("one", int), ctx.astep("two", int))
+        await asyncio.Event().wait()
+    return scope.cancelled_caught
+
+
 @pytest.fixture(params=["asyncio", "a loop that hides its timers"])
 def any_loop(request, monkeypatch):
     with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
@@ -639,7 +657,10 @@ def any_loop(request, monkeypatch):
         yield
 
 
-@pytest.mark.parametrize("race", [late_timer, added_step, beside_a_listener, longer_winner, handled_cancel])
+@pytest.mark.parametrize(
+    "race",
+    [late_timer, added_step, beside_a_listener, longer_winner, handled_cancel, timeout_in_a_sleep, timeout_of_an_event],
+)
 def test_a_race_ends_in_the_same_way_at_each_resume(any_loop, start, race):
     seen = []
 
