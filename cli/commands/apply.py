@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import typer
 from rota.cli import common
+from rota.cli.commands.submit import advise
 from rota.cli.common import command
 from rota.cli.options import DRY_RUN, STORE, argument, flag
 from rota.cli.render import output, rows
@@ -49,6 +50,8 @@ def apply(store: str | None, app: str | None, *, dry_run: bool, prune: bool, yes
         found = client.apply(loaded, prune=prune, dry_run=dry_run or ask)
         for each in found:
             output.report(each._asdict(), *_lines(each))
+            if "cron" in each.after and (declared := loaded.schedules.get(each.name)):
+                advise(declared.when, f"{each.name}: ")
         changes = [each for each in found if each.what != "left"]
         if not changes:
             output.say(f"the schedules of app {loaded.name} are up to date")

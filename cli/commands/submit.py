@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
@@ -30,6 +31,7 @@ from rota.cli.render import output
 from rota.sched.base.durations import rfc3339, seconds
 from rota.sched.base.errors import ResultLost, RunFailed, TimedOut, UsageError
 from rota.sched.handlers.signature import check_args
+from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.filters import split_pairs
 from rota.sched.model.job import Call
 from rota.sched.model.names import find_handler
@@ -65,6 +67,13 @@ NEEDS = {
 """The options for a job that waits for other jobs."""
 
 
+def _with_digits(param: typer.CallbackParam, value: str | None) -> dict[str, Any] | None:
+    """Parses --args. Its numbers keep their digits, in case the handler takes a Decimal."""
+    from rota.cli.files.cells import Digits  # noqa: PLC0415 - keeps `rota --help` fast
+
+    return json_object(param, value) and json.loads(str(value), parse_float=Digits)
+
+
 @command(
     "rota submit send_invoice --args '{\"invoice_id\": 7}' --key invoice-7",
     "rota submit send_invoice --args '{\"invoice_id\": 8}' --order-key customer-3",
@@ -79,7 +88,7 @@ NEEDS = {
     options={
         "handler": argument("[HANDLER]", "The handler. Write APP.HANDLER if several apps have it."),
         **DEFINITION,
-        "args": text("The arguments, as a JSON object.", "JSON", callback=json_object),
+        "args": text("The arguments, as a JSON object.", "JSON", callback=_with_digits),
         "meta": text("Context for `ctx.meta`, as a JSON object.", "JSON", callback=json_object),
         "name": text("A unique name for a schedule.", "NAME"),
         "key": text(
@@ -124,11 +133,12 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
         return
     if handler is None:
         raise UsageError("give the HANDLER of the job, or a file of jobs with --file")
+    from rota.cli.files.cells import with_decimals  # noqa: PLC0415
+
     args = definition.pop("args") or {}
     options = {option: definition.pop(option) for option in ("meta", "queue", "tenant", "order_key", "release_on_dead")}
     when, policy = defined(definition)
-    for sentence in advice(when) if isinstance(when, Schedule) else ():
-        output.complain(sentence)
+    advise(when)
     if wait is not None:
         seconds(wait, "--wait")
         if isinstance(when, Schedule):
@@ -136,7 +146,7 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
     with common.client(store) as client:
         known = client.run(client.store.handlers())
         row = find_handler(handler, known)
-        check_args(row.schema, args, handler)
+        check_args(row.schema, args := with_decimals(row.schema, args), handler)
         advise_queue(options["queue"], known)
         call = Call(row.name, args, options["queue"] or row.queue)
         members = _members(client, reading, **needs)
@@ -150,6 +160,12 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
     if ref.cancelled:
         output.complain(f"key {key!r} belongs to job {ref.id}, which will not run: {ref.cancelled}. Use another key")
         raise typer.Exit(1)
+
+
+def advise(when: object, prefix: str = "") -> None:
+    """Warns of the common surprises in a schedule."""
+    for sentence in advice(when) if isinstance(when, Schedule) else ():
+        output.complain(prefix + sentence)
 
 
 def _how_to_check(handler: str, key: str | None, name: str | None, on_conflict: str | None) -> str:
@@ -251,6 +267,8 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
         advise_queue(queue, client.run(client.store.handlers()))
     done = client.update(target, when, **change, **values)
     output.report(asdict(done), f"{target}: {', '.join(_edited(done))}")
+    if "cron" in values and (row := client.get(done.job_id).job):
+        advise(stored_schedule(row["schedule"]))
     runs = client.get(done.job_id).runs if queue is not None else []
     for old in sorted({run["queue"] for run in runs if run["state"] != "running"} - {queue}):
         cancel = f"rota cancel --job {done.job_id} --queue {old}"

@@ -53,7 +53,7 @@ LOOK_AHEAD = 50_000
 
 
 class Digits(float):
-    """A number in a file's JSON, with its text. `with_decimals` and `plain` replace it."""
+    """A number in JSON, with its text. `with_decimals` and `plain` replace it."""
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -115,6 +115,8 @@ class Cells:
         self._shown: defaultdict[str, dict[str, str]] = defaultdict(dict)
         """For each column, the orders of day and month that its dates have shown, each with such a date."""
         self._searched: set[str] = set()
+        self._dotted: dict[str, str] = {}
+        """For each column, a date that Rota has read with the day first only because of its dots."""
 
     def value(self, cell: str, schema: Mapping[str, Any], tz: str | None = None) -> Any:
         """Returns a cell as JSON. `tz` is the zone of times without an offset. Raises UsageError if the cell is ambiguous."""
@@ -224,6 +226,10 @@ class Cells:
                 raise UsageError("has no four-digit year: format the column as YYYY-MM-DD")
             first, second, year = int(year), int(month), day
             order = self._order or ("dmy" if mark == "." or first == second else self._order_of(text))
+            if mark == "." and first != second and max(first, second) <= 12 and not self._order:
+                self._dotted.setdefault(self.column, text)
+            if (dotted := self._dotted.get(self.column)) and (other := self._shown[self.column].get("mdy")):
+                raise UsageError(f"is in a column with both {dotted} and {other}: write its dates as YYYY-MM-DD")
             month, day = (first, second) if order == "mdy" else (second, first)
         if clock and (int(year), int(month)) == (1899, 12) and int(day) >= 30:
             raise UsageError("is a spreadsheet's time without a date: enter the date, too")
@@ -270,7 +276,7 @@ def _clock(text: str) -> str:
         return text
     hour, minute, second, half, rest = found.groups("")
     hours = int(hour) % 12 + 12 * (half.upper() == "P") if half else int(hour)
-    return f"{hours:02}{minute}{second or ':00'}{rest}"
+    return f"{hours:02}{minute}{second or ':00'}{rest.strip()}"
 
 
 def is_local(moment: str) -> bool:

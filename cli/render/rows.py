@@ -93,6 +93,8 @@ def reason(run: Row) -> str:
     """Returns the reason of a run's outcome, or its latest error."""
     if run.get("reason") or run.get("outcome") == "succeeded":
         return str(run["reason"] or "")
+    if run.get("state") == "held" and "limits" in run and is_paused(run):
+        return "its job is paused"
     match run.get("errors"):
         case [*_, last] if is_sleep(last):
             return str(last["message"]) if run.get("state") == "sleeping" else ""

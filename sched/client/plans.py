@@ -121,15 +121,23 @@ def _when_unlocked(step: Any, carry_out: Callable[[Any], Any]) -> Work[Any]:
     pause = LOCK_PAUSES[0]
     while True:
         try:
-            return (yield carry_out(step))
+            answer = yield carry_out(step)
         except LockedError as error:
             step, left = replace(step, deadline=error.deadline), error.deadline - time.monotonic()
             if left <= 2 * LOCK_PAUSES[0]:
                 raise
+        else:
+            if pause > LOCK_PAUSES[0]:  # a lock has ended, for which the others may wait, too
+                _LOCKED_OUT.clear()
+            return answer
         _LOCKED_OUT.add(me := object())
         try:
             slowed = max(pause, len(_LOCKED_OUT) / _REPEATS)
-            yield carry_out(min(slowed * CHANCE.uniform(0.5, 1.5), left - LOCK_PAUSES[0]))
+            left = min(slowed * CHANCE.uniform(0.5, 1.5), left - LOCK_PAUSES[0])
+            until = time.monotonic() + left
+            while left > 0 and me in _LOCKED_OUT:
+                yield carry_out(min(left, LOCK_PAUSES[1]))
+                left = min(left - LOCK_PAUSES[1], until - time.monotonic())
         finally:
             _LOCKED_OUT.discard(me)
         pause = min(2 * pause, LOCK_PAUSES[1])

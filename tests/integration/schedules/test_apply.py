@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -134,15 +135,20 @@ from rota import App, cron
 app = App("shop")
 @app.handler
 def refresh() -> None: ...
-app.schedule("nightly", refresh.call(), cron("0 2 * * *"))
+app.schedule("nightly", refresh.call(), cron("* 2 * * *"))
 """)
     monkeypatch.syspath_prepend(tmp_path)
 
-    def rota(*words):
-        done = CliRunner().invoke(command, ["apply", "deployed_app:app", *words], env={"ROTA_STORE": store_url})
+    def run(*words):
+        done = CliRunner().invoke(command, words, env={"ROTA_STORE": store_url})
         assert done.exit_code == 0, done.output
-        return done.output
+        return done
+
+    def rota(*words):
+        return run("apply", "deployed_app:app", *words).stdout
 
     assert rota("--dry-run").startswith('+ nightly: added\n    handler: "refresh"\n')
+    assert re.search("nightly: .* every minute", run("apply", "deployed_app:app", "--dry-run").stderr)
     assert json.loads(rota("--json"))["what"] == "added"
-    assert rota() == "the schedules of app shop are up to date\n"
+    assert run("apply", "deployed_app:app").output == "the schedules of app shop are up to date\n"
+    assert "every minute" in run("update", "nightly", "--cron", "* 3 * * *").stderr
