@@ -189,6 +189,7 @@ async def test_a_request_that_a_tunnel_still_holds_is_not_cut_off(place, form, m
         (ctx,) = worker.begin()
         tunnel.rate = 100_000
         await in_block(ctx, form, f"insert into charge values (1, length('{'x' * 300_000}'))")
+        await worker.pools.close()  # after the tunnel has gone, aiomysql would leave its socket open
     assert (place.sql("select cents from charge"), findings(caplog)) == ([300_000], [])
     assert asked
 
