@@ -21,7 +21,7 @@ from rota.sched.timing.schedule import When, when_from_json
 from rota.sched.timing.zones import instant_in
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
 
 _AS_LISTED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d")
@@ -100,6 +100,26 @@ def json_object(param: typer.CallbackParam, value: str | None) -> dict[str, Any]
     if not isinstance(found, dict):
         raise UsageError(f"{what}: give a JSON object with the {parts} by name")
     return found
+
+
+def json_args(param: typer.CallbackParam, value: str | None) -> dict[str, Any] | None:
+    """Parses --args. Its numbers keep their digits until `exact` has found out whether the handler takes a Decimal."""
+    return json_object(param, value) and _with_digits(str(value))
+
+
+def _with_digits(text: str) -> Any:
+    from rota.cli.files.cells import Digits  # noqa: PLC0415 - keeps `rota --help` fast
+
+    return json.loads(text, parse_float=Digits)
+
+
+def exact(args: dict[str, Any] | None, handler: str | None, known: Sequence[HandlerRow]) -> Any:
+    """Returns some arguments of a handler as plain JSON, in which each number for a Decimal is the text of its digits."""
+    from rota.cli.files.cells import with_decimals  # noqa: PLC0415 - as above
+    from rota.sched.base.json_schema import linked  # noqa: PLC0415 - as above
+
+    schema = next((linked(row.schema) for row in known if row.name == handler), {})
+    return args and with_decimals({**schema, "required": []}, args)
 
 
 def _rate(value: str | None) -> float | None:
@@ -258,7 +278,7 @@ def new_values(pairs: dict[str, str], stored: dict[str, Any]) -> dict[str, Any]:
     values = {}
     for name, typed in pairs.items():
         try:
-            values[name.removesuffix(":")] = typed if isinstance(stored.get(name), str) else json.loads(typed)
+            values[name.removesuffix(":")] = typed if isinstance(stored.get(name), str) else _with_digits(typed)
         except ValueError:
             if name.endswith(":"):
                 raise UsageError(

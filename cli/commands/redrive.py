@@ -20,8 +20,9 @@ from rota.cli.options import (
     OF_RUNS,
     RATE,
     count,
+    exact,
     flag,
-    json_object,
+    json_args,
     keywords,
     new_values,
     several,
@@ -59,7 +60,7 @@ WHICH = {
     options={
         **WHICH,
         **RATE,
-        "args": text("Replace all arguments of the runs with this JSON object.", "JSON", callback=json_object),
+        "args": text("Replace all arguments of the runs with this JSON object.", "JSON", callback=json_args),
         "set_arg": NEW_ARG,
         "from_step": text(
             "Repeat this step and those that began after it. Default: continue after the last step.", "NAME"
@@ -75,7 +76,11 @@ def redrive(
     """
     pairs = split_pairs(which.pop("set_arg") or (), "--set-arg")
     from_step, which = which.pop("from_step"), keywords(which)
-    some = new_values(pairs, _stored_args(client, runs or [], which)) if pairs else None
+    some = None
+    if pairs or args:
+        first, known = _first(client, runs or [], which), client.run(client.store.handlers())
+        some = exact(new_values(pairs, dict(first.get("args", {}))), first.get("handler"), known) or None
+        args = exact(args, first.get("handler"), known)
     which |= {"args": args, "set_arg": some, "per_second": rate, "from_step": from_step}
     _carry_out(client.redrive, "redriven", runs or [], **which)
 
@@ -92,11 +97,11 @@ def discard(runs: list[str] | None, client: Client, **which: Any) -> None:
     _carry_out(client.discard, "discarded", runs or [], **keywords(which))
 
 
-def _stored_args(client: Client, runs: Sequence[str], which: dict[str, Any]) -> dict[str, Any]:
-    """The arguments of the first selected run."""
+def _first(client: Client, runs: Sequence[str], which: dict[str, Any]) -> dict[str, Any]:
+    """The first selected run."""
     one = {} if runs or which.get("members_of") else {"limit": 1}
     first = client.discard(*runs, **{**which, **one, "dry_run": True}).runs[:1]
-    return next((dict(run["args"]) for key in first for run in client.dead(job=key.job_id, limit=1)), {})
+    return next((dict(run) for key in first for run in client.dead(job=key.job_id, limit=1)), {})
 
 
 def _carry_out(request: Callable[..., DeadResult], verb: str, runs: Sequence[str], **which: Any) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
@@ -19,8 +18,10 @@ from rota.cli.options import (
     argument,
     count,
     defined,
+    exact,
     flag,
     given,
+    json_args,
     json_object,
     new_values,
     repeated,
@@ -67,13 +68,6 @@ NEEDS = {
 """The options for a job that waits for other jobs."""
 
 
-def _with_digits(param: typer.CallbackParam, value: str | None) -> dict[str, Any] | None:
-    """Parses --args. Its numbers keep their digits, in case the handler takes a Decimal."""
-    from rota.cli.files.cells import Digits  # noqa: PLC0415 - keeps `rota --help` fast
-
-    return json_object(param, value) and json.loads(str(value), parse_float=Digits)
-
-
 @command(
     "rota submit send_invoice --args '{\"invoice_id\": 7}' --key invoice-7",
     "rota submit send_invoice --args '{\"invoice_id\": 8}' --order-key customer-3",
@@ -88,7 +82,7 @@ def _with_digits(param: typer.CallbackParam, value: str | None) -> dict[str, Any
     options={
         "handler": argument("[HANDLER]", "The handler. Write APP.HANDLER if several apps have it."),
         **DEFINITION,
-        "args": text("The arguments, as a JSON object.", "JSON", callback=_with_digits),
+        "args": text("The arguments, as a JSON object.", "JSON", callback=json_args),
         "meta": text("Context for `ctx.meta`, as a JSON object.", "JSON", callback=json_object),
         "name": text("A unique name for a schedule.", "NAME"),
         "key": text(
@@ -133,8 +127,6 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
         return
     if handler is None:
         raise UsageError("give the HANDLER of the job, or a file of jobs with --file")
-    from rota.cli.files.cells import with_decimals  # noqa: PLC0415
-
     args = definition.pop("args") or {}
     options = {option: definition.pop(option) for option in ("meta", "queue", "tenant", "order_key", "release_on_dead")}
     when, policy = defined(definition)
@@ -146,7 +138,7 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
     with common.client(store) as client:
         known = client.run(client.store.handlers())
         row = find_handler(handler, known)
-        check_args(row.schema, args := with_decimals(row.schema, args), handler)
+        check_args(row.schema, args := exact(args, row.name, [row]), handler)
         advise_queue(options["queue"], known)
         call = Call(row.name, args, options["queue"] or row.queue)
         members = _members(client, reading, **needs)
@@ -235,7 +227,7 @@ def _described(ref: JobRef) -> dict[str, Any]:
         "job": argument("ID", "The job's id, a unique prefix of the id, its name or its key."),
         **DEFINITION,
         "name": text("The job's name, instead of ID.", "NAME"),
-        "args": text("Replace all arguments with this JSON object.", "JSON", callback=json_object),
+        "args": text("Replace all arguments with this JSON object.", "JSON", callback=json_args),
         "arg": NEW_ARG,
         "queue": text("A new queue, from the next run on.", "QUEUE"),
         "version": count("Reject the change unless the job has this version. `rota show` prints it."),
@@ -254,9 +246,11 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
     if target is None or (job and name):
         raise UsageError("give one job: its id, a unique prefix of the id, its name or its key")
     change = {option: definition.pop(option) for option in ("args", "version", "run_now", "reason")}
-    if pairs := split_pairs(definition.pop("arg") or (), "--arg"):
-        view = client.get(target)
-        change["arg"] = new_values(pairs, (view.job or next(iter(view.runs), {})).get("args", {}))
+    if (pairs := split_pairs(definition.pop("arg") or (), "--arg")) or change["args"]:
+        view, known = client.get(target), client.run(client.store.handlers())
+        stored = view.job or next(iter(view.runs), {})
+        change["args"] = exact(change["args"], stored.get("handler"), known)
+        change["arg"] = exact(new_values(pairs, stored.get("args", {})), stored.get("handler"), known) or None
     values = given(definition)
     once: dict[str, Any] = {}
     if values.keys() & {"at", "after"}:

@@ -81,12 +81,16 @@ def test_the_command_line_checks_and_submits_text(fleet):
     line = {"product": str(ID), "price": True}
     order = {"order": {"placed": "2026-01-01T00:00:00Z", "lines": [line]}}
     args = HANDLERS[0].call(**VALUES).args | order
-    why = "argument sync.order.lines[0].price is true: give a number as text"
+    why = "argument sync.order.lines[0].price is True: give a number as text"
     assert why in fleet.rota("submit", "sync", "--args", json.dumps(args), code=2)
     job = fleet.rota(
         "submit", "sync", "--in", "1h", "--args", json.dumps(args).replace('"price": true', '"price": 19.90')
     )
     assert '"19.90"' in fleet.rota("show", job.strip(), "--json")
+    fleet.rota(
+        "update", job.strip(), "--args", json.dumps(args).replace('"price": true', '"price": 0.10000000000000000001')
+    )
+    assert '"0.10000000000000000001"' in fleet.rota("show", job.strip(), "--json")
 
 
 def test_arguments_that_no_longer_fit_are_dead_after_a_while_and_can_be_replaced(fleet):
