@@ -281,7 +281,7 @@ class RunContext:
                 f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
                 "use ctx.follow, which stores it together with them, or submit it first"
             )
-        self._note_submit()
+        self._note_submit(in_transaction=not own)
         store = self._pools.store
         for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
             txn = all_or_none(submit_jobs(store, batch, own_transaction=own))
@@ -293,7 +293,7 @@ class RunContext:
                 refs += yield block.arun(txn) if awaited else block.run(txn)
         return refs
 
-    def _note_submit(self) -> None:
+    def _note_submit(self, *, in_transaction: bool) -> None:
         """Notes that the handler submits a job, through `ctx` or any `Client`.
 
         Each resume would repeat a submit that is outside the steps. So after such a submit, no step or wait may begin.
@@ -302,8 +302,9 @@ class RunContext:
             self._check_in_time()
         self._whole.acted |= self._attempt.step is None
         if self._own_steps and self._attempt.step is None:
-            for failure in self._own_steps.failures.behind(sys.exception()):
-                failure.step = failure.step._replace(then=failure.step.then or "a submit")
+            self._own_steps.note_submit(
+                stores=not (in_transaction or self._attempt.block or self._attempt.completed or self._attempt.over)
+            )
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if the attempt no longer owns its run. Requests after the run's success are allowed."""

@@ -83,7 +83,9 @@ class Failure:
 def _only_collects(watcher: Any) -> bool:
     """Whether a task's callback keeps the task's error from other code until all its tasks have ended or are cancelled."""
     name = getattr(watcher, "__qualname__", type(watcher).__name__)
-    return name.startswith(("gather.", "TaskGroup")) or isbuiltin(watcher)  # such as `set.discard`
+    if name.startswith("gather."):  # with `return_exceptions`, it reads no error before the end, so other code has
+        return not getclosurevars(watcher).nonlocals.get("return_exceptions")
+    return name.startswith("TaskGroup") or isbuiltin(watcher)  # such as `set.discard`
 
 
 def _catches(frame: FrameType) -> bool:
@@ -96,15 +98,25 @@ def _has_except(code: CodeType) -> bool:
 
 
 def reads_errors(manager: Any) -> bool:
-    """Whether an object of a suspended coroutine is a context manager of the app that looks at errors, as a breaker does."""
+    """Whether an object of a suspended coroutine is a context manager that may tell other tasks of an error.
+
+    One of the app may look at the error, as a breaker does. A lock guards state that shows its next holder what has failed.
+    """
     owner = manager.__self__ if type(manager) is MethodType else manager
+    if isinstance(owner, asyncio.Lock):
+        return True
     if type(owner).__name__.endswith("GeneratorContextManager"):
         code = getattr(owner.gen, "gi_code", None) or owner.gen.ag_code
         return _is_of_app(code) and _has_except(code)
     if type(manager) not in {MethodType, FunctionType} or manager.__name__ not in {"__exit__", "__aexit__"}:
         return False
     code = manager.__code__
-    return _is_of_app(code) and any(each.argval in code.co_varnames[1:4] for each in get_instructions(code))
+    used = (
+        name
+        for each in get_instructions(code)
+        for name in (each.argval if type(each.argval) is tuple else [each.argval])
+    )
+    return _is_of_app(code) and any(name in code.co_varnames[1:4] for name in used)
 
 
 def _is_of_app(code: CodeType) -> bool:

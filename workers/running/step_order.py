@@ -111,7 +111,7 @@ class Order:
         """A callback that the latest return has scheduled, and the task that has returned."""
         self._scheduled = 0
         self._timers: dict[tuple[str, str, int], tuple[Any, Callable[..., None], float]] = {}
-        self._held: list[Callable[[], None]] = []
+        self._held: list[partial[None]] = []
         self._event = ""
         """The latest begin, return or firing. It labels a timer that no step's begin has seen."""
         self._live = False
@@ -181,6 +181,8 @@ class Order:
                     continue
                 if self._fire_next():
                     continue
+                if not self._outcome_is_due():
+                    self._release(only_sleeps=True)
                 first = self._line[0][2]
                 stored = first.outcome if self._place(first) < math.inf else None
                 if await self._has_to_wait(stored):
@@ -201,6 +203,8 @@ class Order:
         """Lets calls begin that have no stored outcome."""
         turns = {call: turn for *_, call, turn in sorted(self._line) if chosen(call)}
         self._line = sorted(each for each in self._line if each[2] not in turns)
+        while any(call.cancelled for call in self.settling):  # noqa: ASYNC110 - each would wait for this at its own pace
+            await asyncio.sleep(LOOK_SECONDS / 5)
         for call in await self._arrange(list(turns)):
             if not turns[call].done():
                 turns[call].set_result(None)
@@ -285,11 +289,16 @@ class Order:
     def _on_timer(self, label: tuple[str, str, int], *args: Any) -> None:
         if self._live or (self._todo is not None and not self._todo):
             self._let_fire(label, *args, new=True)
-        elif label[1] == _SLEEP or self._branches.ended:
+        elif self._branches.ended or (label[1] == _SLEEP and not self._outcome_is_due()):
             self._let_fire(label, *args)
         else:
             self._held.append(partial(self._let_fire, label, *args, new=True))
             self._tend()
+
+    def _outcome_is_due(self) -> bool:
+        """Whether the next row is an outcome for which a call waits. A sleep that had ended before it would have an earlier row."""
+        first = self._line[0][2].outcome if self._line else None
+        return first is not None and self._is_first(first)
 
     def _let_fire(self, label: tuple[str, str, int], *args: Any, new: bool = False) -> None:
         timer, callback, length = self._timers.pop(label, (None, None, 0))
@@ -300,9 +309,9 @@ class Order:
             callback(*args)
             self._note_event("after a timer")
 
-    def _release(self) -> None:
-        held, self._held = self._held, []
-        for fire in held:
+    def _release(self, *, only_sleeps: bool = False) -> None:
+        for fire in [each for each in self._held if each.args[0][1] == _SLEEP or not only_sleeps]:
+            self._held.remove(fire)
             fire()
 
     def _awaits_timer(self) -> bool:
@@ -318,8 +327,8 @@ class Order:
 
     async def _fire_between_calls(self) -> None:
         if self._awaits_timer() and not (self._fired_between_calls() and self._fire_next()):
-            if time.monotonic() - self._since > branches.PATIENCE:  # after a deploy, the awaited call may never come
-                self._release()
+            # After a deploy, the awaited call may never come.
+            self._release(only_sleeps=time.monotonic() - self._since < branches.PATIENCE)
             await asyncio.sleep(LOOK_SECONDS)
 
     def _fire_next(self) -> bool:
@@ -332,7 +341,10 @@ class Order:
         if (label := (name, kind, number)) not in live or not (among == self._labels[name, kind] or label in alike):
             if kind == _SLEEP and number <= self._labels[name, kind]:  # it has ended by itself
                 return bool(self._todo.pop(row.step_name))
-            if len(alike) != 1 or self._inserted or (look := self._branches.look()).working or look.locked:
+            if len(alike) != 1 or self._inserted:
+                return False
+            # A task may still be on its way to the right timer, unless all calls from before the firing have returned.
+            if not self._fired_between_calls() and ((look := self._branches.look()).working or look.locked):
                 return False
             label = alike[0]  # another step has seen it first this time
         del self._todo[row.step_name]

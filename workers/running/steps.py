@@ -31,6 +31,7 @@ from rota.sched.model.steps import (
     in_turns,
 )
 from rota.sched.store.common.steps import first_signals, stored_steps
+from rota.sched.store.transaction import run_now
 from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, summary_of, unsure
 from rota.workers.commits.transaction import TURN, refuse_if_over
@@ -61,6 +62,10 @@ class Steps(StepState):
         self._checkpoints: dict[str, str | None] = {}
         self._order: Order | None = None
         self._used: set[str] = set()
+        self._unsettled: list[Step] = []
+        """The rows of the errors that earlier attempts have left to a retry, although later steps had begun."""
+        self._replayed: dict[object, int] = {}
+        """If there are such rows: the turn of the outcome that each task has replayed last."""
         self.occurrences: Counter[str] = Counter()
         self.parking = Parking(self)
 
@@ -93,6 +98,18 @@ class Steps(StepState):
         step = self.failures.blame(sys.exception())
         return step.last if step and step.attempts else None
 
+    def note_submit(self, *, stores: bool) -> None:
+        """Notes that the handler submits a job outside the steps. It thereby acts on errors, as it does with a step.
+
+        stores: the errors can be stored first. They cannot while the handler has a transaction open.
+        """
+        call = Call("a submit", _current_task())
+        self.expected.pop(call.name, None)
+        if stores and any(each.error for each in self.failures.known_to(call.task)):
+            run_now(step_outcomes.go_on(self, call))
+        for failure in self.failures.behind(sys.exception()):
+            failure.step = failure.step._replace(then=failure.step.then or call.name)
+
     # The way of each call.
 
     def visit(  # noqa: C901, PLR0912 - the one way
@@ -119,6 +136,8 @@ class Steps(StepState):
                 self.expected.pop(call.name, None)
                 if self.expected and not call.outcome:
                     raise self.strayed()
+                if self._unsettled:
+                    yield from self._refuse_other_path(call)
                 yield from step_outcomes.go_on(self, call)
                 if call.row and call.row.ended_at:
                     if call.row.error is None:  # it waits until the handler cancels it again
@@ -221,9 +240,40 @@ class Steps(StepState):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
             self.stored = {step.step_name: step for step in rows}
+            failed = (step for step in rows if step.error and not step.ended_at and step.call_of not in self.stored)
+            self._unsettled = [step for step in failed if step.number < self.number]
             if self._order:
                 self._order.replay(in_turns(rows))
         return self.stored
+
+    def _refuse_other_path(self, call: Call) -> Work[None]:
+        """Checks the guess that no other task knew of an error (`step_failures.py`), before a new step begins in a retry.
+
+        If the guess was right, each task that has replayed an outcome goes on with the same step as before.
+        """
+        turn = self._replayed.pop(call.task, None)
+        if call.outcome:
+            self._replayed[call.task] = call.outcome.seen_at
+        failed = [each for each in self._unsettled if each.call_of in self.occurrences]
+        if call.stored or not (call.inserted and failed and self.branches):
+            return
+        if call.row:  # the retry itself begins only after the checks of the other tasks
+            for _ in range(3):
+                yield self.branches.look_from_outside()
+            self.refuse_if_late(call)
+        if call.row or turn is None:
+            return
+        first, look = min(failed, key=lambda each: each.number), (yield self.branches.look_from_outside())
+        if look.working or look.locked or any(each.outcome for each in self.calls.copy()):
+            return
+        for each in (self.stored or {}).values():
+            skipped = not (each.is_timer or each.call_of or each.until or each.step_name in self.occurrences)
+            if skipped and each.after_turn == turn and each.number > first.number:
+                raise NoRetry(
+                    f"the handler has run step {each.step_name!r} when step {first.call_of!r} had failed, but goes on to {call.name!r} "
+                    "in this retry, probably because it had noticed the error: catch the error with `except`, so that Rota stores "
+                    f"it. Check what {each.step_name!r} has done. To go on without it, redrive the run with --from-step and that step"
+                )
 
     async def _arranged(self, calls: list[Call]) -> list[Call]:
         """Sorts waits that begin together by the time of their signal or timeout, so that the earliest wins a race."""

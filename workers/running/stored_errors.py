@@ -12,11 +12,13 @@ import json
 import math
 import sys
 from contextlib import suppress
+from datetime import datetime
 from enum import Enum
 from functools import cache, reduce
 from importlib import import_module
 from types import FunctionType, MemberDescriptorType, ModuleType
 from typing import TYPE_CHECKING, Any, NoReturn
+from zoneinfo import ZoneInfo
 
 from rota.sched.handlers.annotations import Conversion
 from rota.sched.handlers.exceptions import UnknownArgument
@@ -26,13 +28,28 @@ if TYPE_CHECKING:
 
 _SIZE, _DEPTH, _TEXT = 100_000, 8, 20_000
 """The most characters and levels of an error's data, and the most characters of its text."""
+_CAUSES = 50
+_ARITHMETIC = "add sub mul matmul truediv floordiv mod divmod pow lshift rshift and or xor"
+_OTHERS = "bool lt le gt ge len iter next reversed getitem contains call enter exit int float index neg abs round bytes fspath"
+_OPERATORS = [
+    f"__{name}__" for name in (*_OTHERS.split(), *(side + each for each in _ARITHMETIC.split() for side in ("", "r")))
+]
 
 
 class Lost:
     """Stands for an object that was not stored. It has only the object's class, its text, and its numbers and flags."""
 
-    def __init__(self, data: dict[str, Any], refuse: Callable[[str], BaseException]) -> None:
-        vars(self).update(data["numbers"], _rota_data=data, _rota_refuse=refuse)
+    __slots__ = ("_rota_data", "_rota_refuse")
+    _rota_data: dict[str, Any]
+    _rota_refuse: Callable[[str], BaseException]
+
+    @staticmethod
+    def of(data: dict[str, Any], refuse: Callable[[str], BaseException]) -> Lost:
+        """Returns one that has the same operators as the object, and refuses their use."""
+        operators = dict.fromkeys([*data.get("operators", ()), "__eq__", "__hash__"], Lost._refuse)
+        lost: Lost = type("Lost", (Lost,), {**operators, "__slots__": ()})()
+        lost._rota_data, lost._rota_refuse = data, refuse
+        return lost
 
     @property  # type: ignore[misc]
     def __class__(self) -> Any:
@@ -47,45 +64,58 @@ class Lost:
         return self._rota_data.get("repr") or f"<{self._rota_data['lost']}, not stored>"
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("__"):
+        if name in (numbers := self._rota_data["numbers"]):
+            return numbers[name]
+        if name.startswith("__") and name != "__dict__":
             raise AttributeError(name)
-        raise vars(self)["_rota_refuse"](f".{name}")
+        raise self._rota_refuse(f".{name}")
 
     def _refuse(self, *_: object, **__: object) -> NoReturn:
-        raise vars(self)["_rota_refuse"]("")
-
-    __bool__ = __eq__ = __lt__ = __gt__ = __len__ = __iter__ = __getitem__ = __contains__ = __call__ = _refuse
-    __hash__ = _refuse
+        raise self._rota_refuse("")
 
 
 class Packer:
     """Returns the JSON for an error and its parts."""
 
     def __init__(self) -> None:
-        self._left = _SIZE
+        self._left, self._causes = _SIZE, _CAUSES
 
     def error(self, error: BaseException, depth: int = 0) -> dict[str, Any]:
         kind = type(error)
         slots = {name: value for name, _ in _slots(kind) if (value := getattr(error, name, None)) is not None}
         attributes = {name: value for name, value in vars(error).items() if not name.startswith("_rota_")}
         args = (error.message, list(error.exceptions)) if isinstance(error, BaseExceptionGroup) else error.args
-        links = {"__context__": error.__context__, "__cause__": error.__cause__}
+        links = {"__cause__": error.__cause__, "__context__": error.__context__}
         return {
             "class": _path(kind),
             "base": _path(next(each for each in kind.__mro__ if _has_path(each))),
             "text": _text(error),
             "args": [self._value(each, depth + 1) for each in args],
             "attributes": {name: self._value(each, depth + 1) for name, each in (slots | attributes).items()},
-            "links": {name: self.error(each, depth + 3) for name, each in links.items() if each and depth < _DEPTH},
+            "links": self._links(links, depth),
+            "suppress": error.__suppress_context__,
         }
+
+    def _links(self, links: dict[str, BaseException | None], depth: int) -> dict[str, Any]:
+        """The cause and the context of an error. None stands for a context that is the cause."""
+        packed: dict[str, Any] = {}
+        for name, each in links.items():
+            if packed and each is links["__cause__"]:
+                packed[name] = None
+            elif each is not None and depth < _DEPTH and (depth or self._causes > 0):
+                self._causes -= not depth
+                packed[name] = self.error(each, depth and depth + 3)  # the chain of the step's own error stays whole
+        return packed
 
     def _value(self, value: Any, depth: int) -> Any:  # noqa: C901, PLR0911 - one for each kind
         kind = type(value)
         self._left -= 10
         if _is_number(value):
             return value
-        if kind is Lost:
-            return vars(value)["_rota_data"]
+        if issubclass(kind, Lost):
+            return value._rota_data  # noqa: SLF001 - a name that the lost object cannot have
+        if kind.__module__ == "django.utils.functional" and kind.__name__ == "__proxy__":  # a lazy translation
+            return self._value(str(value), depth)
         if kind is float:
             return {"float": repr(value)}
         if name := _global_name(value):
@@ -104,14 +134,23 @@ class Packer:
                 if kind.__module__ != "builtins" and _has_path(kind):
                     dumped = Conversion(kind).dump(value, "value", self._left)
                     self._left -= len(json.dumps(dumped))
-                    return {"object": _path(kind), "json": dumped}
+                    zone = getattr(value.tzinfo, "key", None) if kind is datetime else None
+                    return {"object": _path(kind), "json": dumped, "zone": zone}
         attributes = getattr(value, "__dict__", {}) if self._left > 0 else {}
         numbers = {name: each for name, each in attributes.items() if type(name) is str and _is_number(each)}
         self._left -= 20 * len(numbers)
         whole = kind.__module__ != "builtins" and len(text := _text(value)) < _TEXT and self._keeps(text)
         shown = _text(value, repr)
         shown = shown if len(shown) < _TEXT and self._keeps(shown) else ""
-        return {"lost": _path(kind), "text": text if whole else None, "repr": shown, "numbers": numbers}
+        operators = [name for name in _OPERATORS if any(name in vars(each) for each in kind.__mro__[:-1])]
+        self._left -= 15 * len(operators)
+        return {
+            "lost": _path(kind),
+            "text": text if whole else None,
+            "repr": shown,
+            "numbers": numbers,
+            "operators": operators,
+        }
 
     def _keeps(self, text: str | bytes) -> bool:
         fits = len(text) <= self._left
@@ -129,17 +168,20 @@ def rebuilt(data: dict[str, Any], refuse: Callable[[str], BaseException], path: 
         if data["class"] != data["base"]:  # a function has defined it, perhaps several times
             kinds = tuple(each for each in _subclasses(kind) if _path(each) == data["class"] and not _is_copy(each))
             kind = kinds[0] if len(kinds) == 1 else _copy(data["class"], kinds or (kind,))
-        if _text(_built(kind, data, lambda _: AttributeError(), path)) == data["text"]:
-            return _built(kind, data, refuse, path)
-        error = _built(_with_stored_text(kind), data, refuse, path)
-        whole = {"lost": "builtins:str", "text": None, "numbers": {}}
-        cut = len(data["text"]) >= _TEXT
-        vars(error)["_rota_text"] = Lost(whole, lambda _: refuse(f"str({path})")) if cut else data["text"]
-        return error  # noqa: TRY300 - as the other return
+        differs = _text(_built(kind, data, lambda _: AttributeError(), path)) != data["text"]
+        error = _built(_with_stored_text(kind) if differs else kind, data, refuse, path)
+        if differs:
+            whole = Lost.of({"lost": "builtins:str", "text": None, "numbers": {}}, lambda _: refuse(f"str({path})"))
+            vars(error)["_rota_text"] = whole if len(data["text"]) >= _TEXT else data["text"]
+        for name, link in data["links"].items():
+            with suppress(TypeError):  # it cannot be built
+                object.__setattr__(error, name, rebuilt(link, refuse, f"{path}.{name}") if link else error.__cause__)
+        object.__setattr__(error, "__suppress_context__", data["suppress"])
     except LookupError as error:
         raise UnknownArgument(
             f"it needs {error}, which this code lacks: keep that name, for example by an import"
         ) from None
+    return error
 
 
 @cache
@@ -174,9 +216,6 @@ def _built(kind: Any, data: dict[str, Any], refuse: Callable[[str], BaseExceptio
         value = _value(each, refuse, f"{path}.{name.lstrip('_')}")
         with suppress(AttributeError):  # the slots of a group are read-only
             slots[name].__set__(error, value) if name in slots else vars(error).update({name: value})
-    for name, link in data["links"].items():
-        with suppress(TypeError):  # it cannot be built
-            object.__setattr__(error, name, rebuilt(link, refuse, f"{path}.{name}"))
     return error
 
 
@@ -200,8 +239,9 @@ def _value(data: Any, refuse: Callable[[str], BaseException], path: str) -> Any:
                 return _find(name, type if "type" in data else object)
             data = {"lost": "builtins:object", "text": None, "numbers": {}}
         case {"object": name, "json": dumped}:
-            return Conversion(_find(name)).load(dumped, path)
-    return Lost(data, lambda part: refuse(path + part)) if isinstance(data, dict) else data
+            value = Conversion(_find(name)).load(dumped, path)
+            return value.astimezone(ZoneInfo(data["zone"])) if data["zone"] else value
+    return Lost.of(data, lambda part: refuse(path + part)) if isinstance(data, dict) else data
 
 
 def _is_number(value: object) -> bool:
@@ -238,7 +278,7 @@ def _slots(kind: type) -> Iterator[tuple[str, Any]]:
     """The attributes that are not in an error's `__dict__`, such as `errno`."""
     for each in kind.__mro__:
         for name, slot in vars(each).items():
-            if type(slot) is MemberDescriptorType and not name.startswith("__"):
+            if (type(slot) is MemberDescriptorType and not name.startswith("__")) or name == "characters_written":
                 yield name, slot
 
 

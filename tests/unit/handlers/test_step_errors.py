@@ -6,14 +6,17 @@ import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from datetime import date
+from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
+from zoneinfo import ZoneInfo
 
 import anyio
 import pydantic
 import pytest
 import sqlalchemy as sa
+from django.core.exceptions import ValidationError
+from django.utils.functional import lazy
 from rota import Cancel, Context, Limit, NoRetry, NoSignal, Retry, RetryAfter, Snooze, UsageError, step
 
 from tests.unit.handlers import test_steps
@@ -260,6 +263,7 @@ def resumed(start, error, look):
         UnicodeDecodeError("utf-8", b"\xff", 0, 1, "invalid"),
         sa.exc.IntegrityError("insert", (1,), sqlite3.IntegrityError("twice")),
         local_error(),
+        DeclinedError(at=datetime(2030, 3, 30, 12, tzinfo=ZoneInfo("Europe/Berlin"))),
         ValueError("declined", Response()),
         DeclinedError(why=Why.FUNDS, default=NOTHING, check=local_error, most=float("inf"), ids=frozenset({1})),
     ],
@@ -278,7 +282,10 @@ def test_a_stored_error_has_its_class_and_its_data(start, error):
     [
         (lambda error: str(error.response.status_code), "402"),
         (lambda error: error.response.text, "uses `error.response.text` of step 'ship', which was not stored"),
-        (lambda error: bool(error.response), "uses `error.response`"),
+        (lambda error: f"{bool(error.response)} {callable(error.response)}", "True False"),
+        (lambda error: vars(error.response), "uses `error.response.__dict__`"),
+        (lambda error: error.body % {}, "uses `error.body`"),
+        (lambda error: bool(error.body), "uses `error.body`"),
         (lambda error: f"{error.body}", "uses `error.body`"),
         (lambda error: f"{error.why is Why.FUNDS} {error.default is NOTHING}", "True True"),
         (lambda error: error.large["key 1"], "uses `error.large`"),
@@ -295,6 +302,22 @@ def test_the_use_of_a_part_that_was_not_stored_ends_the_run(start, look, seen):
     }
     large = {f"key {n}".ljust(99 * (n > 1)): n for n in range(2000)}
     assert seen in resumed(start, DeclinedError(**small, body="x" * 200_000, large=large), look)
+
+
+def test_a_stored_error_has_all_its_causes(start):
+    def chain(error):
+        return [*chain(error.__cause__), [*error.args, error.__context__ is error.__cause__]] if error else []
+
+    error = None
+    for n in range(12):
+        error, before = KeyError(n), error
+        error.__cause__ = error.__context__ = before
+    assert resumed(start, error, chain) == [[n, True] for n in range(12)]
+
+
+def test_a_validation_error_of_django_keeps_its_lazy_text(start):
+    error = ValidationError(lazy(str, str)("%(value)s is wrong"), params={"value": 7})
+    assert resumed(start, error, lambda error: error.messages) == ["7 is wrong"]
 
 
 def test_an_error_keeps_its_class_if_its_text_needs_a_part_that_was_not_stored(start):
@@ -407,16 +430,35 @@ def test_the_limit_of_a_handler_hears_of_a_step_that_fails_beside_a_wait(start):
     assert (outcomes(box), len(ship.calls)) == (["snooze"], 1)
 
 
-def test_a_run_is_not_retried_after_it_has_submitted_a_job_because_of_an_error(start):
+@pytest.mark.parametrize("awaited", [False, True])
+@pytest.mark.parametrize("way", ["inside", "after"])
+def test_a_step_is_not_retried_after_its_handler_has_submitted_a_job_because_of_its_error(start, way, awaited):
+    ship = failing(KeyError())
+
     def flow(ctx: Context):
         try:
-            ctx.step("ship", failing(KeyError()))
+            return ctx.step("ship", ship)
         except KeyError:
-            ctx.submit(test_steps.other(ctx))
-            raise
+            if way == "inside":
+                ctx.submit(test_steps.other(ctx))
+                raise
+        ctx.submit(test_steps.other(ctx))
+        raise ValueError
 
-    box, job = start(flow)
-    assert "has submitted a job while it handled this error" in reason(box, job)
+    async def async_flow(ctx: Context):
+        try:
+            return await ctx.astep("ship", ship)
+        except KeyError:
+            if way == "inside":
+                await ctx.asubmit(test_steps.other(ctx))
+                raise
+        await ctx.asubmit(test_steps.other(ctx))
+        raise ValueError
+
+    box, job = start(async_flow if awaited else flow)
+    box.advance("1h")
+    assert (outcomes(box)[-1], len(ship.calls)) == ("dead", 1)
+    assert way == "after" or "has acted on this error, beginning with 'a submit'" in reason(box, job)
 
 
 def test_a_handler_does_not_take_another_path_for_a_class_that_is_created_on_demand(start):
@@ -454,12 +496,12 @@ def noting(errors):
         raise
 
 
-@pytest.mark.parametrize("way", [Breaker, noting, "callback", "nothing"])
+@pytest.mark.parametrize("way", [Breaker, noting, "callback", "lock", "nothing"])
 def test_an_error_is_stored_if_a_context_manager_or_callback_may_tell_a_sibling(start, way):
     ship, sent = failing(KeyError()), []
 
     async def flow(ctx: Context):
-        errors, turn = [], asyncio.Semaphore()
+        errors, turn = [], asyncio.Lock() if way == "lock" else asyncio.Semaphore()
 
         async def one(n):
             async with turn:
@@ -477,3 +519,53 @@ def test_an_error_is_stored_if_a_context_manager_or_callback_may_tell_a_sibling(
     box, _ = start(flow)
     box.advance("1h")
     assert (sent, ends) == ([1], ["[None, None]" if way == "nothing" else "[KeyError(), None]"])
+
+
+def test_a_retry_does_not_take_another_path_if_a_sibling_has_noticed_the_error_in_another_way(start):
+    deploy, effects = failing(KeyError()), []
+
+    async def flow(ctx: Context):
+        ended = []
+
+        async def first():
+            done = False
+            try:
+                await ctx.astep("deploy", deploy)
+                done = True
+            finally:
+                ended.append(done)
+
+        async def second():
+            await ctx.astep("slow", after_a_while, 1, 0.5)
+            await ctx.astep(what := "rollback" if False in ended else "promote", effects.append, what)
+
+        for error in filter(None, await asyncio.gather(first(), second(), return_exceptions=True)):
+            raise error
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), effects, len(deploy.calls)) == (["retry", "dead"], ["rollback"], 1)
+    assert "has run step 'rollback' when step 'deploy' had failed" in reason(box, job)
+    box.client.redrive(job, from_step="rollback")
+    box.advance("1h")
+    assert (outcomes(box)[-1], effects) == ("succeeded", ["rollback", "promote"])
+
+
+def test_a_retry_may_leave_out_the_items_that_are_done(start):
+    send, todo = failing(KeyError()), [0, 1, 2, 3]
+
+    async def flow(ctx: Context):
+        turn = asyncio.Semaphore(2)
+
+        async def one(n):
+            async with turn:
+                await ctx.astep(f"load {n}", after_a_while, n, 0.02 * n)
+                await ctx.astep(f"send {n}", int if n else send)
+                await ctx.astep(f"mark {n}", todo.remove, n)
+
+        for error in filter(None, await asyncio.gather(*map(one, [*todo]), return_exceptions=True)):
+            raise error
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), todo) == (["retry", "succeeded"], [])

@@ -647,6 +647,15 @@ async def timeout_of_an_event(ctx, deployed):
     return scope.cancelled_caught
 
 
+async def polled_task(ctx, deployed):
+    await ctx.astep("first", int)
+    task, looks = asyncio.create_task(ctx.astep("slow", after_a_while, 1, 0.5)), 0
+    while not task.done():
+        await asyncio.sleep(0.2)
+        looks += 1
+    return looks
+
+
 @pytest.fixture(params=["asyncio", "a loop that hides its timers"])
 def any_loop(request, monkeypatch):
     with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
@@ -659,7 +668,16 @@ def any_loop(request, monkeypatch):
 
 @pytest.mark.parametrize(
     "race",
-    [late_timer, added_step, beside_a_listener, longer_winner, handled_cancel, timeout_in_a_sleep, timeout_of_an_event],
+    [
+        late_timer,
+        added_step,
+        beside_a_listener,
+        longer_winner,
+        handled_cancel,
+        timeout_in_a_sleep,
+        timeout_of_an_event,
+        polled_task,
+    ],
 )
 def test_a_race_ends_in_the_same_way_at_each_resume(any_loop, start, race):
     seen = []
