@@ -21,7 +21,7 @@ from rota.sched.timing.schedule import When, when_from_json
 from rota.sched.timing.zones import instant_in
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Mapping
 
 
 _AS_LISTED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d")
@@ -113,12 +113,12 @@ def _with_digits(text: str) -> Any:
     return json.loads(text, parse_float=Digits)
 
 
-def exact(args: dict[str, Any] | None, handler: str | None, known: Sequence[HandlerRow]) -> Any:
+def exact(args: dict[str, Any] | None, handler: str | None, known: Mapping[str, HandlerRow]) -> Any:
     """Returns some arguments of a handler as plain JSON, in which each number for a Decimal is the text of its digits."""
     from rota.cli.files.cells import with_decimals  # noqa: PLC0415 - as above
     from rota.sched.base.json_schema import linked  # noqa: PLC0415 - as above
 
-    schema = next((linked(row.schema) for row in known if row.name == handler), {})
+    schema = linked(row.schema) if (row := known.get(handler or "")) else {}
     return args and with_decimals({**schema, "required": []}, args)
 
 

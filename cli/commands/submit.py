@@ -138,7 +138,7 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
     with common.client(store) as client:
         known = client.run(client.store.handlers())
         row = find_handler(handler, known)
-        check_args(row.schema, args := exact(args, row.name, [row]), handler)
+        check_args(row.schema, args := exact(args, row.name, {row.name: row}), handler)
         advise_queue(options["queue"], known)
         call = Call(row.name, args, options["queue"] or row.queue)
         members = _members(client, reading, **needs)

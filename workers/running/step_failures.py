@@ -102,7 +102,7 @@ def reads_errors(manager: Any) -> bool:
 
     One of the app may look at the error, as a breaker does. A lock guards state that shows its next holder what has failed.
     """
-    owner = manager.__self__ if type(manager) is MethodType else manager
+    owner: Any = manager.__self__ if type(manager) is MethodType else manager
     if isinstance(owner, asyncio.Lock):
         return True
     if type(owner).__name__.endswith("GeneratorContextManager"):
