@@ -6,6 +6,7 @@ stops at once.
 
 from __future__ import annotations
 
+import json
 import signal
 from collections import Counter
 from dataclasses import dataclass
@@ -29,7 +30,7 @@ from rota.cli.options import (
     text,
 )
 from rota.cli.render import output
-from rota.sched.base.errors import Unreachable
+from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.model.dead import ELSEWHERE, SPARED, DeadResult
 from rota.sched.model.filters import split_pairs
 
@@ -48,6 +49,9 @@ WHICH = {
     "max_redrives": count("Skip runs with this many redrives or more.", least=0),
     **DRY_RUN,
 }
+
+COMPARED = 200
+"""The most runs for which a redrive checks that its new arguments mean the same."""
 
 
 @command(
@@ -78,9 +82,7 @@ def redrive(
     from_step, which = which.pop("from_step"), keywords(which)
     some = None
     if pairs or args:
-        first, known = _first(client, runs or [], which), client.run(client.store.handlers())
-        some = exact(new_values(pairs, dict(first.get("args", {}))), first.get("handler"), known) or None
-        args = exact(args, first.get("handler"), known)
+        args, some = _read_for(client, _selected(client, runs or [], which), args, pairs)
     which |= {"args": args, "set_arg": some, "per_second": rate, "from_step": from_step}
     _carry_out(client.redrive, "redriven", runs or [], **which)
 
@@ -97,11 +99,24 @@ def discard(runs: list[str] | None, client: Client, **which: Any) -> None:
     _carry_out(client.discard, "discarded", runs or [], **keywords(which))
 
 
-def _first(client: Client, runs: Sequence[str], which: dict[str, Any]) -> dict[str, Any]:
-    """The first selected run."""
-    one = {} if runs or which.get("members_of") else {"limit": 1}
-    first = client.discard(*runs, **{**which, **one, "dry_run": True}).runs[:1]
-    return next((dict(run) for key in first for run in client.dead(job=key.job_id, limit=1)), {})
+def _selected(client: Client, runs: Sequence[str], which: dict[str, Any]) -> list[Any]:
+    """The first selected runs."""
+    few = {} if runs or which.get("members_of") or which.get("limit") else {"limit": COMPARED}
+    keys = client.discard(*runs, **{**which, **few, "dry_run": True}).runs[:COMPARED]
+    return [run for key in keys for run in client.dead(job=key.job_id, limit=1)]
+
+
+def _read_for(client: Client, runs: list[Any], args: dict[str, Any] | None, pairs: dict[str, str]) -> Any:
+    """Reads --args and --set-arg. Their meaning depends on a run's handler and arguments, and has to be the same for all."""
+    known, readings = client.run(client.store.handlers()), {}
+    for run in runs or [{"handler": None, "args": {}}]:
+        some = new_values(pairs, dict(run["args"]))
+        reading = [exact(each, run["handler"], known) for each in (args, some or None)]
+        readings[json.dumps({**(reading[0] or {}), **(reading[1] or {})})] = reading
+    if len(readings) > 1:
+        both = " for some runs, and ".join(list(readings)[:2])
+        raise UsageError(f"the new arguments would be {both} for others: redrive each kind of run by itself")
+    return reading
 
 
 def _carry_out(request: Callable[..., DeadResult], verb: str, runs: Sequence[str], **which: Any) -> None:

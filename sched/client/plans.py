@@ -101,14 +101,23 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
         except Unreachable as error:
             error.unknown |= committed
             raise
+        txn = step[1] if type(step) is tuple else step
+        if writes := isinstance(txn, Transaction) and not (txn.reads or txn.dry):
+            _note_effect(in_transaction=txn is not step)
         try:
             resume, value = plan.send, (yield from _when_unlocked(step, carry_out))
-            committed |= isinstance(step, Transaction) and not (step.reads or step.dry)
+            committed |= writes and txn is step
         except RotaError as error:
             resume, value = plan.throw, error
         except BaseException:
             plan.close()
             raise
+
+
+def _note_effect(*, in_transaction: bool) -> None:
+    """Tells the caller's run, if there is one, that its handler changes the store."""
+    if note := getattr(type(run := CURRENT.get()), "_note_effect", None):
+        note(run, in_transaction=in_transaction)
 
 
 _LOCKED_OUT: set[object] = set()
@@ -154,7 +163,8 @@ def submitting(
     """
     refs: list[JobRef] = []
     if note := getattr(type(run := CURRENT.get()), "_note_submit", None):
-        note(run, in_transaction=connection is not None)
+        note(run)
+    _note_effect(in_transaction=connection is not None)
     if connection is None:
         for batch in in_batches(jobs):
             try:

@@ -22,6 +22,7 @@ from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.policy import Retry
 from rota.sched.model.run import pause_without_handler
 from rota.workers.attempts import results
+from rota.workers.attempts.attempt import OUTSIDE
 from rota.workers.attempts.log_buffer import masked
 from rota.workers.attempts.tracebacks import traceback_of
 
@@ -118,11 +119,11 @@ def wait_again(name: str) -> str:
 
 def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     """The reason for the death of a run whose handler has acted on an error, and has then raised it."""
-    summary, then = summary_of(error), f"step {step.then!r}"
+    summary, then = summary_of(error), OUTSIDE if step.then == OUTSIDE else f"step {step.then!r}"
     if step.name and not step.stored:
         return (
-            f"step {step.name!r}: {summary}; its handler has submitted a job while it handled this error, so a retry could "
-            "take another path. Move the submit into a step. Check what that job has done before you redrive the run"
+            f"step {step.name!r}: {summary}; its handler has acted on this error with {then}, so a retry could "
+            "take another path. Move that into a step. Check what it has done before you redrive the run"
         )
     if not step.stored:
         return (
@@ -132,7 +133,7 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     summary = summary.removesuffix(wait_again(str(step.name)))
     retries = "" if step.retry else " To retry the step before its handler sees the error, use @step(retry=...)."
     return (
-        f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {step.then!r}, so each resume "
+        f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {then}, so each resume "
         f"raises it again.{retries} A redrive undoes nothing, so check what the handler has done since. If it has undone "
         f"earlier steps, redrive from the first of those. Otherwise use `rota redrive {attempt.run.key} "
         f"--from-step={word(str(step.name))}`"

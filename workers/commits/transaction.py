@@ -164,6 +164,8 @@ class HandlerTransaction:
     def _open(self) -> Work[Any]:
         """Begins the transaction, and returns the connection for the handler."""
         attempt = self._attempt
+        if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
+            attempt.steps.note_effect(stores=True)
         with TURN:
             refuse_if_over(attempt, self._pools)
             if attempt.block is not None:

@@ -281,7 +281,8 @@ class RunContext:
                 f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
                 "use ctx.follow, which stores it together with them, or submit it first"
             )
-        self._note_submit(in_transaction=not own)
+        self._note_submit()
+        self._note_effect()
         store = self._pools.store
         for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
             txn = all_or_none(submit_jobs(store, batch, own_transaction=own))
@@ -293,7 +294,7 @@ class RunContext:
                 refs += yield block.arun(txn) if awaited else block.run(txn)
         return refs
 
-    def _note_submit(self, *, in_transaction: bool) -> None:
+    def _note_submit(self) -> None:
         """Notes that the handler submits a job, through `ctx` or any `Client`.
 
         Each resume would repeat a submit that is outside the steps. So after such a submit, no step or wait may begin.
@@ -301,10 +302,13 @@ class RunContext:
         if self._attempt.halt:
             self._check_in_time()
         self._whole.acted |= self._attempt.step is None
-        if self._own_steps and self._attempt.step is None:
-            self._own_steps.note_submit(
-                stores=not (in_transaction or self._attempt.block or self._attempt.completed or self._attempt.over)
-            )
+
+    def _note_effect(self, *, in_transaction: bool = False) -> None:
+        """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""
+        attempt = self._attempt
+        if self._own_steps and attempt.step is None and not (attempt.over or attempt.halt or attempt.completed):
+            locks_all = in_transaction and self._pools.store.dialect == "sqlite"
+            self._own_steps.note_effect(stores=not (attempt.block or locks_all))
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if the attempt no longer owns its run. Requests after the run's success are allowed."""

@@ -16,7 +16,7 @@ from traceback import walk_tb
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any
 
-from rota.workers.attempts.attempt import FailedStep
+from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.running.branches import in_branch
 
 if TYPE_CHECKING:
@@ -176,6 +176,8 @@ class Failures:
         if wait := self._acted_on.get(id(error)):
             return wait
         found = [each.step for each in self.behind(error)]
+        if isinstance(error, Exception):  # a retry would repeat that effect
+            found += [each.step for each in self._of.values() if each.step.then == OUTSIDE and each.step.name]
         if not found and isinstance(error, TimeoutError):
             found = [FailedStep(name) for name in list(self.unfinished)[-1:]]
         return max(found, key=lambda step: (bool(step.then), bool(step.retry)), default=None)

@@ -32,7 +32,7 @@ from rota.sched.model.steps import (
 )
 from rota.sched.store.common.steps import first_signals, stored_steps
 from rota.sched.store.transaction import run_now
-from rota.workers.attempts.attempt import FailedStep, Halt
+from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, summary_of, unsure
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import step_outcomes
@@ -98,17 +98,18 @@ class Steps(StepState):
         step = self.failures.blame(sys.exception())
         return step.last if step and step.attempts else None
 
-    def note_submit(self, *, stores: bool) -> None:
-        """Notes that the handler submits a job outside the steps. It thereby acts on errors, as it does with a step.
+    def note_effect(self, *, stores: bool) -> None:
+        """Notes that the handler changes the store outside the steps. It thereby acts on errors, as it does with a step.
 
-        stores: the errors can be stored first. They cannot while the handler has a transaction open.
+        stores: the errors can be stored first.
         """
-        call = Call("a submit", _current_task())
-        self.expected.pop(call.name, None)
-        if stores and any(each.error for each in self.failures.known_to(call.task)):
+        call = Call(OUTSIDE, _current_task())
+        self.expected.pop(OUTSIDE, None)
+        known = [each for each in self.failures.known_to(call.task) if isinstance(each.error, Exception)]
+        if stores and known:
             run_now(step_outcomes.go_on(self, call))
-        for failure in self.failures.behind(sys.exception()):
-            failure.step = failure.step._replace(then=failure.step.then or call.name)
+        for failure in (*known, *self.failures.behind(sys.exception())):
+            failure.step = failure.step._replace(then=failure.step.then or OUTSIDE)
 
     # The way of each call.
 

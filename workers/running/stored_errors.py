@@ -11,6 +11,7 @@ import builtins
 import json
 import math
 import sys
+from collections import abc
 from contextlib import suppress
 from datetime import datetime
 from enum import Enum
@@ -47,7 +48,10 @@ class Lost:
     def of(data: dict[str, Any], refuse: Callable[[str], BaseException]) -> Lost:
         """Returns one that has the same operators as the object, and refuses their use."""
         operators = dict.fromkeys([*data.get("operators", ()), "__eq__", "__hash__"], Lost._refuse)
-        lost: Lost = type("Lost", (Lost,), {**operators, "__slots__": ()})()
+        kind = type("Lost", (Lost,), {**operators, "__slots__": ()})
+        if shape := data.get("shape"):  # or `match` would skip it without any use
+            getattr(abc, shape).register(kind)
+        lost: Lost = kind()
         lost._rota_data, lost._rota_refuse = data, refuse
         return lost
 
@@ -93,6 +97,9 @@ class Packer:
             "args": [self._value(each, depth + 1) for each in args],
             "attributes": {name: self._value(each, depth + 1) for name, each in (slots | attributes).items()},
             "links": self._links(links, depth),
+            "same": {
+                name: link for name, each in vars(error).items() for link in links if each is links[link] is not None
+            },
             "suppress": error.__suppress_context__,
         }
 
@@ -150,6 +157,7 @@ class Packer:
             "repr": shown,
             "numbers": numbers,
             "operators": operators,
+            "shape": next((each.__name__ for each in (abc.Mapping, abc.Sequence) if issubclass(kind, each)), None),
         }
 
     def _keeps(self, text: str | bytes) -> bool:
@@ -176,6 +184,7 @@ def rebuilt(data: dict[str, Any], refuse: Callable[[str], BaseException], path: 
         for name, link in data["links"].items():
             with suppress(TypeError):  # it cannot be built
                 object.__setattr__(error, name, rebuilt(link, refuse, f"{path}.{name}") if link else error.__cause__)
+        vars(error).update({name: each for name, link in data["same"].items() if (each := getattr(error, link))})
         object.__setattr__(error, "__suppress_context__", data["suppress"])
     except LookupError as error:
         raise UnknownArgument(

@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 from rota import Client, UsageError
+from rota.cli.commands.redrive import _read_for, _selected
 from rota.cli.options import new_values
 from rota.sched.model.attempts import End
 from rota.sched.model.job import Call
@@ -34,6 +35,12 @@ def test_a_redrive_changes_one_argument_or_warns_of_those_that_it_drops(place):
         with pytest.warns(UserWarning, match="dropped the stored to, .* give set_arg"):
             client.redrive(*jobs, args={"n": 3})
         assert die() == [{"n": 3}] * 2
+        client.redrive(jobs[0], set_arg={"n": "3"})
+        die()
+        both = _selected(client, [], {"everything": True})
+        assert _read_for(client, both, None, {"n:": "1.10"}) == [None, {"n": 1.1}]
+        with pytest.raises(UsageError, match=r"for some runs, and .* for others"):
+            _read_for(client, both, None, {"n": "1.10"})
 
 
 def test_a_user_can_type_null_for_an_argument_that_is_text():

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
+from types import MappingProxyType
 from zoneinfo import ZoneInfo
 
 import anyio
@@ -157,7 +158,7 @@ def test_explain_offers_to_wait_again_only_if_the_handler_has_not_acted_on_the_t
     box, job = start(flow)
     box.advance("1h")
     assert box.client.explain(job)[0].remedy.startswith("rota show " if refunds else "rota redrive ")
-    assert ("beginning with 'refund'" in reason(box, job), "to wait again" in reason(box, job)) == (
+    assert ("beginning with step 'refund'" in reason(box, job), "to wait again" in reason(box, job)) == (
         refunds,
         not refunds,
     )
@@ -315,6 +316,18 @@ def test_a_stored_error_has_all_its_causes(start):
     assert resumed(start, error, chain) == [[n, True] for n in range(12)]
 
 
+def test_a_stored_error_keeps_an_attribute_that_is_its_cause_and_refuses_a_match_on_a_lost_mapping(start):
+    def code(error):
+        match error.body:
+            case {"code": found}:
+                return found
+
+    error = DeclinedError(original=KeyError(), body=MappingProxyType({"code": 7}))
+    error.__cause__ = error.original
+    assert resumed(start, error, lambda error: error.original is error.__cause__) is True
+    assert "uses `error.body`" in resumed(start, error, code)
+
+
 def test_a_validation_error_of_django_keeps_its_lazy_text(start):
     error = ValidationError(lazy(str, str)("%(value)s is wrong"), params={"value": 7})
     assert resumed(start, error, lambda error: error.messages) == ["7 is wrong"]
@@ -457,8 +470,31 @@ def test_a_step_is_not_retried_after_its_handler_has_submitted_a_job_because_of_
 
     box, job = start(async_flow if awaited else flow)
     box.advance("1h")
-    assert (outcomes(box)[-1], len(ship.calls)) == ("dead", 1)
-    assert way == "after" or "has acted on this error, beginning with 'a submit'" in reason(box, job)
+    assert (outcomes(box), len(ship.calls)) == (["dead"], 1)
+    assert "has acted on this error, beginning with a submit" in reason(box, job)
+
+
+@pytest.mark.parametrize("way", ["signal", "portion", "own transaction"])
+def test_a_step_is_not_retried_after_its_handler_has_changed_the_store_because_of_its_error(start, way):
+    ship = failing(KeyError())
+
+    def flow(ctx: Context):
+        with suppress(KeyError):
+            return ctx.step("ship", ship)
+        if way == "signal":
+            ctx.app.client.signal(ctx.job_id, "failed")
+        elif way == "portion":
+            with ctx.transaction(checkpoint="refunded"):
+                pass
+        else:
+            with ctx._pools.engine.begin() as connection:
+                ctx.app.client.submit(test_steps.other(ctx), connection=connection)
+        raise ValueError
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), len(ship.calls)) == (["dead"], 1)
+    assert "outside the steps" in reason(box, job)
 
 
 def test_a_handler_does_not_take_another_path_for_a_class_that_is_created_on_demand(start):
