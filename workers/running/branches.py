@@ -92,13 +92,13 @@ class Branches:
 
         return await asyncio.get_running_loop().create_task(look(), context=Context())
 
-    async def held_by_caller(self) -> list[object]:
-        """The objects of the current task's coroutines, including the exits of their open `with` blocks."""
+    async def held_by_caller(self) -> list[Any]:
+        """`held_by` for the current task, if it is not the main one."""
         task: Any = asyncio.current_task()
 
         async def held() -> list[object]:
             await asyncio.sleep(0)  # an eager task begins while its parent still runs
-            return gc.get_referents(*(part for part, _ in _chain(task)))
+            return held_by(task)
 
         return await asyncio.get_running_loop().create_task(held(), context=Context()) if task is not self.main else []
 
@@ -239,6 +239,11 @@ def _chain(task: asyncio.Task[Any]) -> Iterator[tuple[Any, FrameType | None]]:
             part = gc.get_referents(part)[0]
         yield part, getattr(part, "cr_frame", None) or getattr(part, "ag_frame", None)
         part = getattr(part, "cr_await", None) or getattr(part, "ag_await", None)
+
+
+def held_by(task: asyncio.Task[Any]) -> list[Any]:
+    """The objects of a suspended task's coroutines, including the exits of their open `with` blocks."""
+    return gc.get_referents(*(part for part, _ in _chain(task)))
 
 
 def _module(frame: FrameType | None) -> str:

@@ -9,15 +9,16 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 from dis import get_instructions, opmap
+from functools import partial
 from inspect import getclosurevars, isbuiltin
 from itertools import takewhile
 from sysconfig import get_path
 from traceback import walk_tb
 from types import FunctionType, MethodType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
-from rota.workers.running.branches import in_branch
+from rota.workers.running.branches import held_by, in_branch
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,8 +42,7 @@ class Failure:
     waits: the call was a wait.
     data: the error as JSON, from before the handler could change it.
     task: the task that has got the error.
-    watchers: the callbacks that waited for that task then, such as that of a `gather`.
-    root: the outermost frame of that task.
+    ways: that task and those that awaited it then, from the inside out.
     """
 
     error: BaseException | None
@@ -51,33 +51,66 @@ class Failure:
     waits: bool = False
     task: Any = None
     data: dict[str, Any] = field(default_factory=dict)
-    watchers: list[Any] = field(init=False)
-    root: Any = field(init=False)
+    ways: list[_Way] = field(init=False)
 
     def __post_init__(self) -> None:
-        self.watchers = watchers(self.task)
-        self.root = getattr(self.task.get_coro(), "cr_frame", None) if self.task else None
+        self.ways = [
+            _Way(
+                each, getattr(each.get_coro(), "cr_frame", None), watchers(each), any(map(reads_errors, held_by(each)))
+            )
+            for each in _and_parents(self.task)
+        ]
 
     def is_hidden_from(self, task: Any) -> bool:
         """Whether `task` surely knows nothing of this error. In doubt, it does know.
 
-        It is hidden if it has ended another task without being caught, and waits there for the code that has started both.
+        It is hidden if it has ended other tasks without being caught, and waits there for the code that has started both.
         """
-        ending = getattr(self.task, "_exception", None)
-        if self.error is None or ending is None or (self.step.last and self.step.retry):
+        ended = list(takewhile(lambda way: way.task._exception is not None, self.ways))  # noqa: SLF001
+        if self.error is None or self.task is None or not ended or (self.step.last and self.step.retry):
             return False
-        frames = [
-            frame
-            for frame, _ in takewhile(lambda each: each[0].f_code is not _IN_BRANCH, walk_tb(ending.__traceback__))
-        ]
-        if frames and (frames[0] is not self.root or any(map(_catches, frames))):
+        last, trace = ended[-1], walk_tb(ended[-1].task._exception.__traceback__)  # noqa: SLF001
+        frames = [frame for frame, _ in takewhile(lambda each: each[0].f_code is not _IN_BRANCH, trace)]
+        if (frames and frames[0] is not last.root) or any(map(_catches, frames)) or any(way.reads for way in ended):
             return False
-        unread = self.task._log_traceback  # noqa: SLF001 - its exception was never retrieved
-        if not (unread or (self.watchers and all(map(_only_collects, self.watchers)))):
+        unread = last.task._log_traceback  # noqa: SLF001 - its exception was never retrieved
+        if not (unread or (last.watchers and all(map(_only_collects, last.watchers)))):
             return False
-        if not self.watchers:
+        if not last.watchers:
             return True
-        return task is not None and not task.cancelling() and all(each in watchers(task) for each in self.watchers)
+        others = map(watchers, takewhile(lambda each: not each.cancelling(), _and_parents(task)))
+        return any(way.watchers and all(each in its for each in way.watchers) for its in others for way in ended)
+
+
+class _Way(NamedTuple):
+    """A task through which an error may leave.
+
+    root: its outermost frame.
+    watchers: the callbacks that wait for it, such as that of a `gather`.
+    reads: one of its context managers may tell other tasks of the error.
+    """
+
+    task: Any
+    root: FrameType | None
+    watchers: list[Any]
+    reads: bool
+
+
+def _and_parents(task: Any) -> Iterator[Any]:
+    """A task, and then each task that is the only one to await the one before: directly, or by `wait_for` or `gather`."""
+    future = task
+    for _ in range(20 * (task is not None)):
+        if isinstance(future, asyncio.Task):
+            yield future
+        match watchers(future):
+            case [partial(args=[asyncio.Future() as future])]:
+                pass
+            case [only] if getattr(only, "__qualname__", "").startswith("gather."):
+                future = getclosurevars(only).nonlocals.get("outer")
+            case [only] if isinstance(getattr(only, "__self__", None), asyncio.Task):
+                future = only.__self__
+            case _:
+                return
 
 
 def _only_collects(watcher: Any) -> bool:

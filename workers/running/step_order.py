@@ -83,6 +83,11 @@ class Call:
         return self.task is not None and self.task.cancelling() > self._cancels
 
     @property
+    def left_its_task(self) -> bool:
+        """Whether an earlier attempt has raised an error here that did not become the outcome."""
+        return bool(self.row and not self.retry and (self.row.attempts or 0) > bool(self.row.ended_at))
+
+    @property
     def outcome(self) -> Step | None:
         """The stored row that the call replays."""
         return next((each for each in (self.row, self.stored) if each and each.ended_at), None)
@@ -338,6 +343,7 @@ class Order:
         name, kind, number, among, stored = json.loads(str(row.result))
         live = {label: each[2] for label, each in self._timers.items() if label[1] == kind and not each[0].cancelled()}
         alike = [label for label, length in live.items() if abs(length - stored) <= 0.1 + stored / 4]
+        alike = alike or [each.args[0] for each in self._held if each.args[0] in live]  # a busy loop has seen it late
         if (label := (name, kind, number)) not in live or not (among == self._labels[name, kind] or label in alike):
             if kind == _SLEEP and number <= self._labels[name, kind]:  # it has ended by itself
                 return bool(self._todo.pop(row.step_name))

@@ -41,11 +41,13 @@ from rota.workers.running.step_failures import Failure, reads_errors
 from rota.workers.running.step_functions import Function, StepAttempt
 from rota.workers.running.step_order import Call, Order
 from rota.workers.running.step_parking import ACTED, Parking
+from rota.workers.running.step_retries import Unsettled, begin_retry
 from rota.workers.running.step_state import IN_STEP, StepState
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rota.sched.model.policy import Retry
     from rota.sched.store.transaction import Work
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
@@ -62,10 +64,7 @@ class Steps(StepState):
         self._checkpoints: dict[str, str | None] = {}
         self._order: Order | None = None
         self._used: set[str] = set()
-        self._unsettled: list[Step] = []
-        """The rows of the errors that earlier attempts have left to a retry, although later steps had begun."""
-        self._replayed: dict[object, int] = {}
-        """If there are such rows: the turn of the outcome that each task has replayed last."""
+        self._unsettled: Unsettled | None = None
         self.occurrences: Counter[str] = Counter()
         self.parking = Parking(self)
 
@@ -89,7 +88,7 @@ class Steps(StepState):
             text = str(call.stored.result) if call.stored else (yield from self._perform(call, whole))
             return whole.loaded(name, text)
 
-        return self.visit(name, None, outcome, awaited=awaited)
+        return self.visit(name, None, outcome, awaited=awaited, retry=retry_of(function))
 
     def is_last_attempt(self, own: Any) -> bool | None:
         """Answers for a step with its own retries, and for a handler that is handling a step's error. Otherwise None."""
@@ -113,7 +112,7 @@ class Steps(StepState):
 
     # The way of each call.
 
-    def visit(  # noqa: C901, PLR0912 - the one way
+    def visit(  # noqa: C901, PLR0912, PLR0913 - the one way
         self,
         name: str,
         signals: Sequence[str] | None,
@@ -121,15 +120,18 @@ class Steps(StepState):
         *,
         awaited: bool,
         rename: Callable[[Call], str] | None = None,
+        retry: Retry | None = None,
     ) -> Work[Any]:
         """Replays the stored error of a call, or else returns its `outcome`. `rename` finds the former name of a wait."""
-        call, tasks = Call(name, _current_task(), signals, awaited=awaited), BRANCHES.get() if awaited else None
+        call, tasks = Call(name, _current_task(), signals, retry, awaited=awaited), BRANCHES.get() if awaited else None
         outside = BRANCHES.set(None)
         try:
             self._enter(call, tasks)
             try:
                 yield from self._find(call, rename)
-                if call.order:
+                if call.order and call.left_its_task:
+                    yield from begin_retry(self, call, call.order)
+                elif call.order:
                     yield call.order.begin(call)
                 elif call.outcome and not call.task:
                     self._follow_threads(call.outcome)
@@ -138,7 +140,7 @@ class Steps(StepState):
                 if self.expected and not call.outcome:
                     raise self.strayed()
                 if self._unsettled:
-                    yield from self._refuse_other_path(call)
+                    yield from self._unsettled.check(self, call)
                 yield from step_outcomes.go_on(self, call)
                 if call.row and call.row.ended_at:
                     if call.row.error is None:  # it waits until the handler cancels it again
@@ -241,40 +243,10 @@ class Steps(StepState):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
             self.stored = {step.step_name: step for step in rows}
-            failed = (step for step in rows if step.error and not step.ended_at and step.call_of not in self.stored)
-            self._unsettled = [step for step in failed if step.number < self.number]
+            self._unsettled = Unsettled.of(self.stored, self.number)
             if self._order:
                 self._order.replay(in_turns(rows))
         return self.stored
-
-    def _refuse_other_path(self, call: Call) -> Work[None]:
-        """Checks the guess that no other task knew of an error (`step_failures.py`), before a new step begins in a retry.
-
-        If the guess was right, each task that has replayed an outcome goes on with the same step as before.
-        """
-        turn = self._replayed.pop(call.task, None)
-        if call.outcome:
-            self._replayed[call.task] = call.outcome.seen_at
-        failed = [each for each in self._unsettled if each.call_of in self.occurrences]
-        if call.stored or not (call.inserted and failed and self.branches):
-            return
-        if call.row:  # the retry itself begins only after the checks of the other tasks
-            for _ in range(3):
-                yield self.branches.look_from_outside()
-            self.refuse_if_late(call)
-        if call.row or turn is None:
-            return
-        first, look = min(failed, key=lambda each: each.number), (yield self.branches.look_from_outside())
-        if look.working or look.locked or any(each.outcome for each in self.calls.copy()):
-            return
-        for each in (self.stored or {}).values():
-            skipped = not (each.is_timer or each.call_of or each.until or each.step_name in self.occurrences)
-            if skipped and each.after_turn == turn and each.number > first.number:
-                raise NoRetry(
-                    f"the handler has run step {each.step_name!r} when step {first.call_of!r} had failed, but goes on to {call.name!r} "
-                    "in this retry, probably because it had noticed the error: catch the error with `except`, so that Rota stores "
-                    f"it. Check what {each.step_name!r} has done. To go on without it, redrive the run with --from-step and that step"
-                )
 
     async def _arranged(self, calls: list[Call]) -> list[Call]:
         """Sorts waits that begin together by the time of their signal or timeout, so that the earliest wins a race."""
@@ -320,7 +292,7 @@ class Steps(StepState):
 
     def _perform(self, call: Call, function: Function) -> Work[str]:
         """Calls the function until it has a result, or until the handler has to see its error."""
-        attempt, call.retry = self.attempt, retry_of(function.function)
+        attempt = self.attempt
         request = stored_steps(self.store, attempt.run.key, call.name)
         if call.occurrence > 1 and (found := (yield from self.ask(call, request))):  # a cancel came during its commit
             return str(found[0].result)
@@ -387,7 +359,10 @@ class Steps(StepState):
         yield from self._deliver(call)
         last = not again if call.retry or isinstance(error, RetryAfter) else attempt.is_last
         row, data = row._replace(turn=call.turn), step_outcomes.packed(call, error)
-        self.failures.add(Failure(error, step._replace(last=last), row, task=None if seen else call.task, data=data))
+        failure = Failure(error, step._replace(last=last), row, task=None if seen else call.task, data=data)
+        self.failures.add(failure)
+        for way in failure.ways:
+            self.parking.note(way.task)
         raise error
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
+from functools import partial
 from types import MappingProxyType
 from zoneinfo import ZoneInfo
 
@@ -605,3 +606,49 @@ def test_a_retry_may_leave_out_the_items_that_are_done(start):
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box), todo) == (["retry", "succeeded"], [])
+
+
+@pytest.mark.parametrize("sleeps", [False, True])
+def test_a_retry_that_holds_a_semaphore_does_not_overtake_the_stored_steps(start, sleeps):
+    fetch, orders, turns = failing(KeyError()), [], []
+
+    async def flow(ctx: Context):
+        turns.append(turn := asyncio.BoundedSemaphore(2))
+        orders.append(order := [])
+
+        async def one(n):
+            async with turn:
+                await (ctx.astep(f"fetch {n}", after_a_while, n, 0.5 * (n == 1)) if n else ctx.astep("fetch 0", fetch))
+                order.append(n)
+                if sleeps:
+                    await ctx.asleep(f"rest {n}", 600)
+
+        for error in filter(None, await asyncio.gather(*map(one, range(4)), return_exceptions=True)):
+            raise error
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box)[-1], len(fetch.calls), sorted(orders[-1])) == ("succeeded", 2, [0, 1, 2, 3])
+    assert [order for order in orders if order != orders[-1][: len(order)]] == []
+    assert turns[-1]._value == 2
+
+
+@pytest.mark.parametrize("way", ["wait_for", "gather", "task", "wait_for in a breaker"])
+def test_an_error_that_only_leaves_through_further_tasks_is_retried(start, way):
+    ship = failing(KeyError())
+
+    async def flow(ctx: Context):
+        async def one(n):
+            for part in ("first", "second"):
+                own = ctx.astep(f"{part} {n}", after_a_while, n, 0.2) if n else ctx.astep(f"{part} {n}", ship)
+                with Breaker([]) if "breaker" in way else suppress(OSError):
+                    await {"gather": asyncio.gather, "task": asyncio.create_task}.get(
+                        way, partial(asyncio.wait_for, timeout=60)
+                    )(own)
+
+        for error in filter(None, await asyncio.gather(one(0), one(1), return_exceptions=True)):
+            raise error
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == (["dead"] if "breaker" in way else ["retry", "succeeded"])

@@ -1,0 +1,106 @@
+"""Keeps the retry of a step from changing the path of the tasks that went on while that step had failed.
+
+Rota has guessed that those tasks knew nothing of the error (`step_failures.py`). So the retry first replays their outcomes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from itertools import pairwise
+from types import MethodType
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.handlers.exceptions import NoRetry
+from rota.workers.running.branches import BRANCHES
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from rota.sched.model.steps import Step
+    from rota.sched.store.transaction import Work
+    from rota.workers.running.step_order import Call, Order
+    from rota.workers.running.steps import Steps
+
+
+@dataclass
+class Unsettled:
+    """The errors that earlier attempts have left to a retry, although later steps had begun.
+
+    replayed: the turn of the outcome that each task has replayed last.
+    """
+
+    rows: list[Step]
+    replayed: dict[object, int] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, stored: Mapping[str, Step], last_number: int) -> Unsettled | None:
+        failed = (each for each in stored.values() if each.error and not each.ended_at and each.call_of not in stored)
+        return cls(rows) if (rows := [each for each in failed if each.number < last_number]) else None
+
+    def check(self, steps: Steps, call: Call) -> Work[None]:
+        """Refuses a new step if its task has gone on with another one before. The guess was wrong then."""
+        turn, tasks = self.replayed.pop(call.task, None), steps.branches
+        if call.outcome:
+            self.replayed[call.task] = call.outcome.seen_at
+        failed = [each for each in self.rows if each.call_of in steps.occurrences]
+        if call.stored or not (call.inserted and failed and tasks):
+            return
+        if call.row:  # the retry itself begins only after the checks of the other tasks
+            for _ in range(3):
+                yield tasks.look_from_outside()
+            steps.refuse_if_late(call)
+        if call.row or turn is None:
+            return
+        first, look = min(failed, key=lambda each: each.number), (yield tasks.look_from_outside())
+        if look.working or look.locked or any(each.outcome for each in steps.calls.copy()):
+            return
+        for each in (steps.stored or {}).values():
+            skipped = not (each.is_timer or each.call_of or each.until or each.step_name in steps.occurrences)
+            if skipped and each.after_turn == turn and each.number > first.number:
+                raise NoRetry(
+                    f"the handler has run step {each.step_name!r} when step {first.call_of!r} had failed, but goes on to {call.name!r} "
+                    "in this retry, probably because it had noticed the error: catch the error with `except`, so that Rota stores "
+                    f"it. Check what {each.step_name!r} has done. To go on without it, redrive the run with --from-step and that step"
+                )
+
+
+def begin_retry(steps: Steps, call: Call, order: Order) -> Work[None]:
+    """Waits for the place of a step that has failed before. Frees the task's semaphores meanwhile, as that error has done.
+
+    Otherwise the stored steps that need these semaphores could return only after this one, and so in another order.
+    A stored outcome must not wait for them again, so it takes the next place that becomes free.
+    """
+    tasks = steps.branches
+    assert tasks is not None
+    lent = list(_semaphores((yield tasks.held_by_caller())))
+    for each in lent:
+        each.release()
+    try:
+        yield order.begin(call)
+        steps.calls.discard(call)  # it counts as outside the steps, so the run can sleep if waits have the semaphores
+        tasks.calls.discard(call.task)
+        BRANCHES.set(tasks)
+        while lent and not (call.outcome and lent[0].locked()):
+            yield lent[0].acquire()
+            del lent[0]
+    finally:
+        BRANCHES.set(None)
+        steps.calls.add(call)
+        tasks.calls.add(call.task)
+        for each in lent:
+            _skip_release(each)
+
+
+def _semaphores(held: list[Any]) -> Iterator[asyncio.Semaphore]:
+    """The semaphores of open `async with` blocks. Since Python 3.14, a block keeps its object next to the unbound exit."""
+    for method, following in pairwise([*held, None]):
+        function, owner = (method.__func__, method.__self__) if type(method) is MethodType else (method, following)
+        if function is asyncio.Semaphore.__aexit__ and isinstance(owner, asyncio.Semaphore):
+            yield owner
+
+
+def _skip_release(semaphore: Any) -> None:
+    """Makes the next release do nothing, because the task leaves a block whose semaphore it does not hold."""
+    former = semaphore.release
+    semaphore.release = lambda: setattr(semaphore, "release", former)
