@@ -160,6 +160,9 @@ def _is_of_app(code: CodeType) -> bool:
 def watchers(task: Any) -> list[Any]:
     """The callbacks of a task. Those that one `gather` or task group has added to its tasks are equal."""
     callbacks = [each for each, _ in getattr(task, "_callbacks", None) or ()]
+    callbacks = [
+        each for each in callbacks if "_discard_awaited_by" not in getattr(getattr(each, "func", None), "__name__", "")
+    ]
     of_anyio = [each for each in callbacks if getattr(each, "__qualname__", "").startswith("TaskGroup._spawn")]
     return [getclosurevars(each).nonlocals.get("self", each) if each in of_anyio else each for each in callbacks]
 

@@ -310,9 +310,17 @@ class Order:
         if timer and callback and not timer.cancelled():
             if new:
                 self.firings += 1
-                self._fired(json.dumps([*label, self._labels[label[:2]], length]))
+                if not self._forget_row(label):
+                    self._fired(json.dumps([*label, self._labels[label[:2]], length]))
             callback(*args)
             self._note_event("after a timer")
+
+    def _forget_row(self, label: tuple[str, str, int]) -> bool:
+        """Takes the row of a timer that has fired by itself out of the replay. Returns whether there was one."""
+        for row in islice((self._todo or {}).values(), _LOOKED):
+            if self._todo and row.is_timer and tuple(json.loads(str(row.result))[:3]) == label:
+                return bool(self._todo.pop(row.step_name))
+        return False
 
     def _release(self, *, only_sleeps: bool = False) -> None:
         for fire in [each for each in self._held if each.args[0][1] == _SLEEP or not only_sleeps]:
@@ -332,6 +340,9 @@ class Order:
 
     async def _fire_between_calls(self) -> None:
         if self._awaits_timer() and not (self._fired_between_calls() and self._fire_next()):
+            if self._held and self._todo and [row.is_timer for row in islice(self._todo.values(), 2)] == [True, True]:
+                self._todo.popitem(last=False)  # no task has that timer, and a later one is overdue
+                return
             # After a deploy, the awaited call may never come.
             self._release(only_sleeps=time.monotonic() - self._since < branches.PATIENCE)
             await asyncio.sleep(LOOK_SECONDS)
@@ -345,12 +356,13 @@ class Order:
         alike = [label for label, length in live.items() if abs(length - stored) <= 0.1 + stored / 4]
         alike = alike or [each.args[0] for each in self._held if each.args[0] in live]  # a busy loop has seen it late
         if (label := (name, kind, number)) not in live or not (among == self._labels[name, kind] or label in alike):
-            if kind == _SLEEP and number <= self._labels[name, kind]:  # it has ended by itself
+            busy = (look := self._branches.look()).working or look.locked
+            if kind == _SLEEP and (number <= self._labels[name, kind] or not busy):  # it has ended by itself
                 return bool(self._todo.pop(row.step_name))
             if len(alike) != 1 or self._inserted:
                 return False
             # A task may still be on its way to the right timer, unless all calls from before the firing have returned.
-            if not self._fired_between_calls() and ((look := self._branches.look()).working or look.locked):
+            if busy and not self._fired_between_calls():
                 return False
             label = alike[0]  # another step has seen it first this time
         del self._todo[row.step_name]
