@@ -43,7 +43,10 @@ OWN = {
     "_pools",
     "_queues",
     "_recipe",
+    "_refuse",
     "_returns",
+    "_rota_data",
+    "_rota_refuse",
     "_rows",
     "_with_connection",
 }
