@@ -119,6 +119,8 @@ class Order:
         self._held: list[partial[None]] = []
         self._event = ""
         """The latest begin, return or firing. It labels a timer that no step's begin has seen."""
+        self._passed: set[str] = set()
+        """The begins and returns so far. A timer that one of them has labelled the first time exists by now."""
         self._live = False
         """Whether the latest call had no outcome to return, so that timers have to fire by themselves."""
         self._inserted: set[Call] = set()
@@ -144,6 +146,7 @@ class Order:
     def returned(self, call: Call) -> None:
         self._inserted.discard(call)
         self._note_event(f"after {call.name}")
+        self._passed.add(self._event)
 
     def _place(self, call: Call) -> float:
         return self._places.get(call.outcome.step_name, math.inf) if call.outcome else math.inf
@@ -261,6 +264,7 @@ class Order:
         if not (self._quiet() and self._scheduled == len(getattr(self._loop, "_scheduled", ()))):
             self._label_timers(name)
         self._event = f"in {name}"
+        self._passed.update((name, self._event))
 
     def _note_event(self, event: str) -> None:
         """Notes a return or a firing. The handler may react with a timer, for a step that is already running."""
@@ -361,9 +365,8 @@ class Order:
                 return bool(self._todo.pop(row.step_name))
             if len(alike) != 1 or self._inserted:
                 return False
-            # A task may still be on its way to the right timer, unless all calls from before the firing have returned.
-            if busy and not self._fired_between_calls():
-                return False
+            if busy and name not in self._passed and not self._fired_between_calls():
+                return False  # a task may still be on its way to the right timer
             label = alike[0]  # another step has seen it first this time
         del self._todo[row.step_name]
         timer, callback, _ = self._timers[label]
