@@ -136,7 +136,9 @@ def reads_errors(manager: Any) -> bool:
     One of the app may look at the error, as a breaker does. A lock guards state that shows its next holder what has failed.
     """
     owner: Any = manager.__self__ if type(manager) is MethodType else manager
-    if isinstance(owner, asyncio.Lock):
+    if isinstance(owner, asyncio.Lock) or (
+        type(owner).__module__.startswith("anyio.") and "Lock" in type(owner).__name__
+    ):
         return True
     if type(owner).__name__.endswith("GeneratorContextManager"):
         code = getattr(owner.gen, "gi_code", None) or owner.gen.ag_code

@@ -6,19 +6,25 @@ Rota has guessed that those tasks knew nothing of the error (`step_failures.py`)
 from __future__ import annotations
 
 import asyncio
+import json
+import zlib
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import pairwise
 from types import MethodType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.exceptions import NoRetry
-from rota.workers.running.branches import BRANCHES
+from rota.workers.attempts.judge_attempt import DETAILS
+from rota.workers.running.branches import BRANCHES, held_by
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Work
+    from rota.workers.running.branches import Branches
+    from rota.workers.running.step_functions import Function
     from rota.workers.running.step_order import Call, Order
     from rota.workers.running.steps import Steps
 
@@ -58,11 +64,48 @@ class Unsettled:
         for each in (steps.stored or {}).values():
             skipped = not (each.is_timer or each.call_of or each.until or each.step_name in steps.occurrences)
             if skipped and each.after_turn == turn and each.number > first.number:
-                raise NoRetry(
+                raise _refusal(
+                    call,
                     f"the handler has run step {each.step_name!r} when step {first.call_of!r} had failed, but goes on to {call.name!r} "
                     "in this retry, probably because it had noticed the error: catch the error with `except`, so that Rota stores "
-                    f"it. Check what {each.step_name!r} has done. To go on without it, redrive the run with --from-step and that step"
+                    f"it. Check what {each.step_name!r} has done. To go on without it, redrive the run with --from-step and that step",
                 )
+
+    def check_arguments(self, steps: Steps, call: Call, function: Function) -> None:
+        """Refuses to replay a step that began after an error, if it gets other arguments now that the error is gone."""
+        before = json.loads(call.row.result).get("arguments") if call.row and call.row.result else None
+        failed = [each.call_of for each in self.rows if each.call_of in steps.occurrences]
+        if before and failed and before != fingerprint(function):
+            raise _refusal(
+                call,
+                f"the handler has run step {call.name!r} when step {failed[0]!r} had failed, and gives it other arguments in this "
+                "retry: give the failing function @step(retry=...), so that no other task goes on without its result. "
+                f"Check what {call.name!r} has done. To repeat it, redrive the run with --from-step and that step",
+            )
+
+
+def _refusal(call: Call, why: str) -> NoRetry:
+    """An error for which `explain` offers no plain redrive, which would go on as if the path were the same."""
+    vars(error := NoRetry(why))[DETAILS] = {"then": call.name}
+    return error
+
+
+def fingerprint(function: Function) -> int | None:
+    """A checksum of a step's plain arguments. It leaves out objects and floats, which may be clocks or connections."""
+    with suppress(ValueError, RecursionError):
+        text = json.dumps([function.args, function.kwargs], default=lambda _: None, skipkeys=True)
+        return zlib.crc32(json.dumps(json.loads(text, parse_float=lambda _: None), sort_keys=True).encode())
+    return None
+
+
+def is_only_holder(tasks: Branches, held: list[Any]) -> bool:
+    """Whether the current task holds a semaphore of one, which may serve as a lock."""
+    others = (task for task in tasks.calls if task and task is not asyncio.current_task())
+    full = {each for each in _semaphores(held) if each.locked()}
+    for task in others if full else ():
+        if not (full := full - {*_semaphores(held_by(task))}):
+            break
+    return bool(full)
 
 
 def begin_retry(steps: Steps, call: Call, order: Order) -> Work[None]:
@@ -73,7 +116,8 @@ def begin_retry(steps: Steps, call: Call, order: Order) -> Work[None]:
     """
     tasks = steps.branches
     assert tasks is not None
-    lent = list(_semaphores((yield tasks.held_by_caller())))
+    held = yield tasks.held_by_caller()
+    lent = [] if is_only_holder(tasks, held) else list(_semaphores(held))
     for each in lent:
         each.release()
     try:

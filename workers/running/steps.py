@@ -41,7 +41,7 @@ from rota.workers.running.step_failures import Failure, reads_errors
 from rota.workers.running.step_functions import Function, StepAttempt
 from rota.workers.running.step_order import Call, Order
 from rota.workers.running.step_parking import ACTED, Parking
-from rota.workers.running.step_retries import Unsettled, begin_retry
+from rota.workers.running.step_retries import Unsettled, begin_retry, fingerprint, is_only_holder
 from rota.workers.running.step_state import IN_STEP, StepState
 
 if TYPE_CHECKING:
@@ -85,6 +85,8 @@ class Steps(StepState):
                 raise UsageError(f"step {name!r} got {quoted(function)}: give the function, and its arguments after it")
             step_outcomes.note_handled(self, handled, name)
             whole = Function(function, args, kwargs)
+            if call.stored and self._unsettled:
+                self._unsettled.check_arguments(self, call, whole)
             text = str(call.stored.result) if call.stored else (yield from self._perform(call, whole))
             return whole.loaded(name, text)
 
@@ -296,6 +298,8 @@ class Steps(StepState):
         request = stored_steps(self.store, attempt.run.key, call.name)
         if call.occurrence > 1 and (found := (yield from self.ask(call, request))):  # a cancel came during its commit
             return str(found[0].result)
+        unaware = any(isinstance(each.error, Exception) for each in self.failures.pending)
+        notes: dict[str, Any] = {"arguments": fingerprint(function)} if unaware else {}
         yield from self._continue_attempts(call)
         while True:
             if self.parking.stopping:
@@ -314,8 +318,8 @@ class Steps(StepState):
             else:
                 self.failures.unfinished.pop(call.name, None)
                 attempt.renewed, self.bytes = time.monotonic(), self.bytes + len(text)
-                if call.cancelled:
-                    yield from self.keep(call, self.keeping([self.row_of(call)._replace(result='{"absorbs": true}')]))
+                if notes := notes | ({"absorbs": True} if call.cancelled else {}):
+                    yield from self.keep(call, self.keeping([self.row_of(call)._replace(result=json.dumps(notes))]))
                 return text or str((yield from self.ask(call, request))[0].result)
             self.give_up_turn(call)
             seconds = backoff.end.seconds if backoff.end.hold is None else math.inf
@@ -353,7 +357,8 @@ class Steps(StepState):
         again = end.kind in {"retry", "snooze"}
         if call.retry and again and isinstance(error, Exception):
             return Halt(end, error)
-        seen = (tasks := self.tasks_of(call)) and any(map(reads_errors, (yield tasks.held_by_caller())))
+        held = (yield tasks.held_by_caller()) if (tasks := self.tasks_of(call)) else []
+        seen = tasks and (any(map(reads_errors, held)) or is_only_holder(tasks, held))
         with TURN:
             self.take_turn(call)
         yield from self._deliver(call)

@@ -4,7 +4,7 @@ import asyncio
 import errno
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import date, datetime
 from decimal import Decimal
@@ -533,16 +533,16 @@ def noting(errors):
         raise
 
 
-@pytest.mark.parametrize("way", [Breaker, noting, "callback", "lock", "nothing"])
+@pytest.mark.parametrize("way", [Breaker, noting, "callback", "lock", "semaphore of one", "nothing"])
 def test_an_error_is_stored_if_a_context_manager_or_callback_may_tell_a_sibling(start, way):
     ship, sent = failing(KeyError()), []
 
     async def flow(ctx: Context):
-        errors, turn = [], asyncio.Lock() if way == "lock" else asyncio.Semaphore()
+        errors, turn = [], {"lock": asyncio.Lock(), "semaphore of one": asyncio.Semaphore()}.get(way, nullcontext())
 
         async def one(n):
             async with turn:
-                await asyncio.sleep(0.01)
+                await (ctx.astep("first", after_a_while, 1, 0.5) if n else asyncio.sleep(0))
                 with way(errors) if callable(way) else suppress(OSError):
                     await ctx.astep(f"backup {n}" if errors else f"ship {n}", sent.append if n else lambda _: ship(), n)
             await ctx.asleep(f"rest {n}", 60)
@@ -652,3 +652,47 @@ def test_an_error_that_only_leaves_through_further_tasks_is_retried(start, way):
     box, _ = start(flow)
     box.advance("1h")
     assert outcomes(box) == (["dead"] if "breaker" in way else ["retry", "succeeded"])
+
+
+def test_a_retry_does_not_replay_a_step_that_got_only_a_part_of_the_results(start, monkeypatch):
+    monkeypatch.setattr("rota.workers.running.branches.PATIENCE", 0.05)
+    fetch, saved = failing(KeyError()), []
+
+    async def flow(ctx: Context):
+        async def produce():
+            try:
+                await ctx.astep("fetch", fetch)
+                pages.put_nowait("page")
+            finally:
+                pages.put_nowait(None)
+
+        pages = asyncio.Queue()
+        producer = asyncio.create_task(produce())
+        await ctx.astep("save", saved.append, await pages.get())
+        await producer
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), saved) == (["retry", "dead"], [None])
+    assert "gives it other arguments" in reason(box, job)
+    assert box.client.explain(job)[0].remedy.startswith("rota show ")
+    box.client.redrive(job, from_step="save")
+    box.advance("1h")
+    assert (outcomes(box)[-1], saved) == ("succeeded", [None, "page"])
+
+
+def test_a_retry_keeps_a_semaphore_of_one_between_two_steps(start):
+    refuse, balance = failing(KeyError()), [0]
+
+    async def flow(ctx: Context):
+        async def add(n):
+            async with turn:
+                before = await ctx.astep(f"read {n}", balance.__getitem__, -1)
+                await ctx.astep(f"write {n}", lambda: refuse() or balance.append(before + 10))
+
+        turn = asyncio.Semaphore()
+        await asyncio.gather(*map(add, range(3)))
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), balance) == (["retry", "succeeded"], [0, 10, 20, 30])
