@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import psycopg
 import pytest
-from rota import Client
+from rota import Client, every
 from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.job import KEY_RECHECK_SECONDS, KEY_SECONDS
 from rota.sched.store import open_store
@@ -306,3 +306,10 @@ def test_the_status_has_the_shortest_history_keep(place):
     for keep in (KEEP, 10 * KEEP):
         place.house.keep_house(keep)
     assert place.house.run(place.store.status()).history["keep_s"] == KEEP
+
+
+def test_a_queue_that_was_deleted_during_a_submit_comes_back(house):
+    house.submit(house.job(queue="once"), house.job(queue="often", when=every(3600)))
+    house.sql("delete from rota.queue")
+    again(house, KEEP)
+    assert house.sql("select name from rota.queue order by name") == [("often",), ("once",)]

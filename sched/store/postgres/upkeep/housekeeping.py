@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
 
 # Deletes queues that have no jobs, runs or workers.
-# A submit may add a job to a queue while the queue's row is being deleted. The job then waits until a worker serves the queue,
-# which stores the row again. Without a worker the job could not run anyway.
+# A submit may add a job to a queue while the queue's row is being deleted. Claims and the status would then miss the
+# job, so the next round stores the row again.
 
 SERVED = "interval '7 days'"
 """A queue is kept this long after a worker last served it. A handler's default queue is kept until its app has lacked the handler for this long."""
@@ -58,6 +58,22 @@ delete from rota.queue q using unused where q.name = unused.name and not q.pause
 """
 
 
+def _queues_in(columns: str, which: str) -> str:
+    """SQL for the queues in a partial index of the jobs. It reads one entry for each value of the index's first columns."""
+    first = f"select {columns} from rota.job j where {which} and {{}} order by {columns} limit 1"
+    after = f"({columns}) > ({', '.join(f'seen.{each}' for each in columns.split(', '))})"
+    return f"""(with recursive seen as (({first.format("true")})
+  union all select later.* from seen cross join lateral ({first.format(after)}) later) select queue from seen)"""
+
+
+RESTORE = f"""
+insert into rota.queue (name)
+({_queues_in("part, queue", "schedule is null and not paused")}
+  union {_queues_in("queue", "schedule is not null and not paused and not held")})
+except select name from rota.queue order by 1 on conflict do nothing
+"""
+
+
 async def drop_queues(link: AsyncLink, drop: DropQueues) -> list[str]:
     """Deletes unused queues. The broker's queues go first, so that none is left behind if this process dies halfway."""
     unused = await link.run(_find())
@@ -67,6 +83,7 @@ async def drop_queues(link: AsyncLink, drop: DropQueues) -> list[str]:
 
 @transaction(pinned=True)
 def _find() -> Steps[list[str]]:
+    yield Query(RESTORE)
     return [name for (name,) in (yield Query(UNUSED))]
 
 
