@@ -76,7 +76,9 @@ class Failure:
         unread = last.task._log_traceback  # noqa: SLF001 - its exception was never retrieved
         if not (unread or (last.watchers and all(map(_only_collects, last.watchers)))):
             return False
-        if not last.watchers:
+        if all(
+            getattr(each, "__qualname__", "").startswith(("as_completed.", "_AsCompleted")) for each in last.watchers
+        ):
             return True
         others = map(watchers, takewhile(lambda each: not each.cancelling(), _and_parents(task)))
         return any(way.watchers and all(each in its for each in way.watchers) for its in others for way in ended)

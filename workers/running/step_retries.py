@@ -34,10 +34,14 @@ class Unsettled:
     """The errors that earlier attempts have left to a retry, although later steps had begun.
 
     replayed: the turn of the outcome that each task has replayed last.
+    retried: the first of these steps that has begun again.
+    awaited: it has begun while other tasks could go on only after an event, which it may cause.
     """
 
     rows: list[Step]
     replayed: dict[object, int] = field(default_factory=dict)
+    retried: str | None = None
+    awaited: bool = False
 
     @classmethod
     def of(cls, stored: Mapping[str, Step], last_number: int) -> Unsettled | None:
@@ -54,8 +58,9 @@ class Unsettled:
             return
         if call.row:  # the retry itself begins only after the checks of the other tasks
             for _ in range(3):
-                yield tasks.look_from_outside()
+                look = yield tasks.look_from_outside()
             steps.refuse_if_late(call)
+            self.retried, self.awaited = self.retried or call.name, self.awaited or look.listening
         if call.row or turn is None:
             return
         first, look = min(failed, key=lambda each: each.number), (yield tasks.look_from_outside())
@@ -71,15 +76,17 @@ class Unsettled:
                     f"it. Check what {each.step_name!r} has done. To go on without it, redrive the run with --from-step and that step",
                 )
 
-    def check_arguments(self, steps: Steps, call: Call, function: Function) -> None:
-        """Refuses to replay a step that began after an error, if it gets other arguments now that the error is gone."""
-        before = json.loads(call.row.result).get("arguments") if call.row and call.row.result else None
-        failed = [each.call_of for each in self.rows if each.call_of in steps.occurrences]
-        if before and failed and before != fingerprint(function):
+    def check_overtaken(self, call: Call, function: Function) -> None:
+        """Checks a stored step that began after an error, and that its task reaches only after the retry has begun.
+
+        It is refused if its task has waited for the retry, or if it gets other arguments.
+        """
+        notes = json.loads(call.row.result) if call.row and call.row.result else {}
+        if self.retried and "arguments" in notes and (self.awaited or notes["arguments"] != fingerprint(function)):
             raise _refusal(
                 call,
-                f"the handler has run step {call.name!r} when step {failed[0]!r} had failed, and gives it other arguments in this "
-                "retry: give the failing function @step(retry=...), so that no other task goes on without its result. "
+                f"the handler has run step {call.name!r} when step {self.retried!r} had failed, and so without its result: give the "
+                "failing function @step(retry=...), so that no other task goes on too early. "
                 f"Check what {call.name!r} has done. To repeat it, redrive the run with --from-step and that step",
             )
 
@@ -100,9 +107,8 @@ def fingerprint(function: Function) -> int | None:
 
 def is_only_holder(tasks: Branches, held: list[Any]) -> bool:
     """Whether the current task holds a semaphore of one, which may serve as a lock."""
-    others = (task for task in tasks.calls if task and task is not asyncio.current_task())
     full = {each for each in _semaphores(held) if each.locked()}
-    for task in others if full else ():
+    for task in tasks.holders() if full else ():
         if not (full := full - {*_semaphores(held_by(task))}):
             break
     return bool(full)

@@ -86,7 +86,7 @@ class Steps(StepState):
             step_outcomes.note_handled(self, handled, name)
             whole = Function(function, args, kwargs)
             if call.stored and self._unsettled:
-                self._unsettled.check_arguments(self, call, whole)
+                self._unsettled.check_overtaken(call, whole)
             text = str(call.stored.result) if call.stored else (yield from self._perform(call, whole))
             return whole.loaded(name, text)
 

@@ -668,13 +668,14 @@ def test_a_retry_does_not_replay_a_step_that_got_only_a_part_of_the_results(star
 
         pages = asyncio.Queue()
         producer = asyncio.create_task(produce())
-        await ctx.astep("save", saved.append, await pages.get())
+        page = await pages.get()
+        await ctx.astep("save", lambda: saved.append(page))
         await producer
 
     box, job = start(flow)
     box.advance("1h")
     assert (outcomes(box), saved) == (["retry", "dead"], [None])
-    assert "gives it other arguments" in reason(box, job)
+    assert "and so without its result" in reason(box, job)
     assert box.client.explain(job)[0].remedy.startswith("rota show ")
     box.client.redrive(job, from_step="save")
     box.advance("1h")
@@ -696,3 +697,47 @@ def test_a_retry_keeps_a_semaphore_of_one_between_two_steps(start):
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box), balance) == (["retry", "succeeded"], [0, 10, 20, 30])
+
+
+def test_a_retry_that_overtakes_a_stored_step_must_not_change_its_arguments(start):
+    fetch, places = failing(KeyError()), []
+
+    async def flow(ctx: Context):
+        async def one(n):
+            async with turn:
+                await ctx.astep(f"fetch {n}", int if n else fetch)
+            done.append(n)
+            await ctx.astep(f"rank {n}", places.append, len(done))
+
+        turn, done = anyio.CapacityLimiter(1), []
+        for error in filter(None, await asyncio.gather(*map(one, range(3)), return_exceptions=True)):
+            raise error
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["retry", "dead"]
+    assert "when step 'fetch 0' had failed" in reason(box, job)
+
+
+@pytest.mark.parametrize("way", ["paced", "as_completed"])
+def test_a_passing_error_in_a_fan_out_is_retried(start, way):
+    fetch = failing(KeyError())
+
+    async def flow(ctx: Context):
+        async def one(n):
+            async with turn:
+                await (ctx.astep(f"fetch {n}", int) if n != 2 else ctx.astep("fetch 2", fetch))
+                await asyncio.sleep(0.2 * n * (way == "paced"))
+            return n
+
+        turn = asyncio.Semaphore(2)
+        if way == "paced":
+            for end in await asyncio.gather(*map(one, range(4)), return_exceptions=True):
+                if isinstance(end, KeyError):
+                    raise end
+        for each in asyncio.as_completed([asyncio.create_task(one(n)) for n in range(4 * (way != "paced"))]):
+            await ctx.astep(f"save {await each}", after_a_while, 1, 0.1)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["retry", "succeeded"]
