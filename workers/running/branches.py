@@ -43,14 +43,12 @@ class Look(NamedTuple):
     working: a task that may be doing anything outside the steps.
     locked: a task waits for a lock or semaphore, which another run may hold.
     timed: a timeout is pending, which a sleep would lose.
-    listening: some tasks are working, and each of them only waits for an event or a queue.
     """
 
     tasks: frozenset[asyncio.Task[Any]]
     working: asyncio.Task[Any] | None
     locked: bool
     timed: bool
-    listening: bool
 
 
 class Branches:
@@ -109,7 +107,7 @@ class Branches:
         tasks = frozenset(
             task for task in (*found, *self.calls) if task and (task in self.calls or not _is_of_client(task))
         )
-        working, locked, timed = [], False, bool(self.timers())
+        working, locked, timed = None, False, bool(self.timers())
         for task in tasks:
             if task in self.calls:
                 continue
@@ -117,8 +115,8 @@ class Branches:
             if _function(frames[-1] if frames else None).startswith("acquire") and not _is_ready(task):
                 locked = True
             elif not _awaits_only(task, frames, tasks):
-                working.append(task)
-        return Look(tasks, next(iter(working), None), locked, timed, bool(working) and all(map(_listens, working)))
+                working = task
+        return Look(tasks, working, locked, timed)
 
     def holders(self) -> Iterator[asyncio.Task[Any]]:
         """The other tasks, without those that wait for a lock or semaphore. Those inside steps come first."""
@@ -268,11 +266,6 @@ def _is_of_client(task: asyncio.Task[Any]) -> bool:
     """Whether a client of Rota has started a task. Such a task may outlive the run."""
     modules = (_module(frame) for _, frame in _chain(task))
     return next((each for each in modules if not each.startswith("sentry_sdk")), "").startswith("rota.sched.")
-
-
-def _listens(task: asyncio.Task[Any]) -> bool:
-    modules = [_module(frame) for _, frame in _chain(task) if frame]
-    return modules[-1:] in (["asyncio.locks"], ["asyncio.queues"]) and not _is_ready(task)
 
 
 def _is_ready(task: Any) -> bool:

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from rota.sched.model.steps import Step
 
 _IN_BRANCH, _EXCEPT, _LIBRARIES = in_branch.__code__, opmap["CHECK_EXC_MATCH"], ("asyncio.", "anyio.", "sentry_sdk.")
+_READ_LATER = ("gather.", "as_completed.", "_AsCompleted")
+"""The callbacks that show a task's end to other code only by reading its error."""
 _BARE_EXCEPT, _INSTALLED = bytes([opmap["PUSH_EXC_INFO"], opmap["POP_TOP"]]), (get_path("stdlib"), "<frozen")
 
 
@@ -76,9 +78,7 @@ class Failure:
         unread = last.task._log_traceback  # noqa: SLF001 - its exception was never retrieved
         if not (unread or (last.watchers and all(map(_only_collects, last.watchers)))):
             return False
-        if all(
-            getattr(each, "__qualname__", "").startswith(("as_completed.", "_AsCompleted")) for each in last.watchers
-        ):
+        if unread and all(getattr(each, "__qualname__", "").startswith(_READ_LATER) for each in last.watchers):
             return True
         others = map(watchers, takewhile(lambda each: not each.cancelling(), _and_parents(task)))
         return any(way.watchers and all(each in its for each in way.watchers) for its in others for way in ended)

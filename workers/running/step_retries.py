@@ -35,7 +35,7 @@ class Unsettled:
 
     replayed: the turn of the outcome that each task has replayed last.
     retried: the first of these steps that has begun again.
-    awaited: it has begun while other tasks could go on only after an event, which it may cause.
+    awaited: no task was waiting for a lock or semaphore then. So a task that has fallen behind has waited for its result.
     """
 
     rows: list[Step]
@@ -60,7 +60,7 @@ class Unsettled:
             for _ in range(3):
                 look = yield tasks.look_from_outside()
             steps.refuse_if_late(call)
-            self.retried, self.awaited = self.retried or call.name, self.awaited or look.listening
+            self.retried, self.awaited = self.retried or call.name, self.awaited or not look.locked
         if call.row or turn is None:
             return
         first, look = min(failed, key=lambda each: each.number), (yield tasks.look_from_outside())

@@ -741,3 +741,43 @@ def test_a_passing_error_in_a_fan_out_is_retried(start, way):
     box, _ = start(flow)
     box.advance("1h")
     assert outcomes(box) == ["retry", "succeeded"]
+
+
+def test_the_last_task_of_a_retry_does_not_replay_a_merge_that_has_lacked_its_result(start):
+    fetch, saved = failing(KeyError()), []
+
+    async def flow(ctx: Context):
+        async def one(n):
+            try:
+                rows.append(await (ctx.astep("slow", after_a_while, n, 0.5) if n else ctx.astep("fetch", fetch)))
+            finally:
+                left.remove(n)
+            if not left:
+                await ctx.astep("save", lambda: saved.append(len(rows)))
+
+        rows, left = [], [0, 1]
+        for error in filter(None, await asyncio.gather(one(0), one(1), return_exceptions=True)):
+            raise error
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), saved) == (["retry", "dead"], [1])
+
+
+def test_a_passing_error_that_waits_in_an_inner_gather_is_retried(start):
+    fetch = failing(KeyError())
+
+    async def collect(*parts):
+        for error in filter(None, await asyncio.gather(*parts, return_exceptions=True)):
+            raise error
+
+    async def flow(ctx: Context):
+        async def other_user():
+            await ctx.astep("first", after_a_while, None, 0.1)
+            await ctx.astep("second", int)
+
+        await collect(collect(ctx.astep("fetch", fetch), ctx.astep("slow", after_a_while, None, 0.5)), other_user())
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["retry", "succeeded"]
