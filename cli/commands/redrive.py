@@ -35,7 +35,7 @@ from rota.sched.model.dead import ELSEWHERE, SPARED, DeadResult
 from rota.sched.model.filters import split_pairs
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
     from typing import Self
 
     from rota.sched.client.client import Client
@@ -50,8 +50,7 @@ WHICH = {
     **DRY_RUN,
 }
 
-COMPARED = 200
-"""The most runs for which a redrive checks that its new arguments mean the same."""
+FEW_JOBS = 100
 
 
 @command(
@@ -99,22 +98,26 @@ def discard(runs: list[str] | None, client: Client, **which: Any) -> None:
     _carry_out(client.discard, "discarded", runs or [], **keywords(which))
 
 
-def _selected(client: Client, runs: Sequence[str], which: dict[str, Any]) -> list[Any]:
-    """The first selected runs."""
-    few = {} if runs or which.get("members_of") or which.get("limit") else {"limit": COMPARED}
-    keys = client.discard(*runs, **{**which, **few, "dry_run": True}).runs[:COMPARED]
-    return [run for key in keys for run in client.dead(job=key.job_id, limit=1)]
+def _selected(client: Client, runs: Sequence[str], which: dict[str, Any]) -> Iterator[Any]:
+    """The selected runs. It reads those of a few jobs one by one, and otherwise goes through all dead runs."""
+    keys = set(client.discard(*runs, **{**which, "dry_run": True}).runs)
+    jobs = {key.job_id for key in keys}
+    for some in [{"job": job} for job in jobs] if len(jobs) <= FEW_JOBS else [{}]:
+        yield from (run for run in client.dead(**some) if (run["job_id"], run["scheduled_for"]) in keys)
 
 
-def _read_for(client: Client, runs: list[Any], args: dict[str, Any] | None, pairs: dict[str, str]) -> Any:
+def _read_for(client: Client, runs: Iterable[Any], args: dict[str, Any] | None, pairs: dict[str, str]) -> Any:
     """Reads --args and --set-arg. Their meaning depends on a run's handler and arguments, and has to be the same for all."""
     known, readings = client.run(client.store.handlers()), {}
-    for run in runs or [{"handler": None, "args": {}}]:
-        some = new_values(pairs, dict(run["args"]))
-        reading = [exact(each, run["handler"], known) for each in (args, some or None)]
+    kinds = {
+        (run["handler"], frozenset(name for name in pairs if isinstance(run["args"].get(name), str))) for run in runs
+    }
+    for handler, texts in kinds or {(None, frozenset())}:
+        some = new_values(pairs, dict.fromkeys(texts, ""))
+        reading = [exact(each, handler, known) for each in (args, some or None)]
         readings[json.dumps({**(reading[0] or {}), **(reading[1] or {})})] = reading
     if len(readings) > 1:
-        both = " for some runs, and ".join(list(readings)[:2])
+        both = " for some runs, and ".join(sorted(readings)[:2])
         raise UsageError(f"the new arguments would be {both} for others: redrive each kind of run by itself")
     return reading
 

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.tier("core")
 
 
 @on_every_store
-def test_a_redrive_changes_one_argument_or_warns_of_those_that_it_drops(place):
+def test_a_redrive_changes_one_argument_or_warns_of_those_that_it_drops(place, monkeypatch):
     house = place.house
     scheduler, worker = house.join(), house.join("worker")
 
@@ -37,7 +37,9 @@ def test_a_redrive_changes_one_argument_or_warns_of_those_that_it_drops(place):
         assert die() == [{"n": 3}] * 2
         client.redrive(jobs[0], set_arg={"n": "3"})
         die()
-        both = _selected(client, [], {"everything": True})
+        assert [run["args"] for run in _selected(client, [jobs[0].id], {})] == [{"n": "3"}]
+        monkeypatch.setattr("rota.cli.commands.redrive.FEW_JOBS", 1)
+        both = list(_selected(client, [], {"everything": True}))
         assert _read_for(client, both, None, {"n:": "1.10"}) == [None, {"n": 1.1}]
         with pytest.raises(UsageError, match=r"for some runs, and .* for others"):
             _read_for(client, both, None, {"n": "1.10"})
