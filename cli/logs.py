@@ -75,9 +75,12 @@ def configure(level: str, *, as_json: bool = False) -> None:
             library.setLevel(logging.WARNING)
 
 
-def configure_member(level: str, *, as_json: bool = False) -> None:
-    """Sets up logging in a scheduler or worker. A level other than info applies to Rota's loggers even if the app sets another."""
-    configure(level, as_json=as_json)
+def configure_member(level: str, *, as_json: bool = False, of_app: str | None = None) -> None:
+    """Sets up logging in a scheduler or worker. A level other than info applies to Rota's loggers even if the app sets another.
+
+    of_app: the level of all other loggers, if it differs.
+    """
+    configure(of_app or level, as_json=as_json)
     enable_own_loggers()
     if level.lower() != "info":
         logging.getLogger("rota").setLevel(level.strip().upper())

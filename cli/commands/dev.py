@@ -67,7 +67,7 @@ AGAIN = "ROTA_DEV_AGAIN"
         "broker": text("The broker. Default: ROTA_BROKER, or one inside this process.", "URL"),
         "namespace": BROKER["namespace"],
         "concurrency": text("Maximum number of concurrent runs. Default: 16.", "N"),
-        "log_level": text("debug, info, warning or error. Default: warning.", "LEVEL"),
+        "log_level": text("debug, info, warning or error. Default: info for your code, and warning for Rota.", "LEVEL"),
     },
 )
 def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
@@ -78,7 +78,8 @@ def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
     need_unix("`rota dev`", "; tests can use rota.testing.Sandbox")
     queues = tuple(queue or ()) or None
     found = Settings.from_env(os.environ, app=_reference(app), queues=queues, drain_timeout=5, **options).need("app")
-    prepare = partial(logs.configure_member, options["log_level"] or "warning", as_json=output.scripted.get())
+    level = options["log_level"]
+    prepare = partial(logs.configure_member, level or "warning", as_json=output.scripted.get(), of_app=level or "info")
     prepare()
     from rota.sched.apps.load_app import load_app  # noqa: PLC0415 - as in all commands
     from rota.workers.runtime import event_loop  # noqa: PLC0415

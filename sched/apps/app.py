@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
+from rota.sched.base.masks import OWN_MASKS
 from rota.sched.base.urls import check_url
 from rota.sched.base.weights import check_weights
 from rota.sched.handlers.callables import innermost
@@ -42,6 +43,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 RunHook = TypeVar("RunHook", bound="Callable[[Context], Iterator[None] | AsyncIterator[None]]")
 SubmitHookT = TypeVar("SubmitHookT", bound="SubmitHook")
+Mask = TypeVar("Mask", bound="Callable[[str], str]")
 WorkerHook = TypeVar("WorkerHook", bound="Callable[[], Iterator[None] | AsyncIterator[None]]")
 
 _APPS: WeakValueDictionary[str, App] = WeakValueDictionary()
@@ -354,6 +356,26 @@ class App:
             UsageError: the function is not a generator function.
         """
         self.worker_hooks.append(Hook(function, "around_worker"))
+        return function
+
+    def mask(self, function: Mask) -> Mask:
+        """Registers a function that hides secrets in the logs, errors and tracebacks that Rota stores or prints.
+
+            @app.mask
+            def hide_cards(text: str) -> str:
+                return re.sub("[0-9]{16}", "[card]", text)
+
+        It applies to all apps of the process, before Rota's own masks. If it fails, Rota hides the whole text.
+
+        Args:
+            function: gets a text, and returns it without secrets. It may get the same text more than once.
+
+        Raises:
+            UsageError: the function does not return a string.
+        """
+        if not callable(function) or inspect.iscoroutinefunction(function) or not isinstance(function("text"), str):
+            raise UsageError(f"app.mask got {quoted(function)}: give a `def` that takes a string and returns a string")
+        OWN_MASKS.append(function)
         return function
 
     def _check_async_hooks(self) -> None:

@@ -1,8 +1,12 @@
-"""Removes secrets from URLs and free text. Pure."""
+"""Removes secrets from URLs and free text."""
 
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 _HIDDEN = "***"
 _SECRET_FIELD = re.compile(
@@ -32,24 +36,56 @@ def mask(url: str) -> str:
     return _SECRET_FIELD.sub(lambda found: found["name"] + _HIDDEN, scheme + separator + rest)
 
 
-_PASSWORD = re.compile(
-    r"(?P<before>\b[a-z][a-z0-9+.-]{0,30}://[^\s:/@]*):(?:[^\s/]{1,200}|(?!\d{1,5}[/?#])\S{1,200})@", re.IGNORECASE
-)
-_SECRET = re.compile(
-    r"""(?P<name>["']?\b\w{0,40}(?:password|passwd|secret|token|api_?key|access_?key|authorization|sessionid)["']?\s*[=:]\s*)"""
-    r"""(?P<value>(?:(?:bearer|basic)\s+)?(?:'[^']*'|"[^"]*"|[^\s,;&)}'"]+))""",
-    re.IGNORECASE,
-)
-_OTHERS = re.compile(
-    r"(?P<option>--(?:password|secret|token|api-key) +(?!-))\S+|(?P<query>[?&][\w-]{0,20}sig(?:nature)?=)[^\s&'\"]+"
-    r"|(?P<pem>-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----)(?:[\w\s+/=\\:,]|-(?!-))*",
-    re.IGNORECASE,
-)
-"""Matches a secret on a command line, the signature of a URL, and a private key."""
+_NAME = r"""(?:password|passwd|passphrase|pwd|(?<=[_.-])pass|secret|token|credentials?|authorization|session[_-]?id
+    |(?:api|access|secret|private|signing|encryption|auth|account|subscription|license|master|client|app)[_. -]?key
+    )(?:\d|[_-]?(?:confirm(?:ation)?|hash|value|base))?"""
+"""Matches the end of a secret's name."""
+_QUOTED = r"""(?:[bru]?(?:'(?:\\.|[^'\\\n])*'?|"(?:\\.|[^"\\\n])*"?)|\\+(?P<quote>['"]).*?(?:\\(?P=quote)|(?=\n)|$))"""
+"""Matches a string or bytes, also inside another string, and also if its end was cut off."""
+_BARE = r"""(?:[^\s,;&)\]}'"]|[,;&)\]}'"](?=[\w!#$%*+@^~])(?![\w.-]{1,40}[=:]))+"""
+"""Matches a value without quotes. Punctuation ends it only before a space, more punctuation, or the next name."""
+_VALUE = rf"""(?:(?:bearer|basic|token|bot|api-?key|negotiate|ntlm)[ ]+(?![\w-]+=[^=\s]))?
+    (?:(?:\w{{0,20}}[\[(])?{_QUOTED}|{_BARE})"""
+_SECRETS = [
+    re.compile(pattern, re.IGNORECASE | re.VERBOSE)
+    for pattern in (
+        r"(?P<keep>\b[a-z][a-z0-9+.-]{0,30}://[^\s:/@]*:)(?:[^\s/]{1,200}|(?!\d{1,5}[/?\#])\S{1,200})(?=@)",  # in a URL
+        r"(?P<keep>[?&][\w-]{0,20}sig(?:nature)?=)[^\s&'\"]+",
+        r"(?P<keep>-----BEGIN[ ][A-Z ]{0,20}PRIVATE[ ]KEY-----)(?:[\w\s+/=\\:,*]|-(?!-))*",
+        # These headers have several parts.
+        r"""(?P<keep>(?:cookie|authorization)\\*['"]?[:,=][ ]?(?:b?\\*['"])?)(?=(?:[\w-]{1,30}[ ])?[\w.-]{1,60}=[^=\s])
+            (?:[^\s'"\\]|(?<==)"[^"\n]*"|[ ](?=[\w.-]{1,60}=))+""",
+        rf"""(?P<keep>{_NAME}(?:\\*['"]\]?)?(?:[ \t]+(?:=[=>]?|:)[ \t]*|=>?|:[ \t]*))(?!\*\*\*(?!\w)){_VALUE}""",
+        rf"""(?P<keep>(?<![\w-])--[\w.-]{{0,40}}?{_NAME}(?:[ ]+|['"],[ ]*))(?!['"]?-){_VALUE}""",  # an option
+        rf"""(?P<keep>\(b?['"][\w.-]{{0,40}}?{_NAME}['"],[ ]*){_QUOTED}(?=\))""",  # a pair, as in a list of headers
+        rf"(?P<keep><[\w:.-]{{0,60}}?{_NAME}>)[^<\n]{{1,500}}(?=</)",
+        rf"(?P<keep>\b(?:(?:with|encrypted|login)[ ]password|identified[ ]by)[ ]){_QUOTED}",  # in SQL
+        r"""(?P<keep>\b(?:mysql|mariadb)[\w-]{0,10}\b[^\n]{0,200}?[ '"](?-i:-p)
+            |\bcurl\b[^\n]{0,200}?[ '"](?:-u|--user)[ '",=]{1,4}[^\s:'"]{0,100}:)[^\s'"]+""",
+        # These show by their form that they are secrets.
+        r"""(?P<keep>\bbearer[ ])(?=[\w.~+/-]{0,40}\d)[\w.~+/=-]{16,}
+            |(?<![\w-])(?-i:eyJ[\w-]{8,}\.eyJ|[sr]k_(?:live|test)_|gh[opsur]_|github_pat_|glpat-|xox[abprs]-|AIza|sk-(?=[\w-]{30}))[\w.-]{16,}""",
+    )
+]
+"""Each pattern matches a secret. Its group `keep` is the text before the secret."""
+OWN_MASKS: list[Callable[[str], str]] = []
+"""The masks of this process's apps (`App.mask`)."""
 
 
 def mask_text(text: str) -> str:
-    """Hides secrets in free text, such as error messages: passwords in URLs, and values after `password=` or `token:`."""
-    text = _PASSWORD.sub(lambda found: f"{found['before']}:{_HIDDEN}@", text)
-    text = _OTHERS.sub(lambda found: found[found.lastgroup or 0] + _HIDDEN, text)
-    return _SECRET.sub(lambda found: found["name"] + _HIDDEN, text)
+    """Hides secrets in free text, such as error messages: first by the apps' own masks, then by their usual spellings."""
+    for own in OWN_MASKS:
+        try:
+            text = own(text) + ""
+        except Exception as error:  # noqa: BLE001 - a user's function, whose error may quote the text
+            return f"(hidden, because the mask {getattr(own, '__name__', '')} has failed with {type(error).__name__})"
+    if _HINT.search(text.lower()):
+        for pattern in _SECRETS:
+            text = pattern.sub(lambda found: (found["keep"] or "") + _HIDDEN, text)
+    return text
+
+
+_HINT = re.compile(
+    r"://|sig|pass|pwd|secret|token|cred|auth|session|key|cookie|identified|mysql|mariadb|curl|bearer|eyj|k_|gh._|hub_|glpat|xox|aiza|sk-"
+)
+"""A text without one of these has nothing to hide. Most log lines are such texts, and this test is much faster."""

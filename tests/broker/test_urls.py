@@ -167,11 +167,13 @@ def test_a_web_address_in_free_text_is_not_changed():
 
 @pytest.mark.tier("rest")
 def test_masking_takes_linear_time():
-    """A pattern with quadratic cost needs two seconds for 16,000 dashes, and hours for these texts."""
+    """A pattern with quadratic cost needs two seconds for 16,000 dashes, and many minutes for these texts."""
     program = """
 from rota.sched.base.masks import mask_text
-for piece in ("a-", "http://a:", "x://a:/", "a:"):
-    text = piece * (1_000_000 // len(piece))
+for piece in ("a-", "http://a:", "x://a:/", "a:", "--", "('", "<a", "curl ", "mysql ", "token ", "eyJ", "bearer ", "cookie: a "):
+    text = piece * (200_000 // len(piece)) + "."
     assert mask_text(text + " token=abc") == text + " token=***"
+for piece in ("token='", 'token=\\\\"', "token=a,", "cookie: a=b ", "token" + " " * 50, "token" + "\\\\" * 50, "<token>"):
+    mask_text(piece * (300_000 // len(piece)))
 """
     subprocess.run([sys.executable, "-P", "-c", program], check=True, timeout=BOUND)

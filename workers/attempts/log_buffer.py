@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 import threading
+import time
 from collections import deque
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -32,6 +33,8 @@ END = b"\xfd"
 """The byte that follows the last line. UTF-8 never contains it, nor FE and FF, which end a field and a line."""
 FEW, SHORT = 32, 250
 """A buffer leaves up to FEW lines unpacked, if each has at most SHORT characters."""
+LONGEST = 1 << 16
+"""Printed text without a newline counts as a line once it has more bytes than this, which is the capacity of a pipe."""
 _LINE = b"%d\xfe%d\xfe%b\xfe%b\xff" + END
 _COLOURS = re.compile(r"\x1b\[[0-9;]*m")
 
@@ -49,7 +52,7 @@ class Line(NamedTuple):
 class LogBuffer:
     """Keeps the first `size / 3` bytes of lines, and at least the last `size` bytes. Threads can share it, but forks cannot."""
 
-    __slots__ = ("_count", "_depth", "_end", "_few", "_head", "_lock", "_unpacked", "data", "size")
+    __slots__ = ("_count", "_depth", "_end", "_few", "_head", "_lock", "_open", "_unpacked", "data", "size")
 
     def __init__(self, size: int, shared: memoryview | None = None) -> None:
         self.size, self.data = size, bytearray() if shared is None else shared
@@ -57,6 +60,28 @@ class LogBuffer:
         self._lock, self._depth = threading.RLock(), forks.depth
         self._unpacked: deque[tuple[float, str, str, str]] = deque()
         self._few = FEW if shared is None else 0
+        self._open: dict[tuple[str, int], bytes] = {}
+        """The printed text that has no newline yet, by its stream and thread."""
+
+    def write(self, stream: str, data: bytes) -> None:
+        """Adds the lines in a part of what a handler prints."""
+        if b"PRIVATE KEY" in data:  # its mask needs all its lines
+            data = mask_text(data.decode(errors="replace")).encode(errors="replace")
+        *lines, rest = (self._open.pop(source := (stream, threading.get_ident()), b"") + data).split(b"\n")
+        if len(rest) > LONGEST:
+            lines.append(rest)
+        elif rest:
+            self._open[source] = rest
+        for line in lines:
+            self.add(time.time(), stream, "", _shown(line))
+        if source in self._open and not self._few:  # the process may be killed before it ends this line
+            self.add(time.time(), stream, "", _shown(rest[-self.size :]), open_end=True)
+
+    def end_lines(self) -> None:
+        """Adds the printed lines that have no newline."""
+        unfinished, self._open = self._open, {}
+        for (stream, _), rest in unfinished.copy().items():
+            self.add(time.time(), stream, "", _shown(rest))
 
     def add(self, at: float, level: str, logger: str, message: str, open_end: bool = False) -> None:  # noqa: FBT001, FBT002 - faster
         """Adds a line. With `open_end`, the line is not finished, and the next call replaces it."""
@@ -91,8 +116,14 @@ class LogBuffer:
 
     def lines(self) -> list[Line]:
         with self._lock:
+            self.end_lines()
             self._pack_waiting()
             return parse(bytes(self.data))
+
+
+def _shown(line: bytes) -> str:
+    """A line as a terminal shows it, which matters for progress bars."""
+    return line.rstrip(b"\r").rpartition(b"\r")[2].decode(errors="replace")
 
 
 @lru_cache(maxsize=256)

@@ -228,7 +228,8 @@ class HandlerTransaction:
 
     def _complete(self) -> Work[None]:
         attempt, store = self._attempt, self._pools.store
-        if attempt.step is not None and attempt.completed:
+        # The fence of an overdue attempt stays valid while other runs have to wait for its code (`Pipeline._stuck`).
+        if attempt.phase == "given_up" or (attempt.step is not None and attempt.completed):
             refuse_if_over(attempt, self._pools)
         yield self._prepare(to_end=True)
         self._takes_calls = False

@@ -313,7 +313,7 @@ class _Child:
             ours.callback(self._connection.close)
             self._words = ours.enter_context(closing(LastWords(settings.attempt_log)))
             self._pipes = ours.enter_context(closing(Pipes(settings.attempt_log)))
-            output = [Connection(os.dup(self._words.descriptor)), *self._pipes.theirs]
+            output = Connection(os.dup(self._words.descriptor)), self._pipes.theirs
             self._process = mp.get_context("spawn").Process(
                 target=live, args=(settings, there, prepare, reports, output), name=PROCESS_NAME
             )

@@ -40,18 +40,19 @@ from rota.workers.commits.group_commit import end_alone
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory
 from rota.workers.processes.worker_processes import begin_as_child
-from rota.workers.running import log_capture, printed_lines
+from rota.workers.running import log_capture
 from rota.workers.running.call_handler import StartVariables
 from rota.workers.running.context import RunContext
 from rota.workers.running.failure_log import frames_of, release
 from rota.workers.running.last_words import ASK, LastWords
+from rota.workers.running.printed_lines import Streams
 from rota.workers.runtime import event_loop, sentry_scopes
 from rota.workers.runtime.forks import separate_forks
 from rota.workers.runtime.run_threads import Threads
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable, Coroutine, Sequence
+    from collections.abc import Callable, Coroutine
     from multiprocessing.connection import Connection
 
     from rota.sched.apps.app import App
@@ -78,13 +79,13 @@ def live(
     connection: socket.socket,
     prepare: Callable[[], None] | None,
     metrics: Connection | None,
-    output: Sequence[Connection],
+    output: tuple[Connection, socket.socket],
 ) -> None:
     """The main function of the process. It calls `prepare` first, which sets up logging like in the worker.
 
     metrics: the pipe for the app's metrics. None if the worker serves no metrics.
     output: the shared file from which the worker reads this process's log and stack even after a crash (`LastWords`),
-        and the pipes for stdout and stderr.
+        and the socket for the pipes of stdout and stderr.
     """
     os.setsid()
     begin_as_child()
@@ -96,12 +97,12 @@ def live(
     os.register_at_fork(after_in_child=partial(_forked, connection))
     with output[0] as file:
         words = LastWords(settings.attempt_log, descriptor=os.dup(file.fileno()))
-    printed_lines.redirect(output[1:])
-    log_capture.keep(settings.attempt_log)
+    streams = Streams(output[1], settings.attempt_log)
+    log_capture.keep(settings.attempt_log, printed=False)
     faulthandler.enable()
     if prepare is not None:
         prepare()
-    _Child(settings, connection, words).run(metrics)
+    _Child(settings, connection, words, streams).run(metrics)
 
 
 def _leave_to_worker(*_: object) -> None:
@@ -130,8 +131,8 @@ class _Reporting(Attempt):
 
 
 class _Child:
-    def __init__(self, settings: Settings, connection: socket.socket, words: LastWords) -> None:
-        self._settings, self._words = settings, words
+    def __init__(self, settings: Settings, connection: socket.socket, words: LastWords, streams: Streams) -> None:
+        self._settings, self._words, self._streams = settings, words, streams
         self._awaited: Coroutine[Any, Any, Any] | None = None
         self._connection = connection
         self._orders = connection.makefile("rb")
@@ -195,13 +196,14 @@ class _Child:
         worker.
         """
         attempt.report = lambda name, value: self._send({"set": [name, value]})
-        attempt.variables, attempt.log, log_capture.only = start_variables.copy(), self._words.buffer(), attempt
+        attempt.variables, attempt.log = start_variables.copy(), self._words.buffer()
+        log_capture.own_threads(attempt)
+        self._streams.begin()
         try:
             value, error = attempt.variables.run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's
             value, error = None, raised
-        printed_lines.flush(attempt.log)
-        log_capture.only = None
+        self._streams.end(attempt.log)
         error = attempt.handler_ended(error)
         jitter = CHANCE.random()
         end = judge(attempt, value, error, jitter, time.monotonic() - attempt.began)

@@ -1,55 +1,30 @@
 """Adds what an isolated handler prints to the log of its attempt. All of it still reaches the worker's stdout and stderr.
 
 Python's own streams write to the log directly, so their lines keep their order with those of `logging`. The output of C code, forks and
-other programs goes through two pipes, which the worker reads.
+other programs goes through two pipes, which the worker reads. A program can outlive its attempt. So after an attempt that
+has started one, the process makes new pipes, and the worker only passes on what comes through the former ones.
 """
 
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import io
 import os
+import resource
+import socket
 import sys
-import time
 from contextlib import suppress
-from multiprocessing.connection import Connection
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.handlers.context import CURRENT
-from rota.workers.attempts.log_buffer import LogBuffer
+from rota.workers.attempts.log_buffer import LONGEST, LogBuffer
 from rota.workers.running import log_capture
 from rota.workers.runtime import forks
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from rota.workers.attempts.log_buffer import Line
 
 _STREAMS = {1: "stdout", 2: "stderr"}
-_LONGEST = 1 << 16
-"""The capacity of a pipe, in bytes. Output without a newline counts as a line once it is longer than this."""
-
-
-class _Splitter:
-    """Turns the bytes of a stream into lines."""
-
-    def __init__(self, name: str) -> None:
-        self._name, self._rest = name, b""
-
-    def feed(self, log: LogBuffer | None, data: bytes, *, last: bool = False) -> None:
-        *lines, self._rest = (self._rest + data).split(b"\n")
-        if self._rest and (last or len(self._rest) > _LONGEST):
-            lines, self._rest = [*lines, self._rest], b""
-        if log is not None:
-            for line in lines:
-                log.add(time.time(), self._name, "", _shown(line))
-            if self._rest:  # the process may be killed before it ends this line
-                log.add(time.time(), self._name, "", _shown(self._rest[-log.size >> 3 :]), open_end=True)
-
-
-def _shown(line: bytes) -> str:
-    """A line as a terminal shows it, which matters for progress bars."""
-    return line.rstrip(b"\r").rpartition(b"\r")[2].decode(errors="replace")
 
 
 def write_all(descriptor: int, data: bytes) -> None:
@@ -65,30 +40,43 @@ def write_all(descriptor: int, data: bytes) -> None:
 
 
 class Pipes:
-    """The pipes for the stdout and stderr of one handler process. That process gets the write ends, `theirs`."""
+    """The pipes for the stdout and stderr of one handler process. That process sends them through the socket `theirs`."""
 
     def __init__(self, size: int) -> None:
         self._size, self._loop = size, asyncio.get_running_loop()
         self._log: LogBuffer | None = None
-        self._open: dict[int, tuple[int, _Splitter]] = {}
-        self.theirs: list[Connection] = []
-        for number, name in _STREAMS.items() if size else ():
-            ours, theirs = os.pipe()
-            os.set_blocking(ours, False)
-            self._open[ours] = number, _Splitter(name)
-            self.theirs.append(Connection(theirs, readable=False))
-            self._loop.add_reader(ours, self._read, ours)
+        self._open: dict[int, int] = {}
+        """The pipes, each with the number of its stream."""
+        self._latest: list[int] = []
+        self._ours, self.theirs = socket.socketpair()
+        self._ours.setblocking(False)
+        self._loop.add_reader(self._ours, self._receive)
 
-    def _read(self, pipe: int, *, last: bool = False) -> None:
-        number, splitter = self._open[pipe]
-        try:
-            if not (data := os.read(pipe, _LONGEST)):
-                self._loop.remove_reader(pipe)
-        except BlockingIOError:
-            data = b""
-        write_all(number, data)
-        self._log = self._log or LogBuffer(self._size)
-        splitter.feed(self._log, data, last=last)
+    def _receive(self) -> None:
+        with suppress(BlockingIOError):
+            while (message := socket.recv_fds(self._ours, 1, len(_STREAMS)))[0]:
+                self._latest, self._log = message[1], None
+                for number, pipe in zip(_STREAMS, self._latest, strict=False):
+                    os.set_blocking(pipe, False)
+                    os.set_inheritable(pipe, False)
+                    self._open[pipe] = number
+                    self._loop.add_reader(pipe, self._read, pipe)
+            self._loop.remove_reader(self._ours)
+
+    def _read(self, pipe: int) -> None:
+        with suppress(BlockingIOError):
+            if not (data := os.read(pipe, LONGEST)):
+                return self._forget(pipe)
+            write_all(self._open[pipe], data)
+            if pipe in self._latest:
+                self._log = self._log or LogBuffer(self._size)
+                self._log.write(_STREAMS[self._open[pipe]], data)
+        return None
+
+    def _forget(self, pipe: int) -> None:
+        self._loop.remove_reader(pipe)
+        del self._open[pipe]
+        os.close(pipe)
 
     def clear(self) -> None:
         """Forgets the lines of the former attempt."""
@@ -97,16 +85,17 @@ class Pipes:
             self._log = None
 
     def lines(self) -> list[Line]:
-        for pipe in self._open:
-            self._read(pipe, last=True)
+        self._receive()
+        for pipe in list(self._open):
+            self._read(pipe)
         return self._log.lines() if self._log else []
 
     def close(self) -> None:
         self.lines()
-        for pipe in self._open:
-            self._loop.remove_reader(pipe)
-            os.close(pipe)
-        self._open = {}
+        for pipe in list(self._open):
+            self._forget(pipe)
+        self._loop.remove_reader(self._ours)
+        self._ours.close()
 
 
 # In the process of the handler.
@@ -117,7 +106,7 @@ class _Tee(io.BufferedIOBase):
 
     def __init__(self, number: int) -> None:
         self.name, self._number, self._worker = f"<{_STREAMS[number]}>", number, os.dup(number)
-        self._depth, self.splitter = forks.depth, _Splitter(_STREAMS[number])
+        self._depth = forks.depth
         self._unwritten: list[bytes] = []
 
     def writable(self) -> bool:
@@ -131,15 +120,11 @@ class _Tee(io.BufferedIOBase):
 
     def write(self, data: Any) -> int:
         data, forked = bytes(data), self._depth != forks.depth
-        if log_capture.HANDLING.get() and not (forked or self._unwritten):  # the log already gets this line as a record
-            write_all(self._worker, data)
-            return len(data)
         self._unwritten.append(data)
-        if b"\n" in data or len(data) + len(self._unwritten) > _LONGEST >> 4:
+        if b"\n" in data or len(data) + len(self._unwritten) > LONGEST >> 4:
             self.flush()
-        attempt: Any = getattr(CURRENT.get(), "_attempt", log_capture.only)
-        if attempt and not (attempt.over or forked or log_capture.HANDLING.get()):
-            self.splitter.feed(attempt.log, data)
+        if not forked:
+            log_capture.keep_printed(_STREAMS[self._number], data)
         return len(data)
 
     def flush(self) -> None:
@@ -148,26 +133,53 @@ class _Tee(io.BufferedIOBase):
             write_all(self._worker if self._depth == forks.depth else self._number, b"".join(parts))
 
 
-_tees: list[tuple[io.TextIOWrapper, _Tee]] = []
+class Streams:
+    """Takes over stdout and stderr. Each line is written at once, because a killed process does not flush its output.
+
+    worker: the socket of the worker's `Pipes`.
+    """
+
+    def __init__(self, worker: socket.socket, size: int) -> None:
+        self._worker, self._flush_c = worker, ctypes.CDLL(None).fflush
+        self._streams: list[io.TextIOWrapper] = []
+        worker.set_inheritable(False)
+        if isinstance(sys.stdout, io.TextIOWrapper):
+            sys.stdout.reconfigure(line_buffering=True)
+        for number, name in _STREAMS.items() if size else ():
+            with suppress(OSError, AttributeError):  # the worker has no such stream
+                former, tee = getattr(sys, name), _Tee(number)
+                stream = io.TextIOWrapper(tee, former.encoding, former.errors, line_buffering=True, write_through=True)
+                stream.mode = "w"  # type: ignore[misc]
+                setattr(sys, name, stream)
+                self._streams.append(stream)
+        self._ended_programs: object = None
+        self.begin()
+
+    def begin(self) -> None:
+        """Makes new pipes if a program may have the present ones. Even one that has ended may have left others behind."""
+        before, self._ended_programs = self._ended_programs, resource.getrusage(resource.RUSAGE_CHILDREN)
+        if self._streams and (before != self._ended_programs or _has_children()):
+            ends = [os.pipe() for _ in _STREAMS]
+            socket.send_fds(self._worker, [b"."], [read for read, _ in ends])
+            for number, (read, write) in zip(_STREAMS, ends, strict=True):
+                os.dup2(write, number)
+                os.close(read)
+                os.close(write)
+
+    def end(self, log: LogBuffer | None) -> None:
+        """Ends the lines that an attempt has left open."""
+        for stream in self._streams:
+            with suppress(ValueError):  # the handler has closed it
+                stream.flush()
+        if log is not None:
+            self._flush_c(None)
+            log.end_lines()
 
 
-def redirect(pipes: Sequence[Connection]) -> None:
-    """Takes over stdout and stderr. Each line is written at once, because a killed process does not flush its output."""
-    if isinstance(sys.stdout, io.TextIOWrapper):
-        sys.stdout.reconfigure(line_buffering=True)
-    for (number, name), pipe in zip(_STREAMS.items(), pipes, strict=False):
-        with pipe, suppress(OSError, AttributeError):  # the worker has no such stream
-            former, tee = getattr(sys, name), _Tee(number)
-            stream = io.TextIOWrapper(tee, former.encoding, former.errors, line_buffering=True, write_through=True)
-            stream.mode = "w"  # type: ignore[misc]
-            os.dup2(pipe.fileno(), number)
-            setattr(sys, name, stream)
-            _tees.append((stream, tee))
-
-
-def flush(log: LogBuffer | None) -> None:
-    """Ends the lines that an attempt has left open."""
-    for stream, tee in _tees:
-        with suppress(ValueError):  # the handler has closed it
-            stream.flush()
-        tee.splitter.feed(log, b"", last=True)
+def _has_children() -> bool:
+    try:
+        if hasattr(os, "waitid"):  # macOS lacks it before Python 3.13
+            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:
+        return False
+    return True

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+from pathlib import Path
 
 from rota import App, DeadRun, Retry
 
@@ -74,6 +75,7 @@ def crowd_thread(n: int):
     for _ in range(5):
         log.info("%s", n)
         time.sleep(0.02)
+    print("printed", n)
     raise KeyError(n)
 
 
@@ -82,6 +84,9 @@ async def crowd_task(n: int):
     for _ in range(5):
         await asyncio.to_thread(log.info, "%s", n)
         await asyncio.sleep(0.02)
+    print("printed", end=" ")
+    await asyncio.sleep(0.02)
+    print(n)
     raise KeyError(n)
 
 
@@ -91,3 +96,32 @@ def alert(dead: DeadRun) -> list[str]:
 
 
 app.handler(name="alerting", on_dead=alert, **ONCE)(fail)
+
+
+@app.handler(isolate="process", **ONCE)
+def leaves_work_behind(folder: str) -> int:
+    """Its thread, the thread of that thread, and its program write their lines once the next run has begun."""
+
+    def later():
+        while not Path(folder, "begun").exists():
+            time.sleep(0.01)
+        print("printed for the first tenant")
+        (inner := threading.Thread(target=log.info, args=["logged for the first tenant"])).start()
+        inner.join()
+        Path(folder, "thread").mkdir()
+
+    threading.Thread(target=later).start()
+    waits = "until test -e begun; do sleep 0.02; done; echo zipped for the first tenant; mkdir program"
+    subprocess.run(f"({waits}) &", shell=True, cwd=folder, check=True)
+    return os.getpid()
+
+
+@app.handler(isolate="process", **ONCE)
+def comes_next(folder: str):
+    Path(folder, "begun").mkdir()
+    while len([*Path(folder).iterdir()]) < 3:
+        time.sleep(0.01)
+    (own := threading.Thread(target=print, args=["from its own thread"])).start()
+    own.join()
+    subprocess.run(["echo", "from its own program"], check=True)
+    raise KeyError(os.getpid())

@@ -87,10 +87,18 @@ def test_an_isolated_handler_keeps_what_it_prints_and_the_worker_prints_it_too(f
     assert re.search(r"\| \d\d:\d\d:\d\d.\d{3} WARNING shop: logged\n", failing.rota("show", job.id))
 
 
+def test_an_isolated_run_gets_no_line_of_what_an_earlier_run_has_left_behind(failing, tmp_path):
+    pid = failing.client.wait(failing.submit("leaves_work_behind", folder=str(tmp_path)), BOUND)
+    error = failing.error(failing.submit("comes_next", folder=str(tmp_path)))
+    assert error["message"] == str(pid)
+    assert lines(error) == [("stdout", "from its own thread"), ("stdout", "from its own program")]
+    assert failing.log_of(failing.worker).count("for the first tenant\n") == 3
+
+
 def test_each_of_200_runs_at_once_keeps_its_own_lines(failing):
     calls = [Call(f"crowd_{'task' if n % 2 else 'thread'}", {"n": n}, "failing") for n in range(200)]
     for n, job in enumerate(failing.client.submit_many(calls)):
-        assert lines(failing.error(job)) == [("INFO", str(n))] * 5
+        assert lines(failing.error(job)) == [("INFO", str(n))] * 5 + [("stdout", f"printed {n}")]
 
 
 @pytest.mark.tier("core")

@@ -410,6 +410,20 @@ async def test_pending_writes_join_the_next_transaction_that_commits(worker, pla
 
 
 @pytest.mark.tier("core")
+@on_every_store
+@pytest.mark.parametrize("awaited", [False, True])
+async def test_a_transaction_does_not_commit_after_its_attempt_was_given_up(worker, place, awaited):
+    def overrun(_):
+        ctx.write(INSERT, {"id": 1})
+        ctx._attempt.phase = "given_up"
+
+    (ctx,) = worker.begin()
+    with pytest.raises(Superseded):
+        await block(ctx, overrun, awaited=awaited)
+    assert (place.charges(), worker.states([ctx])) == ([], ["running"])
+
+
+@pytest.mark.tier("core")
 @on("sqlite")
 async def test_nothing_is_stored_ahead_of_pending_writes_and_no_write_follows_the_handler(worker):
     (ctx,) = worker.begin()

@@ -444,6 +444,19 @@ def test_tasks_with_an_order_key_keep_their_place_through_each_kind_of_retry(cel
         step.apply_async(["last"], order_key=7)
 
 
+def test_a_task_can_declare_its_order_key(celery, start):
+    @celery.task(shared=False, order_key="ledger")
+    def book(n):
+        celery.calls.append(n)
+
+    box = start()
+    book.apply_async([1], countdown=60)
+    book.delay(2)
+    book.apply_async([3], order_key="other")
+    box.advance("10m")
+    assert celery.calls == [3, 1, 2]
+
+
 def test_retries_are_attempts_of_one_run_and_other_errors_get_none(celery, start):
     @celery.task(bind=True, shared=False, autoretry_for=[KeyError], max_retries=3, default_retry_delay=60)
     def flaky(self, errors):

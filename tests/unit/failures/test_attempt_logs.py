@@ -1,15 +1,22 @@
 """The contents and the size limit of a failed attempt's log. Real processes are in tests/integration/workers/test_failure_logs.py."""
 
+import asyncio
+import io
 import json
 import logging
+import re
+import sys
+import threading
 import tracemalloc
 
+import loguru
 import pytest
 import structlog
 from hypothesis import given
 from hypothesis import strategies as st
-from rota import App, Retry
+from rota import App, Retry, UsageError
 from rota.cli.render.rows import log_line
+from rota.sched.base import masks
 from rota.testing import Sandbox
 from rota.workers.attempts.log_buffer import END, ROOM, LogBuffer, ReadLog, parse, with_log
 
@@ -96,20 +103,6 @@ def test_secrets_are_hidden_also_in_colours_in_long_lines_and_by_the_filters_of_
     assert "HUNT" not in "".join(found)
 
 
-@pytest.mark.parametrize(
-    "line",
-    [
-        "-----BEGIN RSA PRIVATE KEY-----\nHUNTER2\nHUNTER2==\n-----END RSA PRIVATE KEY-----",
-        "Cookie: sessionid=HUNTER2",
-        "mysql --password HUNTER2 shop",
-        "https://files/a?sv=1&sig=HUNTER2&X-Amz-Signature=HUNTER2",
-    ],
-)
-def test_other_usual_secrets_are_hidden(line):
-    (found,) = messages(lambda: log.info(line))
-    assert ("***" in found, "HUNTER2" in found) == (True, False)
-
-
 def test_a_line_is_not_kept_if_the_filters_of_all_handlers_drop_it():
     def work():
         log.handlers = [logging.Handler(), logging.Handler()]
@@ -120,6 +113,123 @@ def test_a_line_is_not_kept_if_the_filters_of_all_handlers_drop_it():
             log.info(line)
 
     assert messages(work) == ["one", "two"]
+
+
+def logging_to(level=logging.NOTSET, formatter=None, *filters):
+    log.handlers = [handler := logging.StreamHandler(io.StringIO())]
+    handler.setLevel(level)
+    handler.setFormatter(formatter)
+    handler.filters = [*filters]
+    return handler.stream
+
+
+def hide_cards(text):
+    return re.sub(r"\d{16}", "[card]", text)
+
+
+CARD = "4" + "1" * 15
+
+
+def test_a_line_below_the_level_of_all_handlers_passes_their_filters():
+    def redact(record):
+        record.msg, record.args = hide_cards(record.getMessage()), None
+        return "private" not in record.msg
+
+    def work():
+        own = logging_to(logging.WARNING, None, redact)
+        log.info("charging %s", CARD)
+        log.info("private")
+        assert own.getvalue() == ""
+
+    assert messages(work) == ["charging [card]"]
+
+
+@pytest.mark.parametrize("level", [logging.INFO, logging.CRITICAL])
+@pytest.mark.parametrize("shape", [str, json.dumps, "\x1b[32m{}\x1b[0m".format])
+def test_a_line_has_no_word_that_a_formatter_hides(level, shape):
+    class Redacting(logging.Formatter):
+        def format(self, record):
+            return shape(hide_cards(super().format(record)))
+
+    def work():
+        logging_to(level, Redacting())
+        log.info('Łódź says "hello"\nagain')
+        log.info("charging %s", CARD)
+        log.error("declined", exc_info=ValueError(f"bad {CARD}"))
+
+    assert messages(work) == ['Łódź says "hello"\nagain', "charging ***", "declined\nValueError: bad ***"]
+
+
+def test_a_mask_of_the_app_hides_secrets_in_lines_errors_and_tracebacks(monkeypatch):
+    monkeypatch.setattr(masks, "OWN_MASKS", own := [])
+    monkeypatch.setattr("rota.sched.apps.app.OWN_MASKS", own)
+    App("cards").mask(hide_cards)
+
+    def work():
+        log.info("charging %s", CARD)
+        print(CARD)
+        try:
+            int(f"card {CARD}")
+        except ValueError as error:
+            raise KeyError(CARD) from error
+
+    error = error_after(work)
+    assert [line["message"] for line in error["log"]] == ["charging [card]", "[card]"]
+    assert (error["message"], CARD in json.dumps(error)) == ("'[card]'", False)
+    App("cards").mask(lambda text: text if text == "text" else int(text))
+    assert masks.mask_text("a secret") == "(hidden, because the mask <lambda> has failed with ValueError)"
+    with pytest.raises(UsageError, match="returns a string"):
+        App("cards").mask(lambda text: None)
+
+
+def test_printed_lines_are_kept_once_and_still_reach_their_streams(capsys):
+    def work():
+        log.handlers = [logging.StreamHandler(sys.stderr)]
+        print("password:", "HUNTER2")
+        log.info("logged")
+        print("-----BEGIN PRIVATE KEY-----\nHUNTER2\n-----END PRIVATE KEY-----")
+        print("10%\r20%", end="", file=sys.stderr)
+
+    assert [(line["level"], line["message"]) for line in error_after(work)["log"]] == [
+        ("stdout", "password: ***"),
+        ("INFO", "logged"),
+        ("stdout", "-----BEGIN PRIVATE KEY-----***-----END PRIVATE KEY-----"),
+        ("stderr", "20%"),
+    ]
+    out, err = capsys.readouterr()
+    assert out.startswith("password: HUNTER2\n")
+    assert err == "logged\n10%\r20%"
+
+
+def test_a_task_and_its_threads_keep_what_they_print_but_a_thread_without_the_context_does_not():
+    async def prints():
+        print("in a task")
+        await asyncio.to_thread(print, "in its thread")
+
+    def work():
+        asyncio.run(prints())
+        (thread := threading.Thread(target=print, args=["perhaps for another run"])).start()
+        thread.join()
+
+    assert messages(work) == ["in a task", "in its thread"]
+
+
+def test_loguru_and_structlog_need_no_setup(capsys):
+    loguru.logger.remove()
+    sink = loguru.logger.add(sys.stderr)  # as at its import, which comes before a worker's start
+
+    def work():
+        loguru.logger.info("from loguru, token=HUNTER2")
+        structlog.get_logger().info("from structlog", token="HUNTER2")
+
+    try:
+        found = messages(work)
+    finally:
+        loguru.logger.remove(sink)
+    assert [re.search(r"from (\w+).*token=(.*)", line).groups() for line in found] == [
+        ("loguru", "***"),
+        ("structlog", "***"),
+    ]
 
 
 def test_the_setting_holds_in_a_sandbox(monkeypatch):

@@ -67,7 +67,11 @@ class Sent:
         arguments = messages.pack(message, () if task is None else parameters(task))
         call = Call(name_of(headers["task"]), arguments, name_of(queue))
         timeout = (headers.get("timelimit") or [None])[0] or None
-        order = {name: message["properties"].get(name) for name in ("order_key", "release_on_dead")}
+        # Celery passes on the options of a task's decorator only if it knows them.
+        order = {
+            name: message["properties"].get(name, getattr(task, name, None))
+            for name in ("order_key", "release_on_dead")
+        }
         return cls(call, str(headers["id"]), instant(headers.get("eta")), timeout, **order)
 
     @property

@@ -1,0 +1,131 @@
+"""The masks hide the usual spellings of secrets, and nothing else."""
+
+import json
+import random
+import string
+import subprocess
+
+import pytest
+from rota.sched.base.masks import mask_text
+
+from tests.unit.failures.test_attempt_logs import messages
+
+NAMES = [
+    "password",
+    "db.password",
+    "DB_PASS",
+    "PGPASSWORD",
+    "passwd",
+    "passphrase",
+    "pwd",
+    "password1",
+    "client_secret",
+    "clientSecret",
+    "SECRET_KEY",
+    "SECRET_KEY_BASE",
+    "AWS_SECRET_ACCESS_KEY",
+    "api_key",
+    "apiKey",
+    "X-API-Key",
+    "X-Auth-Token",
+    "refresh_token",
+    "private_key",
+    "credentials",
+    "sessionid",
+    "Ocp-Apim-Subscription-Key",
+    "AccountKey",
+]
+NAMED = [
+    "{0}={1}".format,
+    "{0} = {1}".format,
+    "{0}: {1}".format,
+    "{0}={1!r}".format,
+    '{0}="a {1} b"'.format,
+    "{0} => {1!r}".format,
+    "{0}=SecretText({1!r})".format,
+    "env[{0!r}] = {1!r}".format,
+    "https://host/path?a=1&{0}={1}&b=2".format,
+    "program --{0} {1} file".format,
+    "program --{0}={1} file".format,
+    "<{0}>{1}</{0}>".format,
+    lambda name, secret: str({name: secret}),
+    lambda name, secret: str({name: [secret]}),
+    lambda name, secret: str({name.encode(): secret.encode()}),
+    lambda name, secret: str([(name.encode(), secret.encode())]),
+    lambda name, secret: str(f"GET / HTTP/1.1\r\n{name}: {secret}\r\n".encode()),
+    lambda name, secret: json.dumps({name: f'a"{secret}'}),
+    lambda name, secret: json.dumps(json.dumps({name: secret})),
+    lambda name, secret: str(subprocess.CalledProcessError(1, ["program", f"--{name}", secret])),
+]
+UNNAMED = [
+    "postgresql://app:{}@db/shop",
+    "redis://:{}@cache",
+    "Authorization: Bearer {}",
+    "Authorization: Token {}",
+    "{{'Proxy-Authorization': 'Basic {}=='}}",
+    'Authorization: Digest username="me", response="{}"',
+    "Authorization: AWS4-HMAC-SHA256 Credential=me/x, Signature={}",
+    "Cookie: theme=dark; sid={}",
+    "{{'Set-Cookie': 'sid={}; Path=/'}}",
+    "sending Bearer {}",
+    "https://files/a?sv=1&sig={0}&X-Amz-Signature={0}",
+    "-----BEGIN RSA PRIVATE KEY-----\n{0}\n{0}==\n-----END RSA PRIVATE KEY-----",
+    "mysqldump -u root -p{} shop",
+    "['curl', '-s', '-u', 'me:{}', 'https://host']",
+    "create role app with password '{}'",
+    "paid with sk_live_{}",
+    "cloned with ghp_{}",
+    "got eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiIxIn0.{}",
+    "password=a,{} user=me",
+    "password='cut off {}",
+]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_no_spelling_of_a_secret_reaches_the_store(seed):
+    dice = random.Random(seed)
+    secret = "7" + "".join(dice.choices(string.ascii_letters + string.digits, k=24))
+    lines = [spelling(name, secret) for name in NAMES for spelling in NAMED] + [each.format(secret) for each in UNNAMED]
+    lines = [
+        dice.choice(["", "calling with ", "2026-01-01 12:00:00 | "]) + line + dice.choice(["", " (again)"])
+        for line in lines
+    ]
+    assert [line for line in lines if secret[3:-3] in mask_text(line)] == []
+    some = [line for line in dice.sample(lines, 60) if "\n" not in line]
+    stored = messages(lambda: [print(line) for line in some])
+    assert stored == [mask_text(line) for line in some]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "max_tokens=100 token_count=7 tokens: 12",
+        "order_key=account-7 key=chat-7 sort_key='name' primary key: id",
+        "first pass: 10 rows, bypass=1",
+        "the password is wrong, and the token has expired",
+        "columns ['token', 'user', 'secret']",
+        "password= user=me",
+        "if token:\n    send()",
+        "program --password --verbose",
+        "mysql -P 3306 --port 3306",
+        "the bearer of bad news",
+        "risk_test_results_of_the_year and task-runner-for-the-nightly-export-of-invoices",
+        "see http://host:80/x?mail=a@b",
+    ],
+)
+def test_an_ordinary_line_stays_as_it_is(line):
+    assert mask_text(line) == line
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"),
+    [
+        ("Authorization: Token abc for user 7", "Authorization: *** for user 7"),
+        ("connect(password=b'abc', user='me')", "connect(password=***, user='me')"),
+        ('{"token":123,"user":7}', '{"token":***,"user":7}'),
+        ("user=me;pwd=abc;host=db", "user=me;pwd=***;host=db"),
+        ("['login', '--token', 'abc', 'me']", "['login', '--token', ***, 'me']"),
+    ],
+)
+def test_a_mask_hides_the_value_and_keeps_the_words_beside_it(line, shown):
+    assert (mask_text(line), mask_text(shown)) == (shown, shown)
