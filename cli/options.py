@@ -8,10 +8,12 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
+from rota.cli.digits import Digits, with_decimals
 from rota.cli.render import output
 from rota.sched.base.arguments import MOST, check_filled
 from rota.sched.base.durations import instant, is_bare, rfc3339, seconds
 from rota.sched.base.errors import NotFound, UsageError
+from rota.sched.base.json_schema import linked
 from rota.sched.base.time_syntax import time_in_number
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
 from rota.sched.model.names import HandlerRow, check_queue
@@ -104,20 +106,11 @@ def json_object(param: typer.CallbackParam, value: str | None) -> dict[str, Any]
 
 def json_args(param: typer.CallbackParam, value: str | None) -> dict[str, Any] | None:
     """Parses --args. Its numbers keep their digits until `exact` has found out whether the handler takes a Decimal."""
-    return json_object(param, value) and _with_digits(str(value))
-
-
-def _with_digits(text: str) -> Any:
-    from rota.cli.files.cells import Digits  # noqa: PLC0415 - keeps `rota --help` fast
-
-    return json.loads(text, parse_float=Digits)
+    return json_object(param, value) and json.loads(str(value), parse_float=Digits)
 
 
 def exact(args: dict[str, Any] | None, handler: str | None, known: Mapping[str, HandlerRow]) -> Any:
     """Returns some arguments of a handler as plain JSON, in which each number for a Decimal is the text of its digits."""
-    from rota.cli.files.cells import with_decimals  # noqa: PLC0415 - as above
-    from rota.sched.base.json_schema import linked  # noqa: PLC0415 - as above
-
     schema = linked(row.schema) if (row := known.get(handler or "")) else {}
     return args and with_decimals({**schema, "required": []}, args)
 
@@ -278,7 +271,9 @@ def new_values(pairs: dict[str, str], stored: dict[str, Any]) -> dict[str, Any]:
     values = {}
     for name, typed in pairs.items():
         try:
-            values[name.removesuffix(":")] = typed if isinstance(stored.get(name), str) else _with_digits(typed)
+            values[name.removesuffix(":")] = (
+                typed if isinstance(stored.get(name), str) else json.loads(typed, parse_float=Digits)
+            )
         except ValueError:
             if name.endswith(":"):
                 raise UsageError(

@@ -99,11 +99,15 @@ def discard(runs: list[str] | None, client: Client, **which: Any) -> None:
 
 
 def _selected(client: Client, runs: Sequence[str], which: dict[str, Any]) -> Iterator[Any]:
-    """The selected runs. It reads those of a few jobs one by one, and otherwise goes through all dead runs."""
-    keys = set(client.discard(*runs, **{**which, "dry_run": True}).runs)
+    """The runs that a redrive may take. With --limit, it skips those that it cannot redrive, so all that match count.
+
+    It reads those of a few jobs one by one, and otherwise goes through all dead runs.
+    """
+    which = {**which, "dry_run": True, "limit": None}
+    keys = set(client.discard(*runs, **which).runs)
     jobs = {key.job_id for key in keys}
-    for some in [{"job": job} for job in jobs] if len(jobs) <= FEW_JOBS else [{}]:
-        yield from (run for run in client.dead(**some) if (run["job_id"], run["scheduled_for"]) in keys)
+    for some in (client.dead(job=job) for job in jobs) if len(jobs) <= FEW_JOBS else [client.dead()]:
+        yield from (run for run in some if (run["job_id"], run["scheduled_for"]) in keys)
 
 
 def _read_for(client: Client, runs: Iterable[Any], args: dict[str, Any] | None, pairs: dict[str, str]) -> Any:

@@ -13,13 +13,12 @@ from collections import defaultdict
 from contextlib import suppress
 from datetime import UTC, datetime
 from decimal import MAX_PREC, Context, Decimal
-from functools import reduce
 from itertools import islice
-from operator import getitem
 from typing import TYPE_CHECKING, Any
 
+from rota.cli.digits import Digits, with_decimals
 from rota.sched.base.errors import UsageError
-from rota.sched.base.json_schema import fault, parts
+from rota.sched.base.json_schema import fault
 from rota.sched.timing.schedule import when_from_json
 from rota.sched.timing.zones import zone
 
@@ -50,48 +49,6 @@ _CLOCK = re.compile(r"(\d{1,2})(:\d\d)(:\d\d(?:\.\d+)?)?\s*(?:([AP])M)?(.*)", re
 
 LOOK_AHEAD = 50_000
 """The most rows that Rota searches for a date that shows the order of day and month."""
-
-
-class Digits(float):
-    """A number in JSON, with its text. `with_decimals` and `plain` replace it."""
-
-    def __init__(self, text: str) -> None:
-        self.text = text
-
-
-def plain(value: Any) -> Any:
-    """Returns a copy of JSON in which each `Digits` is a float."""
-    return json.loads(json.dumps(value))
-
-
-def with_decimals(schema: Mapping[str, Any], value: Any) -> Any:
-    """Like `plain`, but a number in the place of a Decimal becomes the text of its digits."""
-    whole = plain([value := _in_unions(schema, value)])
-    while (found := fault({"items": schema}, whole)) and found.wants_decimal:
-        number = _part([value], found.steps)
-        if type(number) not in {int, Digits} or isinstance(found.value, str):
-            break
-        _part(whole, found.steps[:-1])[found.steps[-1]] = getattr(number, "text", str(number))
-    return whole[0]
-
-
-def _in_unions(schema: Mapping[str, Any], value: Any) -> Any:
-    """Replaces each number with a fraction by its text if a Decimal can take it. Another member could take it rounded."""
-    if options := schema.get("anyOf"):
-        changed = ((option, each) for option in options if (each := _in_unions(option, value)) != value)
-        fits = (each for option, each in changed if not (found := fault(option, plain(each))) or found.wants_decimal)
-        return next(fits, value)
-    if isinstance(value, Digits) and schema.get("format") == "decimal":
-        return value.text
-    copy: Any = value.copy() if isinstance(value, dict | list) else value
-    for step, inner, member in parts(schema, value):
-        if member is _part(value, [step]):  # and not its key
-            copy[step] = _in_unions(inner, member)
-    return copy
-
-
-def _part(value: Any, steps: Iterable[Any]) -> Any:
-    return reduce(getitem, steps, value)
 
 
 class Cells:

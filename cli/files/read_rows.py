@@ -8,8 +8,8 @@ import re
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.cli.digits import Digits
 from rota.cli.files import text_files
-from rota.cli.files.cells import Digits
 from rota.cli.render import output
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError

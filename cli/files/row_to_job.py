@@ -7,7 +7,8 @@ import shlex
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.cli.files.cells import canonical, formats_of, is_local, plain, with_decimals
+from rota.cli.digits import plain, with_decimals
+from rota.cli.files.cells import canonical, formats_of, is_local
 from rota.cli.files.read_rows import Cell, folded
 from rota.cli.options import DEFINITION, KINDS, advise_queue, defined
 from rota.cli.render import output

@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from rota.sched.model.steps import Step
 
 _IN_BRANCH, _EXCEPT, _LIBRARIES = in_branch.__code__, opmap["CHECK_EXC_MATCH"], ("asyncio.", "anyio.", "sentry_sdk.")
-_READ_LATER = ("gather.", "as_completed.", "_AsCompleted")
-"""The callbacks that show a task's end to other code only by reading its error."""
+_READ_LATER = ("gather.", "as_completed.", "_AsCompleted", "set.", "list.")
+"""The callbacks that only keep track of a task, or that pass on its error by reading it."""
 _BARE_EXCEPT, _INSTALLED = bytes([opmap["PUSH_EXC_INFO"], opmap["POP_TOP"]]), (get_path("stdlib"), "<frozen")
 
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rota.workers.running.branches import Branches
     from rota.workers.running.step_functions import Function
     from rota.workers.running.step_order import Call, Order
-    from rota.workers.running.steps import Steps
+    from rota.workers.running.step_state import StepState
 
 
 @dataclass
@@ -48,33 +48,40 @@ class Unsettled:
         failed = (each for each in stored.values() if each.error and not each.ended_at and each.call_of not in stored)
         return cls(rows) if (rows := [each for each in failed if each.number < last_number]) else None
 
-    def check(self, steps: Steps, call: Call) -> Work[None]:
+    def check(self, steps: StepState, call: Call) -> Work[None]:
         """Refuses a new step if its task has gone on with another one before. The guess was wrong then."""
         turn, tasks = self.replayed.pop(call.task, None), steps.branches
         if call.outcome:
             self.replayed[call.task] = call.outcome.seen_at
         failed = [each for each in self.rows if each.call_of in steps.occurrences]
-        if call.stored or not (call.inserted and failed and tasks):
+        if call.stored or call.outcome or not (failed and tasks):
             return
-        if call.row:  # the retry itself begins only after the checks of the other tasks
-            for _ in range(3):
-                look = yield tasks.look_from_outside()
+        if call.row:
+            yield from steps.locked(call, self._begin_again(call, tasks))
             steps.refuse_if_late(call)
-            self.retried, self.awaited = self.retried or call.name, self.awaited or not look.locked
-        if call.row or turn is None:
             return
-        first, look = min(failed, key=lambda each: each.number), (yield tasks.look_from_outside())
+        first = min(failed, key=lambda each: each.number)
+        after = (each for each in (steps.stored or {}).values() if turn is not None and each.after_turn == turn)
+        later = [each.step_name for each in after if each.number > first.number and not (each.is_timer or each.call_of)]
+        if all(name in steps.occurrences for name in later):
+            return
+        look = yield tasks.look_from_outside()
         if look.working or look.locked or any(each.outcome for each in steps.calls.copy()):
             return
-        for each in (steps.stored or {}).values():
-            skipped = not (each.is_timer or each.call_of or each.until or each.step_name in steps.occurrences)
-            if skipped and each.after_turn == turn and each.number > first.number:
-                raise _refusal(
-                    call,
-                    f"the handler has run step {each.step_name!r} when step {first.call_of!r} had failed, but goes on to {call.name!r} "
-                    "in this retry, probably because it had noticed the error: catch the error with `except`, so that Rota stores "
-                    f"it. Check what {each.step_name!r} has done. To go on without it, redrive the run with --from-step and that step",
-                )
+        for name in (name for name in later if name not in steps.occurrences):
+            raise _refusal(
+                call,
+                f"the handler has run step {name!r} when step {first.call_of!r} had failed, but goes on to {call.name!r} in this "
+                "retry, probably because it had noticed the error: catch the error with `except`, so that Rota stores it. "
+                f"Check what {name!r} has done. To go on without it, redrive the run with --from-step and that step",
+            )
+
+    def _begin_again(self, call: Call, tasks: Branches) -> Work[None]:
+        """Lets the checks of the other tasks come before the first retry."""
+        if self.retried is None:
+            for _ in range(3):
+                look = yield tasks.look_from_outside()
+            self.retried, self.awaited = call.name, not look.locked
 
     def check_overtaken(self, call: Call, function: Function) -> None:
         """Checks a stored step that began after an error, and that its task reaches only after the retry has begun.
@@ -114,7 +121,7 @@ def is_only_holder(tasks: Branches, held: list[Any]) -> bool:
     return bool(full)
 
 
-def begin_retry(steps: Steps, call: Call, order: Order) -> Work[None]:
+def begin_retry(steps: StepState, call: Call, order: Order) -> Work[None]:
     """Waits for the place of a step that has failed before. Frees the task's semaphores meanwhile, as that error has done.
 
     Otherwise the stored steps that need these semaphores could return only after this one, and so in another order.

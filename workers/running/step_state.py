@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 from contextvars import ContextVar
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -69,6 +70,7 @@ class StepState:
         """The steps that have to come next, each with the step whose error was rebuilt without its real class."""
         self.calls: set[Call] = set()
         """The calls in progress."""
+        self.occurrences: Counter[str] = Counter()
         self.changes = 0
         """The number of calls that have begun or ended."""
         self.failures = Failures()

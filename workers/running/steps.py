@@ -13,7 +13,6 @@ import math
 import sys
 import threading
 import time
-from collections import Counter
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -65,7 +64,6 @@ class Steps(StepState):
         self._order: Order | None = None
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
-        self.occurrences: Counter[str] = Counter()
         self.parking = Parking(self)
 
     def step(  # noqa: PLR0913 - the call of the function, and its circumstances
@@ -362,7 +360,7 @@ class Steps(StepState):
         with TURN:
             self.take_turn(call)
         yield from self._deliver(call)
-        last = not again if call.retry or isinstance(error, RetryAfter) else attempt.is_last
+        last = not again if call.retry or isinstance(error, RetryAfter | NoRetry) else attempt.is_last
         row, data = row._replace(turn=call.turn), step_outcomes.packed(call, error)
         failure = Failure(error, step._replace(last=last), row, task=None if seen else call.task, data=data)
         self.failures.add(failure)

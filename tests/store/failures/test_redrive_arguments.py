@@ -39,7 +39,7 @@ def test_a_redrive_changes_one_argument_or_warns_of_those_that_it_drops(place, m
         die()
         assert [run["args"] for run in _selected(client, [jobs[0].id], {})] == [{"n": "3"}]
         monkeypatch.setattr("rota.cli.commands.redrive.FEW_JOBS", 1)
-        both = list(_selected(client, [], {"everything": True}))
+        both = list(_selected(client, [], {"everything": True, "limit": 1}))
         assert _read_for(client, both, None, {"n:": "1.10"}) == [None, {"n": 1.1}]
         with pytest.raises(UsageError, match=r"for some runs, and .* for others"):
             _read_for(client, both, None, {"n": "1.10"})

@@ -781,3 +781,35 @@ def test_a_passing_error_that_waits_in_an_inner_gather_is_retried(start):
     box, _ = start(flow)
     box.advance("1h")
     assert outcomes(box) == ["retry", "succeeded"]
+
+
+def test_a_saga_gets_a_final_error_from_its_gather_after_a_sibling_has_slept(start):
+    undone = []
+
+    async def flow(ctx: Context):
+        ends = await asyncio.gather(
+            ctx.astep("pay", failing(NoRetry("declined"))), ctx.asleep("rest", 60), return_exceptions=True
+        )
+        await ctx.astep("undo", undone.append, str(ends[0]))
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), undone) == (["sleep", "succeeded"], ["declined"])
+
+
+@pytest.mark.parametrize("looks", [False, True])
+def test_a_failed_step_in_the_background_is_retried_before_a_sleep_unless_that_changes_the_path(start, looks):
+    job, told = failing(KeyError()), []
+
+    async def flow(ctx: Context):
+        running = {task := asyncio.create_task(ctx.astep("job", job))}
+        task.add_done_callback(running.discard)
+        await ctx.astep("slow", after_a_while, 1, 0.5)
+        if looks and not task.done():
+            await ctx.astep("tell", told.append, 1)
+        await ctx.asleep("rest", 60)
+        await task
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), told) == (["retry", "dead"] if looks else ["retry", "sleep", "succeeded"], [])
