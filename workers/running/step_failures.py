@@ -17,6 +17,7 @@ from traceback import walk_tb
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.sched.handlers.exceptions import NoRetry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.running.branches import held_by, in_branch
 
@@ -27,8 +28,8 @@ if TYPE_CHECKING:
     from rota.sched.model.steps import Step
 
 _IN_BRANCH, _EXCEPT, _LIBRARIES = in_branch.__code__, opmap["CHECK_EXC_MATCH"], ("asyncio.", "anyio.", "sentry_sdk.")
-_READ_LATER = ("gather.", "as_completed.", "_AsCompleted", "set.", "list.")
-"""The callbacks that only keep track of a task, or that pass on its error by reading it."""
+_READ_LATER = ("gather.", "as_completed.", "_AsCompleted")
+"""The callbacks that show a task's end to other code only by reading its error."""
 _BARE_EXCEPT, _INSTALLED = bytes([opmap["PUSH_EXC_INFO"], opmap["POP_TOP"]]), (get_path("stdlib"), "<frozen")
 
 
@@ -63,13 +64,18 @@ class Failure:
             for each in _and_parents(self.task)
         ]
 
+    @property
+    def _is_final(self) -> bool:
+        """Whether no retry of the run may call the step again."""
+        return self.step.last and (self.step.retry is not None or isinstance(self.error, NoRetry))
+
     def is_hidden_from(self, task: Any) -> bool:
         """Whether `task` surely knows nothing of this error. In doubt, it does know.
 
         It is hidden if it has ended other tasks without being caught, and waits there for the code that has started both.
         """
         ended = list(takewhile(lambda way: way.task._exception is not None, self.ways))  # noqa: SLF001
-        if self.error is None or self.task is None or not ended or (self.step.last and self.step.retry):
+        if self.error is None or self.task is None or not ended or self._is_final:
             return False
         last, trace = ended[-1], walk_tb(ended[-1].task._exception.__traceback__)  # noqa: SLF001
         frames = [frame for frame, _ in takewhile(lambda each: each[0].f_code is not _IN_BRANCH, trace)]

@@ -49,12 +49,12 @@ class Unsettled:
         return cls(rows) if (rows := [each for each in failed if each.number < last_number]) else None
 
     def check(self, steps: StepState, call: Call) -> Work[None]:
-        """Refuses a new step if its task has gone on with another one before. The guess was wrong then."""
+        """Refuses a new step or an open wait if its task has gone on with another one before. The guess was wrong then."""
         turn, tasks = self.replayed.pop(call.task, None), steps.branches
         if call.outcome:
             self.replayed[call.task] = call.outcome.seen_at
         failed = [each for each in self.rows if each.call_of in steps.occurrences]
-        if call.stored or call.outcome or not (failed and tasks):
+        if call.outcome or not (failed and tasks):
             return
         if call.row:
             yield from steps.locked(call, self._begin_again(call, tasks))

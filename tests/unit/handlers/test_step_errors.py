@@ -797,19 +797,36 @@ def test_a_saga_gets_a_final_error_from_its_gather_after_a_sibling_has_slept(sta
     assert (outcomes(box), undone) == (["sleep", "succeeded"], ["declined"])
 
 
-@pytest.mark.parametrize("looks", [False, True])
+@pytest.mark.parametrize("looks", [None, "done", "not done"])
 def test_a_failed_step_in_the_background_is_retried_before_a_sleep_unless_that_changes_the_path(start, looks):
     job, told = failing(KeyError()), []
 
     async def flow(ctx: Context):
-        running = {task := asyncio.create_task(ctx.astep("job", job))}
-        task.add_done_callback(running.discard)
+        task = asyncio.create_task(ctx.astep("job", job))
         await ctx.astep("slow", after_a_while, 1, 0.5)
-        if looks and not task.done():
+        if looks == ("done" if task.done() else "not done"):
             await ctx.astep("tell", told.append, 1)
         await ctx.asleep("rest", 60)
         await task
 
     box, _ = start(flow)
     box.advance("1h")
-    assert (outcomes(box), told) == (["retry", "dead"] if looks else ["retry", "sleep", "succeeded"], [])
+    assert (outcomes(box), told) == (
+        ["retry", "dead"] if looks else ["retry", "sleep", "succeeded"],
+        [1] * (looks == "done"),
+    )
+
+
+def test_a_step_that_has_raised_no_retry_is_not_called_again_for_the_error_of_another(start):
+    pay, other = failing(NoRetry("declined")), failing(KeyError())
+
+    async def flow(ctx: Context):
+        task = asyncio.create_task(ctx.astep("pay", pay))
+        await ctx.astep("slow", after_a_while, 1, 0.5)
+        await ctx.astep("other", other)
+        with suppress(NoRetry):
+            await task
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), len(pay.calls)) == (["retry", "succeeded"], 1)

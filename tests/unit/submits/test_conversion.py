@@ -22,7 +22,7 @@ from jsonschema import Draft202012Validator
 from pydantic import BaseModel, Field, PlainSerializer, SecretStr, TypeAdapter, computed_field, field_validator
 from pydantic_core import to_jsonable_python
 from rota import Client
-from rota.cli.files.cells import Digits, with_decimals
+from rota.cli.digits import Digits, with_decimals
 from rota.sched.apps.app import App
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.annotations import Conversion
