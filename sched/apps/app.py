@@ -361,6 +361,8 @@ class App:
     def mask(self, function: Mask) -> Mask:
         """Registers a function that hides secrets in the logs, errors and tracebacks that Rota stores or prints.
 
+            import re
+
             @app.mask
             def hide_cards(text: str) -> str:
                 return re.sub("[0-9]{16}", "[card]", text)

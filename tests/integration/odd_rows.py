@@ -106,7 +106,6 @@ REFUSED_JOBS = {
 }
 IGNORED_JOBS = {
     "partition is unknown": {"part": "200"},
-    "queue is unknown": {"queue": "'nowhere'"},
     "queue has a space": {"queue": "'bad queue'"},
     "queue has no name": {"queue": "''"},
     "queue has a long name": {"queue": "repeat('q', 300)"},
@@ -146,6 +145,7 @@ ENDS = {
         "dead": DEAD_JOBS,
         "unknown": UNKNOWN_JOBS,
         "ignored": IGNORED_JOBS,
+        "waiting": {"queue is unknown": {"queue": "'nowhere'"}},  # the housekeeping stores its queue
     },
     "run": {"succeeded": GOOD_RUNS, "retrying": DEFERRED_RUNS, "dead": DEAD_RUNS},
 }

@@ -226,6 +226,7 @@ def test_every_code_block_runs(page, options, folder, monkeypatch, request):
 def test_the_examples_of_the_python_reference_run(owner_url, monkeypatch):
     """Blocks that follow a heading are signatures."""
     monkeypatch.setenv("ROTA_STORE", owner_url)
+    monkeypatch.setattr("rota.sched.apps.app.OWN_MASKS", [])  # a mask would outlast the test
     page = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
     examples = re.findall(r"^[^#\n][^\n]*\n\n```py\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     assert len(examples) > 10
