@@ -239,9 +239,12 @@ def _variables(task: Any) -> Any:
 
 
 def _chain(task: asyncio.Task[Any]) -> Iterator[tuple[Any, FrameType | None]]:
-    """The coroutines that a task awaits one inside the other, each with its frame."""
+    """The coroutines that a task awaits one inside the other, each with its frame.
+
+    A running task has none. Python 3.11 can crash if one asks a running coroutine what it awaits.
+    """
     part: Any = task.get_coro()
-    while part is not None:
+    while part is not None and not getattr(part, "cr_running", False):
         if type(part).__name__ in {"async_generator_asend", "async_generator_athrow"}:
             part = gc.get_referents(part)[0]
         yield part, getattr(part, "cr_frame", None) or getattr(part, "ag_frame", None)

@@ -735,3 +735,7 @@ def test_many_waits_do_not_keep_each_other_in_the_worker(start, monkeypatch):
     monkeypatch.setattr(step_waits, "POLL_SECONDS", (0.001, 0.001))
     box, _ = start(flow, timeout=BOUND)
     assert outcomes(box) == ["sleep"]
+
+
+async def test_rota_does_not_look_into_a_running_task():
+    assert branches.held_by(asyncio.current_task()) == []
