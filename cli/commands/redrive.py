@@ -51,6 +51,7 @@ WHICH = {
 }
 
 FEW_JOBS = 100
+"""For a selection of more jobs, one pass through all dead runs replaces a request for each job."""
 
 
 @command(

@@ -65,7 +65,7 @@ def keep(log_size: int, *, printed: bool = True) -> None:
 def own_threads(attempt: Attempt) -> None:
     """Gives an attempt the lines of this thread, and of all threads that it starts, even without the run's context.
 
-    That is right only in a process that runs one attempt at a time. Elsewhere, such a thread may serve other runs.
+    Call this only in a process that runs one attempt at a time. Elsewhere, such a thread may serve other runs.
     """
     _wrap_threads()
     setattr(threading.current_thread(), _OWNER, attempt)

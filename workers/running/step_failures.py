@@ -95,7 +95,7 @@ class _Way(NamedTuple):
 
     root: its outermost frame.
     watchers: the callbacks that wait for it, such as that of a `gather`.
-    reads: one of its context managers may tell other tasks of the error.
+    reads: one of its context managers may pass the error on to other tasks.
     """
 
     task: Any
@@ -139,7 +139,7 @@ def _has_except(code: CodeType) -> bool:
 
 
 def reads_errors(manager: Any) -> bool:
-    """Whether an object of a suspended coroutine is a context manager that may tell other tasks of an error.
+    """Whether an object of a suspended coroutine is a context manager that may pass an error on to other tasks.
 
     One of the app may look at the error, as a breaker does. A lock guards state that shows its next holder what has failed.
     """
@@ -163,7 +163,7 @@ def reads_errors(manager: Any) -> bool:
 
 
 def _is_of_app(code: CodeType) -> bool:
-    """A library's context manager, such as an HTTP client, looks at errors too, but tells no other task of the run."""
+    """A library's context manager, such as an HTTP client, looks at errors too, but passes them to no other task of the run."""
     return not code.co_filename.startswith(_INSTALLED) and "-packages" not in code.co_filename
 
 
