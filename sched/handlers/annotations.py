@@ -34,6 +34,7 @@ SIMPLE: dict[Any, dict[str, Any]] = {
     **{kind: {"type": "object"} for kind in _OBJECTS},
     **{kind: {} for kind in (Any, object, Unknown)},
 }
+_as_text = json.JSONEncoder(ensure_ascii=False).encode
 
 
 class Conversion:
@@ -77,16 +78,15 @@ class Conversion:
         self.converter.check(given, dumped, path)
         return dumped
 
-    def dump(self, value: Any, path: str, limit: int) -> Any:
-        """Returns a copy of a value in JSON. Raises UsageError if it would change, or has more than `limit` bytes."""
+    def dump(self, value: Any, path: str, limit: int) -> str:
+        """Returns a value as JSON text. Raises UsageError if it would change, or has more than `limit` bytes."""
         if (size := least_size(value, 2 * limit)) <= 2 * limit:
-            value = self.checked(value, self.as_json(value, path), path)
-            size = len(json.dumps(value, ensure_ascii=False).encode())
-        if size > limit:
-            raise UsageError(
-                f"{path} has {size} bytes or more, the limit is {limit}: store the data elsewhere, and pass a reference"
-            )
-        return value
+            text = _as_text(self.checked(value, self.as_json(value, path), path))
+            if (size := len(text.encode())) <= limit:
+                return text
+        raise UsageError(
+            f"{path} has {size} bytes or more, the limit is {limit}: store the data elsewhere, and pass a reference"
+        )
 
     def load(self, value: Any, path: str) -> Any:
         """Returns JSON with the annotated type. Raises UsageError if it does not fit."""

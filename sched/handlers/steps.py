@@ -68,5 +68,5 @@ def retry_of(function: Any) -> Retry | None:
 def new_signal(name: str, value: object, key: str | None, by: str) -> NewSignal:
     """Raises UsageError for an invalid name or key, and for a value that an argument without an annotation could not have."""
     what = f"the value of signal {check_name(name, 'the name of the signal')!r}"
-    text = json.dumps(Conversion().dump(value, what, VALUE_LIMIT), ensure_ascii=False, sort_keys=True)
+    text = json.dumps(json.loads(Conversion().dump(value, what, VALUE_LIMIT)), ensure_ascii=False, sort_keys=True)
     return NewSignal(name, for_jsonb(text), new_job_id() if key is None else check_name(key, "key"), by)

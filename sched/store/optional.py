@@ -11,7 +11,6 @@ A *tick* is a time for which a job is scheduled. A job's id and a tick identify 
 from __future__ import annotations
 
 from contextlib import nullcontext
-from inspect import getattr_static
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from rota.sched.base.errors import UsageError
@@ -563,6 +562,7 @@ class Capabilities(
 
 def lacks(store: object, capability: type) -> bool:
     """Whether a store has kept all defaults of a capability. A wrapper has its store in the attribute `wrapped`."""
-    store = getattr_static(store, "wrapped", store)
-    names = [name for name in vars(capability) if name[0] != "_"]
-    return all(getattr_static(store, name) is getattr_static(capability, name) for name in names)
+    store = getattr(store, "wrapped", store)
+    own, kind = ({}, store) if isinstance(store, type) else (getattr(store, "__dict__", {}), type(store))
+    names = (name for name in vars(capability) if name[0] != "_")
+    return all(name not in own and getattr(kind, name) is getattr(capability, name) for name in names)

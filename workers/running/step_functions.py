@@ -13,6 +13,8 @@ import time
 from contextlib import suppress
 from contextvars import copy_context
 from functools import lru_cache, partial
+from operator import attrgetter
+from types import FunctionType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import UsageError
@@ -21,7 +23,8 @@ from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.handlers.signature import result_conversion
 from rota.sched.model.attempts import Standing
 from rota.sched.model.steps import VALUE_LIMIT
-from rota.sched.store.transaction import run_awaited, run_now
+from rota.sched.store.transaction import run_now
+from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running.branches import outlasting
@@ -41,21 +44,12 @@ if TYPE_CHECKING:
 
 
 class Function(NamedTuple):
-    """The function of a step, with its arguments."""
+    """The function of a step, with its arguments and the conversion of its result."""
 
     function: Callable[..., Any]
     args: tuple[Any, ...]
     kwargs: dict[str, Any]
-
-    @property
-    def conversion(self) -> Conversion:
-        plain = getattr(self.function, "__func__", self.function)
-        if inspect.isfunction(plain) and inspect.isfunction(inner := inspect.unwrap(plain)):
-            with suppress(NameError, TypeError):  # its annotations have an unknown name, or no hash
-                known = _known(inner.__code__, inner.__module__, inner.__annotations__.get("return", ...))
-                known += () if known else [result_conversion(plain)]
-                return known[0]
-        return result_conversion(self.function)
+    conversion: Conversion
 
     def loaded(self, name: str, text: str) -> Any:
         """Returns a stored result. Raises UnknownArgument if it does not fit, because newer code may have stored it."""
@@ -66,6 +60,17 @@ class Function(NamedTuple):
             raise UnknownArgument(
                 f"the result of step {name!r} does not fit the return annotation of its function ({error}): {remedy}"
             ) from None
+
+
+def conversion_of(function: Callable[..., Any]) -> Conversion:
+    plain = getattr(function, "__func__", function)
+    inner = inspect.unwrap(plain) if hasattr(plain, "__wrapped__") else plain
+    if type(plain) is type(inner) is FunctionType:
+        with suppress(NameError, TypeError):  # its annotations have an unknown name, or no hash
+            known = _known(inner.__code__, inner.__module__, inner.__annotations__.get("return", ...))
+            known += () if known else [result_conversion(plain)]
+            return known[0]
+    return result_conversion(function)
 
 
 @lru_cache(maxsize=4096)
@@ -110,11 +115,9 @@ class StepAttempt:
         """Whether the step has ended."""
         return self.commit == "confirmed"
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.whole, name)
+    if TYPE_CHECKING:
 
-    def __setattr__(self, name: str, value: Any) -> None:
-        object.__setattr__(self, name, value) if name in self.__slots__ else setattr(self.whole, name, value)
+        def __getattr__(self, name: str) -> Any: ...
 
     def keep_checkpoint(self, text: str) -> Transaction[dict[RunKey, Standing]]:
         """The request that stores the step's checkpoint. Its answer is like that of `Store.settle`."""
@@ -195,10 +198,12 @@ class StepAttempt:
             with TURN:
                 self.commit = "confirmed"  # so a thread that is still inside a block rolls it back
             if self.close_block is not None and not isinstance(error, GeneratorExit):
-                yield outlasting(self.close_block(error)) if self.awaited else self.close_block(error)
+                yield self._close(error)
             raise
-        commit = self._commit()
-        return text if (yield outlasting(run_awaited(commit)) if self.awaited else run_now(commit)) else ""
+        return text if (yield from self._commit()) else ""
+
+    def _close(self, error: BaseException | None) -> Any:
+        return outlasting(self.close_block(error)) if self.awaited else self.close_block(error)
 
     def _refuse(self, why: str, cause: BaseException | None = None) -> None:
         error = NoRetry(why)
@@ -224,7 +229,7 @@ class StepAttempt:
             getattr(value, "close", lambda: None)()
             self._refuse(f"the function of step {self.step!r} has returned an awaitable: use `await ctx.astep`")
         try:
-            return json.dumps(function.conversion.dump(value, "the result", VALUE_LIMIT), ensure_ascii=False)
+            return function.conversion.dump(value, "the result", VALUE_LIMIT)
         except Exception as error:
             why = (
                 str(error)
@@ -242,14 +247,26 @@ class StepAttempt:
         """
         try:
             if self.close_block is not None:
-                yield self.close_block(None)
+                yield self._close(None)
                 return True
             store = partial(self.pools.step_commits.store, self, self.step_end)
-            new: bool = yield _in_thread(store) if self.awaited else store()
+            new: bool = yield outlasting(_in_thread(store)) if self.awaited else store()
         except BaseException:
             self.whole.in_doubt |= self.in_doubt or self.commit == "sent"
             raise
         return new
+
+
+def _share(name: str) -> None:
+    def assign(own: StepAttempt, value: Any) -> None:
+        setattr(own.whole, name, value)
+
+    setattr(StepAttempt, name, property(attrgetter(f"whole.{name}"), assign))
+
+
+for _name in {*dir(Attempt)} - {*dir(StepAttempt)}:
+    if _name[0] != "_":
+        _share(_name)
 
 
 def _in_thread(function: Callable[..., Any], *args: Any, thread: Any = None) -> asyncio.Future[Any]:

@@ -90,7 +90,8 @@ class Call:
     @property
     def outcome(self) -> Step | None:
         """The stored row that the call replays."""
-        return next((each for each in (self.row, self.stored) if each and each.ended_at), None)
+        row = self.row if self.row and self.row.ended_at else self.stored
+        return row if row and row.ended_at else None
 
 
 class Order:
@@ -114,6 +115,8 @@ class Order:
         self._mark: object = None
         self._marker: object = None
         """A callback that the latest return has scheduled, and the task that has returned."""
+        self._alone: Call | None = None
+        """The latest call, if it has followed a return at once, and nothing else has happened in the run since."""
         self._scheduled = 0
         self._timers: dict[tuple[str, str, int], tuple[Any, Callable[..., None], float]] = {}
         self._held: list[partial[None]] = []
@@ -159,7 +162,8 @@ class Order:
     async def begin(self, call: Call) -> None:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         try:
-            if self._line or not (self._quiet() and self._is_next(call)):
+            self._alone = call if not self._line and self._quiet() and self._is_next(call) else None
+            if not self._alone:
                 turn = self._loop.create_future()
                 heapq.heappush(self._line, (self._place(call), next(self._arrivals), call, turn))
                 self._tend()
@@ -268,7 +272,7 @@ class Order:
 
     def _note_event(self, event: str) -> None:
         """Notes a return or a firing. The handler may react with a timer, for a step that is already running."""
-        self._event = event
+        self._event, self._alone = event, None
         if self._timers and self._todo:
             self._tend()
         if not self._quiet():
@@ -278,7 +282,7 @@ class Order:
     def _note_timers_since_event(self, later: int = 0) -> None:
         if self._timers and not self._branches.calls:
             self._timers = {label: each for label, each in self._timers.items() if not each[0].cancelled()}
-        if not (self._branches.calls or self._timers):  # so a new timer races with nothing
+        if self._alone or not (self._branches.calls or self._timers):  # there is no new timer, or it races with nothing
             return
         if later:
             self._loop.call_soon(self._note_timers_since_event, later - 1, context=Context())
@@ -383,7 +387,7 @@ class Order:
         if next(iter(self.settling)) is not call:
             call.first = asyncio.Event()
             await call.first.wait()
-        before = -1
+        before = self.firings if self._alone is call and not self._timers and len(self._branches.calls) == 1 else -1
         while before < (before := self.firings):
             await self._branches.settle()
 

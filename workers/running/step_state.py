@@ -9,7 +9,7 @@ import asyncio
 import time
 from collections import Counter
 from contextvars import ContextVar
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.chance import CHANCE
@@ -161,7 +161,7 @@ class StepState:
 
     # Requests.
 
-    @property
+    @cached_property
     def renews(self) -> bool:
         """Whether the run's retries have a time limit (`retry_for`). Each step and wait restarts that time."""
         return self.attempt.policy.retrying(self.attempt.handler.retry).retry_for is not None

@@ -37,7 +37,7 @@ from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import step_outcomes
 from rota.workers.running.branches import BRANCHES, LOOK_SECONDS
 from rota.workers.running.step_failures import Failure, reads_errors
-from rota.workers.running.step_functions import Function, StepAttempt
+from rota.workers.running.step_functions import Function, StepAttempt, conversion_of
 from rota.workers.running.step_order import Call, Order
 from rota.workers.running.step_parking import ACTED, Parking
 from rota.workers.running.step_retries import Unsettled, begin_retry, fingerprint, is_only_holder
@@ -82,7 +82,7 @@ class Steps(StepState):
             if not callable(function):
                 raise UsageError(f"step {name!r} got {quoted(function)}: give the function, and its arguments after it")
             step_outcomes.note_handled(self, handled, name)
-            whole = Function(function, args, kwargs)
+            whole = Function(function, args, kwargs, conversion_of(function))
             if call.stored and self._unsettled:
                 self._unsettled.check_overtaken(call, whole)
             text = str(call.stored.result) if call.stored else (yield from self._perform(call, whole))
@@ -124,7 +124,7 @@ class Steps(StepState):
     ) -> Work[Any]:
         """Replays the stored error of a call, or else returns its `outcome`. `rename` finds the former name of a wait."""
         call, tasks = Call(name, _current_task(), signals, retry, awaited=awaited), BRANCHES.get() if awaited else None
-        outside = BRANCHES.set(None)
+        outside = BRANCHES.get() and BRANCHES.set(None)
         try:
             self._enter(call, tasks)
             try:
@@ -165,8 +165,9 @@ class Steps(StepState):
             self._leave(call, tasks)
             if call.order:
                 call.order.returned(call)
-            with suppress(ValueError):  # the garbage collector closes a forgotten generator in any context
-                BRANCHES.reset(outside)
+            if outside:
+                with suppress(ValueError):  # the garbage collector closes a forgotten generator in any context
+                    BRANCHES.reset(outside)
         return value
 
     def _enter(self, call: Call, tasks: Branches | None) -> None:
@@ -226,6 +227,8 @@ class Steps(StepState):
             self._used.add(call.name)
             self.occurrences[call.name] += 1
         call.occurrence, call.after_turn = self.occurrences[call.name], self.seen
+        if not stored:
+            return
         call.stored, call.row = stored.get(call.name), stored.get(call_name(call.name, call.occurrence))
         call.absorbs = bool(call.row and call.row.result and json.loads(call.row.result).get("absorbs"))
         if call.stored and (call.signals is None) != (call.stored.until is None):
@@ -370,9 +373,10 @@ class Steps(StepState):
 
 
 def _current_task() -> asyncio.Task[Any] | None:
-    with suppress(RuntimeError):
+    try:
         return asyncio.current_task()
-    return None
+    except RuntimeError:
+        return None
 
 
 def _django_transaction() -> str | None:

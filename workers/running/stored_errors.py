@@ -140,9 +140,9 @@ class Packer:
             with suppress(Exception):  # the serializers of a user's class may raise anything
                 if kind.__module__ != "builtins" and _has_path(kind):
                     dumped = Conversion(kind).dump(value, "value", self._left)
-                    self._left -= len(json.dumps(dumped))
+                    self._left -= len(dumped)
                     zone = getattr(value.tzinfo, "key", None) if kind is datetime else None
-                    return {"object": _path(kind), "json": dumped, "zone": zone}
+                    return {"object": _path(kind), "json": json.loads(dumped), "zone": zone}
         attributes = getattr(value, "__dict__", {}) if self._left > 0 else {}
         numbers = {name: each for name, each in attributes.items() if type(name) is str and _is_number(each)}
         self._left -= 20 * len(numbers)
