@@ -91,9 +91,10 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
         return attempt.end("cancelled", _text(error) or "cancelled by its handler")
     step = step or attempt.failed_step
     if step and step.then and not (attempt.cancelled or isinstance(error, Unreachable)):
-        return attempt.end(
+        end = attempt.end(
             "dead", _acted_on(attempt, error, step), error=describe(attempt.run.attempt, error, step=step)
         )
+        return _forgiven(attempt, error, end, random)._replace(kind="dead")  # a breaker still counts the error
     if isinstance(error, Snooze):
         note = entry(attempt.run.attempt, "Snooze", f"its handler asked to run again {rough_text(error.seconds)} later")
         return attempt.end("snooze", error=note, seconds=error.seconds)

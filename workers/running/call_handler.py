@@ -122,13 +122,13 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
         if lazy_results.awaitable(value):
             return _WAIT.get()(attempt, _continue_in_loop(attempt, value))
         lazy_results.refuse(attempt.handler.name, value)
-    if attempt.to_await:
+    if attempt.steps:
         _refuse_forgotten_steps(attempt)
     return value
 
 
 def _refuse_forgotten_steps(attempt: Attempt) -> None:
-    for name, coroutine in attempt.to_await or ():
+    for name, coroutine in attempt.steps.to_await:
         if getcoroutinestate(coroutine) == CORO_CREATED:
             raise NoRetry(
                 f"the handler has returned, but step {quoted(name)} has not begun: await it in an async handler"
@@ -154,7 +154,7 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
     finally:
         branches.close()
     _keep_forks_in(depth)
-    if attempt.to_await:
+    if attempt.steps:
         _refuse_forgotten_steps(attempt)
     if branches.calls:
         await branches.finish()

@@ -165,8 +165,7 @@ class RunContext:
 
     def _to_await(self, name: object, work: Work[T]) -> Coroutine[Any, Any, T]:
         """Notes a step's coroutine, so that a handler which forgets to await it does not succeed."""
-        self._whole.to_await = noted = self._whole.to_await or []
-        noted.append((name, coroutine := in_branch(work)))
+        self._steps.to_await.append((name, coroutine := in_branch(work)))
         return coroutine
 
     def sleep(self, name: str, duration: Duration) -> None:
@@ -227,6 +226,7 @@ class RunContext:
     def _record(self, more: Pending) -> None:
         with TURN:
             self._check_in_time()
+            self._note_successors(more.jobs)
             if more.writes or more.jobs:
                 self._attempt.pending = self._attempt.pending.add(more)
         self._check_in_time()  # another thread may have taken the pending writes meanwhile
@@ -283,6 +283,7 @@ class RunContext:
             )
         self._note_submit()
         self._note_effect()
+        self._note_successors(jobs)
         store = self._pools.store
         for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
             txn = all_or_none(submit_jobs(store, batch, own_transaction=own))
@@ -293,6 +294,10 @@ class RunContext:
                 txn = undone_if_refused(txn) if len(jobs) > 1 or jobs[0].needs else txn
                 refs += yield block.arun(txn) if awaited else block.run(txn)
         return refs
+
+    def _note_successors(self, jobs: Sequence[NewJob]) -> None:
+        if jobs and self._own_steps:
+            self._own_steps.successors.update(job.id for job in jobs if job.on_conflict == "replace")
 
     def _note_submit(self) -> None:
         """Notes that the handler submits a job, through `ctx` or any `Client`.

@@ -38,6 +38,8 @@ _LOOKED = 100
 """A replay checks its tasks before each outcome only while at most this many calls are in line."""
 _SLEEP = "_set_result_unless_cancelled"
 """The callback of the timer of `asyncio.sleep`."""
+Label = tuple[str, str, int]
+"""Identifies a timer: the event before it, the name of its callback, and its number among the timers with both."""
 
 
 @dataclass(eq=False)
@@ -118,7 +120,7 @@ class Order:
         self._alone: Call | None = None
         """The latest call, if it has followed a return at once, and nothing else has happened in the run since."""
         self._scheduled = 0
-        self._timers: dict[tuple[str, str, int], tuple[Any, Callable[..., None], float]] = {}
+        self._timers: dict[Label, tuple[Any, Callable[..., None], float]] = {}
         self._held: list[partial[None]] = []
         self._event = ""
         """The latest begin, return or firing. It labels a timer that no step's begin has seen."""
@@ -128,6 +130,8 @@ class Order:
         """Whether the latest call had no outcome to return, so that timers have to fire by themselves."""
         self._inserted: set[Call] = set()
         """The new steps that run before the replay is over."""
+        self._replaying: set[Call] = set()
+        """The calls that may return their stored outcomes, and have not done so yet."""
         self._latest: Step | None = None
         self._since, self._patience = time.monotonic(), branches.PATIENCE
         """When `_latest` was replayed, and how much longer the replay may wait for tasks that work."""
@@ -148,6 +152,7 @@ class Order:
 
     def returned(self, call: Call) -> None:
         self._inserted.discard(call)
+        self._replaying.discard(call)
         self._note_event(f"after {call.name}")
         self._passed.add(self._event)
 
@@ -161,6 +166,8 @@ class Order:
 
     async def begin(self, call: Call) -> None:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
+        if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
+            self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
         try:
             self._alone = call if not self._line and self._quiet() and self._is_next(call) else None
             if not self._alone:
@@ -172,6 +179,8 @@ class Order:
             if call.outcome and self._todo:
                 self._todo.pop(call.outcome.step_name, None)
         self._live, call.inserted = self._place(call) == math.inf, bool(self._todo) and not call.outcome
+        if not self._live:
+            self._replaying.add(call)
         if call.inserted and call.signals is None:
             self._inserted.add(call)
         if self._live or not self._todo:
@@ -184,7 +193,7 @@ class Order:
     async def _give_turns(self) -> None:
         try:
             while self._line or self._awaits_timer():
-                await self._branches.settle()
+                await self._settle()
                 self._note_timers_since_event()
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
@@ -194,7 +203,7 @@ class Order:
                 if self._fire_next():
                     continue
                 if not self._outcome_is_due():
-                    self._release(only_sleeps=True)
+                    self._release(_is_sleep)
                 first = self._line[0][2]
                 stored = first.outcome if self._place(first) < math.inf else None
                 if await self._has_to_wait(stored):
@@ -210,6 +219,13 @@ class Order:
                 turn.set_exception(error)
         finally:
             self._giver = None
+
+    async def _settle(self) -> None:
+        """Waits until the handler has got the outcomes whose turn has come, and has reacted to them."""
+        await self._branches.settle()
+        while self._replaying:
+            await asyncio.sleep(LOOK_SECONDS / 5)
+            await self._branches.settle()
 
     async def _admit(self, chosen: Callable[[Call], bool]) -> None:
         """Lets calls begin that have no stored outcome."""
@@ -246,8 +262,8 @@ class Order:
             or ((look.timed or self._held) and waited < 1 + seconds_between(stored.begun_at, str(stored.ended_at)))
         ):
             return False
-        if behind:
-            self._release()
+        if behind:  # a timeout that has a row must not overtake the outcomes before it
+            self._release(lambda label: _is_sleep(label) or not self._row_of(label))
         await asyncio.sleep(LOOK_SECONDS)
         return True
 
@@ -299,10 +315,10 @@ class Order:
                 self._timers[label] = (timer, callback, timer.when() - now)
                 timer._callback = partial(self._on_timer, label)  # noqa: SLF001
 
-    def _on_timer(self, label: tuple[str, str, int], *args: Any) -> None:
+    def _on_timer(self, label: Label, *args: Any) -> None:
         if self._live or (self._todo is not None and not self._todo):
             self._let_fire(label, *args, new=True)
-        elif self._branches.ended or (label[1] == _SLEEP and not self._outcome_is_due()):
+        elif self._branches.ended or (_is_sleep(label) and not self._outcome_is_due()):
             self._let_fire(label, *args)
         else:
             self._held.append(partial(self._let_fire, label, *args, new=True))
@@ -313,25 +329,25 @@ class Order:
         first = self._line[0][2].outcome if self._line else None
         return first is not None and self._is_first(first)
 
-    def _let_fire(self, label: tuple[str, str, int], *args: Any, new: bool = False) -> None:
+    def _let_fire(self, label: Label, *args: Any, new: bool = False) -> None:
         timer, callback, length = self._timers.pop(label, (None, None, 0))
         if timer and callback and not timer.cancelled():
             if new:
                 self.firings += 1
-                if not self._forget_row(label):
+                if self._todo and (row := self._row_of(label)):
+                    del self._todo[row.step_name]
+                else:
                     self._fired(json.dumps([*label, self._labels[label[:2]], length]))
             callback(*args)
             self._note_event("after a timer")
 
-    def _forget_row(self, label: tuple[str, str, int]) -> bool:
-        """Takes the row of a timer that has fired by itself out of the replay. Returns whether there was one."""
-        for row in islice((self._todo or {}).values(), _LOOKED):
-            if self._todo and row.is_timer and tuple(json.loads(str(row.result))[:3]) == label:
-                return bool(self._todo.pop(row.step_name))
-        return False
+    def _row_of(self, label: Label) -> Step | None:
+        """The row of a timer that is still to be replayed."""
+        timers = (row for row in islice((self._todo or {}).values(), _LOOKED) if row.is_timer)
+        return next((row for row in timers if tuple(json.loads(str(row.result))[:3]) == label), None)
 
-    def _release(self, *, only_sleeps: bool = False) -> None:
-        for fire in [each for each in self._held if each.args[0][1] == _SLEEP or not only_sleeps]:
+    def _release(self, chosen: Callable[[Label], bool] = bool) -> None:
+        for fire in [each for each in self._held if chosen(each.args[0])]:
             self._held.remove(fire)
             fire()
 
@@ -352,7 +368,7 @@ class Order:
                 self._todo.popitem(last=False)  # no task has that timer, and a later one is overdue
                 return
             # After a deploy, the awaited call may never come.
-            self._release(only_sleeps=time.monotonic() - self._since < branches.PATIENCE)
+            self._release(_is_sleep if time.monotonic() - self._since < branches.PATIENCE else bool)
             await asyncio.sleep(LOOK_SECONDS)
 
     def _fire_next(self) -> bool:
@@ -402,6 +418,10 @@ async def _absorbing(turn: asyncio.Future[None]) -> None:
     with suppress(asyncio.CancelledError):
         await asyncio.shield(turn)
     await turn
+
+
+def _is_sleep(label: Label) -> bool:
+    return label[1] == _SLEEP
 
 
 def _is_new_step(call: Call) -> bool:

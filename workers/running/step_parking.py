@@ -65,7 +65,7 @@ class Parking:
 
     @property
     def stopping(self) -> bool:
-        return self._attempt.handler.repeatable and self._pools.stopping()
+        return self._attempt.handler.repeatable and self._pools.stopping() and not self._steps.after_hand_over
 
     def hand_over(self) -> Halt:
         """The end with which a stopping worker leaves the run to another."""

@@ -24,7 +24,7 @@ from rota.sched.model.steps import (
 from rota.sched.store.common.steps import keep_calls, keeping_steps
 from rota.sched.store.transaction import run_awaited
 from rota.workers.attempts.attempt import FailedStep, Halt
-from rota.workers.attempts.judge_attempt import judge
+from rota.workers.attempts.judge_attempt import describe, judge
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
 from rota.workers.running.branches import LOOK_SECONDS, outlasting
@@ -70,6 +70,12 @@ class StepState:
         """The steps that have to come next, each with the step whose error was rebuilt without its real class."""
         self.calls: set[Call] = set()
         """The calls in progress."""
+        self.successors: set[str] = set()
+        """The jobs that steps have just submitted with on_conflict="replace". One of them may have replaced this job."""
+        self.after_hand_over: str | None = None
+        """The first step or wait that has begun after the job has replaced itself."""
+        self.to_await: list[tuple[object, Any]] = []
+        """The names and coroutines of the steps and waits that the handler has to await."""
         self.occurrences: Counter[str] = Counter()
         self.changes = 0
         """The number of calls that have begun or ended."""
@@ -90,10 +96,22 @@ class StepState:
 
     def end(self, error: BaseException | None) -> FailedStep | None:
         """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
-        self.stored = {}
+        self.stored, self.to_await = {}, []
         if self.expected and self.attempt.halt is None and error is None:
             self.attempt.halt = Halt(judge(self.attempt, None, strayed := self.strayed(), 0.5), strayed)
-        return self.failures.blame(error)
+        attempt, step = self.attempt, self.failures.blame(error)
+        if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:
+            lost = NoRetry(f"the run has ended in or after {self.late(self.after_hand_over)}")
+            lost.__cause__ = attempt.halt.error if attempt.halt else error
+            attempt.halt = Halt(attempt.end("dead", str(lost), error=describe(attempt.run.attempt, lost)), lost)
+        return step
+
+    @staticmethod
+    def late(name: str) -> str:
+        return (
+            f"step {name!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "
+            "submit the successor in the last step, or after it"
+        )
 
     def strayed(self) -> NoRetry:
         then, name = next(iter(self.expected.items()))

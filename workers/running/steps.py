@@ -30,7 +30,7 @@ from rota.sched.model.steps import (
     in_turns,
 )
 from rota.sched.store.common.steps import first_signals, stored_steps
-from rota.sched.store.transaction import run_now
+from rota.sched.store.transaction import run_now, transaction
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, summary_of, unsure
 from rota.workers.commits.transaction import TURN, refuse_if_over
@@ -39,7 +39,7 @@ from rota.workers.running.branches import BRANCHES, LOOK_SECONDS
 from rota.workers.running.step_failures import Failure, reads_errors
 from rota.workers.running.step_functions import Function, StepAttempt, conversion_of
 from rota.workers.running.step_order import Call, Order
-from rota.workers.running.step_parking import ACTED, Parking
+from rota.workers.running.step_parking import ACTED, Parking, log
 from rota.workers.running.step_retries import Unsettled, begin_retry, fingerprint, is_only_holder
 from rota.workers.running.step_state import IN_STEP, StepState
 
@@ -141,6 +141,8 @@ class Steps(StepState):
                     raise self.strayed()
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
+                if self.successors:
+                    yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
                 if call.row and call.row.ended_at:
                     if call.row.error is None:  # it waits until the handler cancels it again
@@ -234,6 +236,16 @@ class Steps(StepState):
         if call.stored and (call.signals is None) != (call.stored.until is None):
             kind = "a wait" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
+
+    def _notice_hand_over(self, call: Call) -> Work[None]:
+        """Warns if the job has replaced itself, because a crash would now cancel the rest of its steps."""
+        job, successors = self.attempt.run.key.job_id, self.successors
+        if len(self.calls) == 1:
+            self.successors = set()
+        replaced = yield from self.ask(call, transaction(reads=True)(self.pools.store.replacements)([job]))
+        if replaced.get(job) in successors and not self.after_hand_over:
+            self.after_hand_over = call.name
+            log.warning("run %s begins %s", self.attempt.run.key, self.late(call.name))
 
     def _read(self, call: Call) -> Work[dict[str, Step]]:
         if self.stored is None:

@@ -16,13 +16,17 @@ from zoneinfo import ZoneInfo
 import anyio
 import pydantic
 import pytest
+import rota
 import sqlalchemy as sa
 from django.core.exceptions import ValidationError
 from django.utils.functional import lazy
-from rota import Cancel, Context, Limit, NoRetry, NoSignal, Retry, RetryAfter, Snooze, UsageError, step
+from rota import App, Cancel, Context, Limit, NoRetry, NoSignal, Retry, RetryAfter, Snooze, UsageError, step
+from rota.testing import Sandbox
+from rota.workers.commits.step_commits import StepCommits
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import after_a_while, outcomes, reason
+from tests.waiting import BOUND, until
 
 start = test_steps.start
 
@@ -830,3 +834,80 @@ def test_a_step_that_has_raised_no_retry_is_not_called_again_for_the_error_of_an
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box), len(pay.calls)) == (["retry", "succeeded"], 1)
+
+
+def test_a_result_that_came_before_a_timeout_is_replayed_although_the_timeout_cut_into_another_commit(
+    start, monkeypatch
+):
+    store, seen = StepCommits.store, []
+
+    def slowly(commits, attempt, end):
+        if end.reason == "hotel":
+            until(lambda: attempt.call.cancelled)
+        return store(commits, attempt, end)
+
+    async def flow(ctx: Context):
+        booked, confirming = [], asyncio.Event()
+
+        async def flight():
+            await ctx.astep("flight", int)
+            booked.append("flight")
+            await ctx.astep("confirm", confirm)
+
+        async def confirm():
+            confirming.set()
+            await asyncio.sleep(BOUND)
+
+        async def hotel():
+            await confirming.wait()
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0.5):
+                await asyncio.gather(flight(), ctx.astep("hotel", hotel))
+        seen.append(booked)
+        await ctx.asleep("rest", 60)
+
+    monkeypatch.setattr(StepCommits, "store", slowly)
+    box, _ = start(flow)
+    box.advance("1h")
+    assert seen == [seen[0]] * 2
+
+
+def test_a_breaker_counts_the_error_of_a_saga():
+    app, calls = App("shop"), []
+
+    def ship():
+        calls.append(1)
+        raise ConnectionError
+
+    @app.handler(limit=Limit("carrier", running=1, breaker=rota.Breaker(on=(ConnectionError,), pause="1h")))
+    def order(ctx: Context):
+        try:
+            ctx.step("ship", ship)
+        finally:
+            ctx.step("release", int)
+
+    with Sandbox(app) as box:
+        box.client.submit_many([order.call()] * 25)
+        assert {run.outcome for run in box.advance("1m")} == {"dead"}
+    assert len(calls) < 25
+
+
+@pytest.mark.parametrize("then", ["succeeds", "fails", "sleeps"])
+def test_a_step_after_a_hand_over_is_never_dropped_silently(then, caplog):
+    app = App("chat")
+
+    @app.handler
+    def chat(ctx: Context, part: int):
+        if part == 1:
+            ctx.step("hand over", lambda: ctx.follow(chat.call(2), key="chat", on_conflict="replace"))
+            ctx.sleep("last", 60) if then == "sleeps" else ctx.step("last", failing(*[OSError()] * (then == "fails")))
+
+    with Sandbox(app) as box:
+        job = box.client.submit(chat.call(1), key="chat")
+        assert [run.outcome for run in box.advance("1h")] == [
+            "succeeded" if then == "succeeds" else "dead",
+            "succeeded",
+        ]
+        assert then == "succeeds" or "has replaced itself" in reason(box, job)
+    assert "begins step 'last', which comes after the job has replaced itself" in caplog.text
