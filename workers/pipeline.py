@@ -18,7 +18,8 @@ processes one batch after the other. A task or a statement for each single run w
 succeeded although its answer was lost, and this message may be the only one that the run has. So the store returns the current
 state of such a run, and `_explain` decides about the message.
 
-Ends with the writes of `ctx.write` take another way to the store (`committers.py`).
+Ends with the writes of `ctx.write` take another way to the store (`committers.py`). An end may first have to wait for
+code of its attempt that is still running (`held_ends.py`).
 
 `slots.py` decides how many runs may begin. `suspects.py` separates runs that may crash their worker from all others.
 `messages.py` settles messages, that is, acknowledges, returns or defers them. `breaker_reports.py` reports the failures
@@ -45,10 +46,9 @@ from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, tolerant, until_first
 from rota.sched.member.stats import Stats, average
-from rota.sched.model.attempts import AFTER_COMMIT, WORKS_ON, Begins, End, entry
+from rota.sched.model.attempts import AFTER_COMMIT, Begins, End, entry
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.states import is_idle, of_later_release
-from rota.sched.store.common.limits.admission import keeps_others_out
 from rota.sched.store.optional import SuspectRuns, lacks
 from rota.workers.attempts.attempt import NOT_REPEATED, Attempt, Bundle, DeliveredRun
 from rota.workers.attempts.handover import NOTHING
@@ -56,6 +56,7 @@ from rota.workers.attempts.judge_attempt import after_lost_commit, has_failed, j
 from rota.workers.attempts.slots import BATCH, Slots
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.committers import Committers
+from rota.workers.held_ends import HeldEnds
 from rota.workers.inbox.messages import FairQueue, Messages, WeightedQueue
 from rota.workers.processes.locks import Locks
 from rota.workers.running import failure_log
@@ -84,7 +85,6 @@ LOCKED_SECONDS = 0.2
 
 The worker sends it sooner if another run ends meanwhile.
 """
-_WORKS_ON = json.dumps({"fraction": 1, "note": WORKS_ON})
 
 
 @dataclass(eq=False)
@@ -114,10 +114,15 @@ class Pipeline:
 
     def __post_init__(self) -> None:
         self.executor = self.execute(self._judge)
+        self._held = HeldEnds(self.store, self.end_link, self.executor.works, self._pass_on)
         self._wake = asyncio.Event()
         repeatable = all(handler.repeatable for handler in self.handlers.values())
         self.slots = Slots(
-            self.settings.concurrency, self.trust, lambda: self.writes.spared + len(self._stuck), self._wake, repeatable
+            self.settings.concurrency,
+            self.trust,
+            lambda: self.writes.spared + len(self._held.ends),
+            self._wake,
+            repeatable,
         )
         self.running = self.slots.running
         self.begun: Counter[str] = Counter()
@@ -143,12 +148,6 @@ class Pipeline:
         """Handlers that runs have named and this worker lacks, each with the time until which the worker reports it.
 
         The messages of such runs return at least every minute, which renews the entry.
-        """
-        self._stuck: dict[Attempt, tuple[End, BaseException | None]] = {}
-        """The ends of attempts that have timed out or were cancelled, but whose handlers are still running.
-
-        The worker holds these ends back, so that the runs still count against their limits, and later jobs with the
-        same order key still wait. The runs take no slot in this worker.
         """
         self._outbox: list[tuple[Attempt, End]] = []
         self._filled = asyncio.Event()
@@ -307,7 +306,8 @@ class Pipeline:
         for attempt, value, raised in ended:
             average(self.stats.run_seconds, attempt.delivered.queue, attempt.took)
             error = attempt.handler_ended(raised)
-            if value is None and error is None and attempt.plain:  # a shortcut that saves a short run 10% of its time
+            # A shortcut that saves a short run 10% of its time.
+            if value is None and error is None and attempt.plain and not self.executor.works(attempt):
                 self._outbox.append((attempt, End(attempt.run.key, attempt.run.fence, "succeeded")))
                 self._filled.set()
                 continue
@@ -315,10 +315,7 @@ class Pipeline:
                 end = value  # judged by the process of an isolated handler
             else:
                 end = judge(attempt, value, error, CHANCE.random(), now - attempt.began)
-            if attempt.phase == "given_up" and (attempt.run.limited or attempt.run.order_key):
-                self._stuck[attempt], attempt.progress = (end, error), _WORKS_ON
-            else:
-                self._pass_on(attempt, end, error)
+            self._held.put(attempt, end, error)
         self.stats.observe("run", [now - attempt.began for attempt, _, _ in ended])
         self.stats.trends.ran([each[0].run.handler for each in ended], [each[0].took for each in ended])
 
@@ -453,7 +450,7 @@ class Pipeline:
             return
         self.slots.locked.discard(attempt)
         if standing.fence == end.fence:
-            self._end(attempt, attempt.end("cancelled", "cancelled while it ran", error=end.error))
+            self._end(attempt, end.as_cancelled())
             return
         if standing.state is None and attempt.commit != "none":
             self._end(attempt, after_lost_commit(attempt, end))
@@ -547,18 +544,6 @@ class Pipeline:
             if attempt.progress is text:
                 attempt.progress = None
 
-    async def end_stuck(self) -> None:
-        """Stores each end in `_stuck`, once its handler has ended or no other run has to wait for that handler."""
-        for attempt in list(self._stuck):
-            if attempt in self.executor.stuck and attempt.ownership != "dropped":
-                if attempt.run.order_key:
-                    continue
-                counts = self.end_link.run(keeps_others_out(self.store, attempt.run.key))
-                if await tolerant(log, "cannot read the limits of a run", counts) is not False:
-                    continue
-            if attempt in self._stuck:  # a drain may have ended it meanwhile
-                self._pass_on(attempt, *self._stuck.pop(attempt))
-
     def _cancel(self, attempt: Attempt) -> None:
         if not attempt.cancelled:
             log.info("run %s: cancel requested", attempt.run.key)
@@ -578,18 +563,25 @@ class Pipeline:
 
     def release(self, attempts: Iterable[Attempt]) -> None:
         """Hands back runs that have not ended. Their attempts do not count."""
-        ended = {attempt for attempt, _ in self._outbox}
-        kind, why = ("WorkerBusy", "had no free thread") if self.slots.open else ("WorkerStopped", "was stopped")
+        ended = {*self._held.ends, *(attempt for attempt, _ in self._outbox)}
         for attempt in attempts:
-            if attempt in self._stuck:  # it has failed, and its handler ends with this process
-                self._pass_on(attempt, *self._stuck.pop(attempt))
-            elif not attempt.completed and attempt not in ended:
+            if not attempt.completed and attempt not in ended:
                 attempt.ownership = "released"
-                note = entry(attempt.run.attempt, kind, f"worker {self.member} {why}")
-                if attempt.started and not attempt.handler.repeatable:
-                    self._end(attempt, attempt.end("dead", f"its worker {why}, {NOT_REPEATED}", error=note))
-                else:
-                    self._end(attempt, attempt.end("release", error=note))
+                self._held.put(attempt, self._handed_back(attempt))
+
+    def _handed_back(self, attempt: Attempt) -> End:
+        kind, why = ("WorkerBusy", "had no free thread") if self.slots.open else ("WorkerStopped", "was stopped")
+        note = entry(attempt.run.attempt, kind, f"worker {self.member} {why}")
+        if attempt.started and not attempt.handler.repeatable:
+            return attempt.end("dead", f"its worker {why}, {NOT_REPEATED}", error=note)
+        return attempt.end("release", error=note)
+
+    def last_ends(self) -> list[End]:
+        """Takes the ends that wait for their code. A success counts only with its writes, which no other process can commit."""
+        return [
+            self._handed_back(attempt) if end.kind == "succeeded" and attempt.pending else attempt.logged(end)
+            for attempt, end in self._held.take().items()
+        ]
 
     def drop(self) -> None:
         """Ends the membership. Its messages and runs now belong to other workers."""

@@ -32,6 +32,7 @@ from rota.sched.handlers.hooks import enter
 from rota.sched.member import broker_care, monitor
 from rota.sched.member.heartbeat import join
 from rota.sched.member.lifecycle import (
+    LAST_ACTS,
     enable_own_loggers,
     end_after,
     end_at_once,
@@ -40,6 +41,7 @@ from rota.sched.member.lifecycle import (
     set_within,
     stop_on_signals,
     tolerant,
+    until,
     until_first,
 )
 from rota.sched.member.same_server import SameServer
@@ -50,6 +52,7 @@ from rota.sched.store.member_links import MemberLinks
 from rota.sched.store.optional import OnDead, lacks
 from rota.sched.store.values import OtherBroker
 from rota.workers.commits.connection_pools import Pools
+from rota.workers.held_ends import leave_without_threads
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
 from rota.workers.processes.locks import Locks
@@ -60,7 +63,7 @@ from rota.workers.running import log_capture
 from rota.workers.running.blocked_loop import WorkerHeartbeat
 from rota.workers.running.context import RunContext
 from rota.workers.running.executor import PATIENCE, Executor
-from rota.workers.running.isolated import Isolated, until
+from rota.workers.running.isolated import Isolated
 from rota.workers.runtime import event_loop, run_threads
 from rota.workers.runtime.forks import separate_forks
 from rota.workers.undo_losses import undo_losses
@@ -104,8 +107,8 @@ def run_worker(
             log.exception("the worker exits after an error")
             code = 1
         if worker.abandoned:
-            # Some handlers do not end. Threads cannot be stopped, and the runner would wait for coroutines. Their runs were
-            # handed back, and the store rejects their later writes.
+            # Some handlers do not end. Threads cannot be stopped, and the runner would wait for coroutines. The store
+            # rejects their later writes.
             end_at_once(code)
     return code
 
@@ -229,6 +232,7 @@ class Worker:
     async def run(self, stop: asyncio.Event) -> int:
         """Runs one membership after the other, until `stop` is set. Returns the exit code."""
         separate_forks()
+        run_threads.count_threads()
         log_capture.keep(self._settings.attempt_log)
         asyncio.get_running_loop().set_default_executor(run_threads.Threads())
         if self._parent is not None and (self._settings.metrics or self._settings.replaces_processes):
@@ -359,6 +363,7 @@ class Worker:
             running=pipeline.running,
         )
         heart.start()
+        outlived = False
         beginning, ending = (asyncio.create_task(half) for half in (pipeline.begin_runs(), pipeline.end_runs()))
         try:
             await until_first(
@@ -375,9 +380,16 @@ class Worker:
             )
             if stop.is_set():
                 await self._drain(pipeline)
-                await asyncio.to_thread(heart.stop)  # a heartbeat after leaving would look like a death
-                await self._end_link.run(store.leave(member, self._report(trust, pipeline, final=True)))
-                log.info("worker %s left", member)
+                report, ends = self._report(trust, pipeline, final=True), pipeline.last_ends()
+                if outlived := bool(ends) or any(map(pipeline.executor.works, pipeline.running.values())):
+                    log.warning(
+                        "worker %s leaves when its process has ended, because handlers are still running", member
+                    )
+                    LAST_ACTS.append(partial(leave_without_threads, settings.store, member, report, ends))
+                else:
+                    await asyncio.to_thread(heart.stop)  # a heartbeat after leaving would look like a death
+                    await self._end_link.run(store.leave(member, report))
+                    log.info("worker %s left", member)
             elif any(half.done() and isinstance(half.exception(), StoreFault) for half in (beginning, ending)):
                 # Report the failure now. Every membership may end like this before its first heartbeat, and then
                 # nothing else would show the cause.
@@ -390,10 +402,11 @@ class Worker:
             pipeline.drop()
             # The remaining ends are still sent to the store, which rejects those of runs that have another worker.
             await until(lambda: pipeline.written and not pipeline.executor.ending, 2.0)
-            self.abandoned = self.abandoned or pipeline.executor.busy or bool(run_threads.stuck(0))
+            self.abandoned = self.abandoned or outlived or pipeline.executor.busy or bool(run_threads.stuck(0))
             ending.cancel()
             await asyncio.wait([ending])
-            await asyncio.to_thread(heart.stop)
+            if not outlived:
+                await asyncio.to_thread(heart.stop)
             if heart.cut_off and pipeline.lost:
                 self._cut_off[member] = [run for run in pipeline.lost if pipeline.handlers[run.handler].repeatable]
                 await self._undo_losses()
@@ -450,7 +463,6 @@ class Worker:
     async def _watch_handlers(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         while True:
             await self._give_up_overdue(pipeline, stop)
-            await pipeline.end_stuck()
             await self._pools.close_idle()
             await asyncio.sleep(PATIENCE if pipeline.idle else 1.0)  # no new run can be overdue sooner
 

@@ -22,6 +22,7 @@ from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import check_new_args
 from rota.sched.model.filters import RUN_FILTERS, Which, checked
 from rota.sched.model.job import JobRef
+from rota.sched.model.steps import check_name
 from rota.sched.store.common.redrive import with_refusals
 from rota.sched.store.optional import RedriveArguments, lacks
 from rota.sched.store.transaction import transaction
@@ -151,7 +152,11 @@ def _key(run: str | RunKey) -> RunKey:
 
 
 def how_to_redrive(
-    by: str, args: Mapping[str, Any] | None, per_second: float | None, some: Mapping[str, Any] | None = None
+    by: str,
+    args: Mapping[str, Any] | None,
+    per_second: float | None,
+    some: Mapping[str, Any] | None = None,
+    from_step: str | None = None,
 ) -> Redrive:
     """Returns the options of a redrive. Raises UsageError for invalid arguments, or a rate out of range."""
     if per_second is not None and (type(per_second) not in {int, float} or not SLOWEST <= per_second <= FASTEST):
@@ -160,7 +165,11 @@ def how_to_redrive(
         )
     check_new_args(args, some, "set_arg")
     return Redrive(
-        by, None if args is None else requests.args_text(args), per_second, requests.args_text(some) if some else None
+        by,
+        None if args is None else requests.args_text(args),
+        per_second,
+        requests.args_text(some) if some else None,
+        from_step=None if from_step is None else check_name(from_step, "from_step"),
     )
 
 

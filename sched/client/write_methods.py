@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Literal
 
 from rota.sched.base.deprecation import warn_user
@@ -463,11 +462,9 @@ class WriteMethods(Base):
         from rota.sched.client.redrive import how_to_redrive, redriving, selecting
         from rota.sched.handlers.signature import by_name
         from rota.sched.model.dead import DeadResult
-        from rota.sched.model.steps import check_name
 
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
-        how = how_to_redrive(self.name, by_name(args), per_second, by_name(set_arg))
-        how = how if from_step is None else replace(how, from_step=check_name(from_step, "from_step"))
+        how = how_to_redrive(self.name, by_name(args), per_second, by_name(set_arg), from_step)
         if chosen is None:
             return DeadResult()
         done = yield from redriving(self.store, chosen, how, progress=progress, dry_run=dry_run)

@@ -277,11 +277,13 @@ def _read_redrive(body: dict[str, Any], delivery: Delivery, user: str) -> Comman
     for name in body.keys() & RUN_FILTERS.keys():
         if RUN_FILTERS[name].form == "time":
             fields[name] = instant(body[name], name)
-    runs, everything, args, rate = (fields.pop(name, None) for name in ("runs", "all", "args", "rate"))
+    runs, everything, args, rate, step = (
+        fields.pop(name, None) for name in ("runs", "all", "args", "rate", "from_step")
+    )
     which = dead_filter(runs or [], everything=bool(everything), **fields)
     # New arguments also require the right to submit.
     which = replace(which, sender=Sender(user, ["redrive"] if args is None else ["redrive", "submit"]))
-    return partial(_redrive, body, which, how_to_redrive(_by(delivery, user), args, rate))
+    return partial(_redrive, body, which, how_to_redrive(_by(delivery, user), args, rate, from_step=step))
 
 
 def _redrive(body: Mapping[str, Any], which: DeadFilter, how: Redrive, store: Store) -> Plan[dict[str, Any]]:

@@ -26,6 +26,8 @@ T = TypeVar("T")
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 EXIT_SECONDS = 4.0
 """After a stop signal, a process exits at most this many seconds after its drain timeout, even if work still runs."""
+LAST_ACTS: list[Callable[[int], None]] = []
+"""`end_at_once` calls these with the exit code, just before the process ends."""
 
 
 class Interrupted(KeyboardInterrupt):
@@ -122,7 +124,19 @@ def end_at_once(code: int) -> NoReturn:
     logging.shutdown()
     sys.stdout.flush()
     sys.stderr.flush()
+    for act in LAST_ACTS:
+        act(code)
     os._exit(code)
+
+
+async def until(done: Callable[[], bool], seconds: float, pause: float = 0.005) -> bool:
+    """Polls a condition until it is true, but for at most `seconds`. Returns whether it is."""
+    deadline = time.monotonic() + seconds
+    while not done():
+        if time.monotonic() > deadline:
+            return False
+        await asyncio.sleep(pause)
+    return True
 
 
 async def until_first(*parts: Coroutine[Any, Any, object]) -> None:

@@ -118,9 +118,9 @@ It cannot be confused with a result of None, which the store keeps as no text at
 """
 
 WORKS_ON = "its handler works on after its timeout or cancel"
-"""The progress note of an attempt that has timed out or was cancelled, but whose handler is still running.
+"""The progress note of an attempt that has an outcome, but whose code is still running (`workers/held_ends.py`).
 
-Until the handler returns, the run stays `running`, and so counts toward `overlap` and limits.
+Until the code stops, the run stays `running`. So it keeps its order key, and counts toward `overlap` and limits.
 """
 AFTER_COMMIT = SPOILED = "after_commit"
 """The key that marks an error which the handler raised after its transaction had already completed the run."""
@@ -205,6 +205,10 @@ class End(NamedTuple):
     def dies(self) -> bool:
         """Whether the run is dead after this end."""
         return self.kind == "dead" or self.failed_after_commit
+
+    def as_cancelled(self) -> End:
+        """The end to store instead, if the store has rejected a retry because a user has requested a cancel."""
+        return End(self.key, self.fence, "cancelled", "cancelled while it ran", error=self.error)
 
     @property
     def spoiled(self) -> bool:

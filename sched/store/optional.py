@@ -562,7 +562,7 @@ class Capabilities(
 
 def lacks(store: object, capability: type) -> bool:
     """Whether a store has kept all defaults of a capability. A wrapper has its store in the attribute `wrapped`."""
-    store = getattr(store, "wrapped", store)
+    store = getattr(store, "__dict__", {}).get("wrapped", store)
     own, kind = ({}, store) if isinstance(store, type) else (getattr(store, "__dict__", {}), type(store))
     names = (name for name in vars(capability) if name[0] != "_")
     return all(name not in own and getattr(kind, name) is getattr(capability, name) for name in names)

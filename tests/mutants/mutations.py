@@ -1464,8 +1464,8 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "workers/pipeline.py",
-                'if attempt.phase == "given_up" and (attempt.run.limited or attempt.run.order_key):',
+                "workers/held_ends.py",
+                "if self.works(attempt):",
                 "if False:",
             ),
         ),

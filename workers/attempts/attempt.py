@@ -128,7 +128,6 @@ class Attempt:
     began: when the store assigned the run.
     started: when the handler was called.
     took: how long the handler ran, in seconds.
-    stopped: when the coroutine was cancelled.
     phase, commit, ownership: the three states of the attempt. Their types say what each value means.
     cancelled: a user has requested a cancel.
     result_stored: the commit of the handler's transaction included a result.
@@ -145,7 +144,6 @@ class Attempt:
     unknown_after: a worker whose handler does not accept the run's arguments leaves the run to newer workers. After
         this many seconds of that, the run is dead.
     unreadable: why this worker cannot read the job's policy. The worker then leaves the run to a newer worker.
-    to_await: the names and coroutines of the steps and waits that the handler has to await.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
@@ -162,7 +160,6 @@ class Attempt:
     policy: Policy = NO_POLICY
     started: float | None = None
     took: float = 0.0
-    stopped: float | None = None
     phase: Phase = "active"
     commit: Commit = "none"
     ownership: Ownership = "owned"
@@ -184,7 +181,6 @@ class Attempt:
     provisional: Callable[[], str] | None = None
     log: LogBuffer | ReadLog | None = None
     acted: bool = False
-    to_await: list[tuple[object, Any]] | None = None
     halt: Halt | None = None
     steps: Any = None
     failed_step: FailedStep | None = None

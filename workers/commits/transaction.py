@@ -228,8 +228,8 @@ class HandlerTransaction:
 
     def _complete(self) -> Work[None]:
         attempt, store = self._attempt, self._pools.store
-        # The fence of an overdue attempt stays valid while other runs have to wait for its code (`Pipeline._stuck`).
-        if attempt.phase == "given_up" or (attempt.step is not None and attempt.completed):
+        # The fence of an attempt that has its outcome stays valid while other runs wait for its code (`held_ends.py`).
+        if attempt.over or attempt.ownership == "released" or (attempt.step is not None and attempt.completed):
             refuse_if_over(attempt, self._pools)
         yield self._prepare(to_end=True)
         self._takes_calls = False

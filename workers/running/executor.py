@@ -71,6 +71,7 @@ class Executor:
         self._done: deque[Ended] = deque()
         self._delivering = False
         self._tasks: dict[Attempt, asyncio.Task[Any]] = {}
+        self._cancelled_at: dict[Attempt, float] = {}
         self.stuck: set[Attempt] = set()
         """The attempts that `give_up_overdue` has ended, but whose handlers are still running."""
         self.runs = 0
@@ -104,11 +105,16 @@ class Executor:
         """Removes and returns the attempts that no thread has started yet."""
         return list(iter(self._next, None))
 
+    def works(self, attempt: Attempt) -> bool:
+        """Whether any code of an attempt is running: its thread, its task, its process, or a thread that it has used."""
+        task = self._tasks.get(attempt)
+        return attempt in self._called or (task is not None and not task.done()) or works_for(attempt)
+
     def abandon(self, attempt: Attempt) -> None:
         """Cancels an async or isolated attempt whose result is no longer needed. Threads cannot be stopped."""
         task = self._tasks.get(attempt)
         if task is not None:
-            attempt.stopped = time.monotonic()
+            self._cancelled_at[attempt] = time.monotonic()
             task.cancel()
 
     def give_up_overdue(self) -> None:
@@ -118,7 +124,7 @@ class Executor:
         """
         now = time.monotonic()
         for attempt in [*self._called.copy(), *(a for a in self._tasks if not a.isolated)]:
-            error = None if attempt.phase == "given_up" else _overdue(attempt, now)
+            error = None if attempt.phase == "given_up" else self._overdue(attempt, now - PATIENCE)
             with self._giving_up:
                 if error is None or not (attempt in self._called or attempt in self._tasks):
                     continue
@@ -130,6 +136,12 @@ class Executor:
             if not attempt.in_loop:
                 self._start_thread()
             self.ended([(attempt, None, error.with_traceback(self._where(attempt)))])
+
+    def _overdue(self, attempt: Attempt, before: float) -> BaseException | None:
+        """Returns the error of an attempt that should have ended `before`. None if it still has time."""
+        if attempt.timeout and attempt.started and attempt.started + attempt.timeout < before:
+            return attempt.timed_out()
+        return asyncio.CancelledError() if self._cancelled_at.get(attempt, before) < before else None
 
     def _where(self, attempt: Attempt) -> TracebackType | None:
         """Returns the place at which a handler is stuck."""
@@ -253,25 +265,5 @@ class Executor:
             late.__cause__ = None if isinstance(raised, asyncio.CancelledError) else raised
             return attempt, None, late.with_traceback(raised.__traceback__)  # it shows where the handler was waiting
         finally:
-            if (limit and limit.expired()) or attempt.stopped is not None:
-                await _outlast_threads(attempt)
             self._tasks.pop(attempt, None)
-
-
-async def _outlast_threads(attempt: Attempt) -> None:
-    """Waits for the threads that a cancelled coroutine has started, if its run has limits or an order key.
-
-    Other runs may wait for this one: for room under a limit, or because jobs with the same order key run one by one.
-    They must not start while those threads still work. `give_up_overdue` bounds this wait.
-    """
-    while works_for(attempt) and (attempt.run.limited or attempt.run.order_key) and attempt.ownership == "owned":
-        with suppress(asyncio.CancelledError):
-            await asyncio.sleep(0.05)
-
-
-def _overdue(attempt: Attempt, now: float) -> BaseException | None:
-    """Returns the error of an attempt that should have ended PATIENCE seconds ago. None if it still has time."""
-    timeout, before = attempt.timeout, now - PATIENCE
-    if timeout and attempt.started and attempt.started + timeout < before:
-        return attempt.timed_out()
-    return asyncio.CancelledError() if attempt.stopped is not None and attempt.stopped < before else None
+            self._cancelled_at.pop(attempt, None)

@@ -33,7 +33,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched import watchdog
 from rota.sched.base.errors import RotaError
 from rota.sched.base.stalls import AFTER
-from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
+from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff, until
 from rota.workers.attempts.log_buffer import ReadLog
 from rota.workers.attempts.tracebacks import STACK
 from rota.workers.processes.recycling import recycle_reason
@@ -131,7 +131,7 @@ class Isolated:
         self._busy.add(child)
         try:
             try:
-                async with asyncio.timeout(attempt.timeout):
+                async with asyncio.timeout(attempt.timeout) as child.limit:
                     end = await child.run(attempt)
             finally:
                 self._busy.discard(child)
@@ -298,6 +298,7 @@ class _Child:
     """A process. It runs one attempt at a time."""
 
     idle: asyncio.TimerHandle
+    limit: asyncio.Timeout
     used = False
     """Whether the process has completed an attempt or has been idle, so that it may have died unnoticed."""
     begun = False
@@ -377,6 +378,9 @@ class _Child:
                     self.begun = True
                 elif "set" in message and self._attempt is not None:
                     setattr(self._attempt, *message["set"])
+                elif "handler ended" in message:  # the timeout no longer applies to the threads that it has left
+                    with suppress(RuntimeError):  # it has just expired
+                        self.limit.reschedule(None)
                 elif "problem" in message:
                     code, cause = message["problem"]
                     watchdog.report(code, f"{cause} (in {self})", AFTER)
@@ -412,7 +416,7 @@ class _Child:
             self._words.close()
 
     async def _stop(self, seconds: float) -> int | None:
-        by_itself = await until(self._over, seconds)
+        by_itself = await until(self._over, seconds)  # its own children can keep the pipes of a dead process open
         self._process.kill()  # the process may not lead its session yet
         with suppress(ChildProcessError):
             self._look()  # raises if the id may belong to another process by now
@@ -478,16 +482,6 @@ def _start_shielded(process: BaseProcess) -> None:
         process.start()
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
-
-
-async def until(done: Callable[[], bool], seconds: float) -> bool:
-    """Waits until a condition is true, but at most `seconds`. Returns whether it is."""
-    deadline = time.monotonic() + seconds
-    while not done():
-        if time.monotonic() > deadline:
-            return False
-        await asyncio.sleep(0.005)  # polls, because child processes can keep a dead process's pipes open
-    return True
 
 
 def _death(exitcode: int | None) -> str:

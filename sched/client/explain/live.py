@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 LATE_SECONDS = 30.0
 """If a retry has not started this many seconds after its time, the explanation says that it is late."""
-_STILL_RUNNING = "its handler is still running after a timeout or cancel"
+_STILL_RUNNING = "its handler or one of its threads is still running"
 
 
 def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] = ()) -> list[Reason]:
@@ -90,7 +90,7 @@ def _refused(run: Row) -> Iterator[Reason]:
     """Says that workers have given a run back, because their code does not know its handler or an argument."""
     queue, last = run["queue"], _last_error(run)
     if last.get("type") == "UnknownArgument" and last.get("interruption"):
-        text = f"A worker has deferred {run_text(run, 'the')}, because it does not know an argument: {last['message']}."
+        text = f"A worker has deferred {run_text(run, 'the')}, because it cannot read its data: {last['message']}."
         yield Reason("unknown_argument", f"{text} The run needs a worker with newer code.", serve(queue))
     elif run["unknown_since"]:
         text = f"{run_text(run)} needs handler {run['handler']}. No worker of queue {queue} has had it since"
@@ -206,7 +206,7 @@ def _running(run: Row, status: StatusView) -> Reason:
     where = f"worker {member['id']} on {member['host']} (pid {member['pid']})"
     if _works_on(run):
         holds = "It keeps its order key" if run.get("order_key") else "It counts toward overlap and limits"
-        text = f"{run_text(run)} has failed, but {_STILL_RUNNING}. {holds} until the handler returns, or {where} is restarted."
+        text = f"{run_text(run)} has an outcome, but {_STILL_RUNNING}. {holds} until that code stops, or {where} is restarted."
         return Reason("running", text, "rota status")
     if cause := status.causes.get(CONNECTION_LIMIT):
         text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some connections ({cause})."
@@ -235,7 +235,7 @@ def stuck_before(gates: list[list[str]], running: list[Row]) -> Iterator[Reason]
     """Reports failed runs whose handlers are still running, and so still use a slot at one of these gates."""
     for run in filter(_works_on, running):
         if name := next((gate[0] for gate in (run["limits"] or [])[1:] if gate in gates), None):
-            text = f"Run {run_id(run)} has failed, but {_STILL_RUNNING}. It counts toward limit {name} until the handler returns, or its worker is restarted."
+            text = f"Run {run_id(run)} has an outcome, but {_STILL_RUNNING}. It counts toward limit {name} until that code stops, or its worker is restarted."
             yield Reason("works_on", text, f"rota explain {run_id(run)}")
 
 

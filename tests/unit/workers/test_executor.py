@@ -10,7 +10,6 @@ from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts import attempt as attempts_module
 from rota.workers.running import executor as module
 from rota.workers.running.executor import Executor
-from rota.workers.running.step_functions import StepAttempt
 from rota.workers.runtime.run_threads import Threads
 from rota.workers.service import Worker
 
@@ -25,7 +24,7 @@ class Attempt:
 
     cancelled = isolated = False
     phase, ownership = "active", "owned"
-    started = stopped = None
+    started = None
     run = SimpleNamespace(key="run", attempt=1, paced=False)
     timed_out = attempts_module.Attempt.timed_out
 
@@ -67,29 +66,26 @@ async def test_all_threads_run_handlers_at_the_same_time():
         assert [error for _, _, error in bench.ends] == [None] * THREADS
 
 
-@pytest.mark.parametrize(("ordered", "in_step"), [(False, False), (True, False), (True, True)])
-@pytest.mark.parametrize("end", ["timeout", "cancel"])
-async def test_a_run_that_keeps_others_out_outlasts_the_thread_of_its_cancelled_coroutine(end, ordered, in_step):
+@pytest.mark.parametrize("end", ["timeout", "cancel", "the handler gives up"])
+async def test_an_attempt_works_until_the_thread_that_it_has_awaited_ends(end):
     asyncio.get_running_loop().set_default_executor(Threads())
     working, gate = threading.Event(), threading.Event()
 
     async def handler():
-        own = StepAttempt(SimpleNamespace(attempt=attempt, pools=None), SimpleNamespace(name="pay"), None)
-        CURRENT.set(SimpleNamespace(_attempt=own if in_step else attempt))
-        await asyncio.to_thread(lambda: (working.set(), gate.wait(BOUND)))
+        CURRENT.set(SimpleNamespace(_whole=attempt))
+        async with asyncio.timeout(0.2 if end == "the handler gives up" else None):
+            await asyncio.to_thread(lambda: (working.set(), gate.wait(BOUND)))
 
     attempt = Attempt(handler, is_async=True, timeout=0.2 if end == "timeout" else None)
-    attempt.run = SimpleNamespace(**vars(attempt.run), limited=False, order_key="a" if ordered else None)
     async with Bench() as bench:
         bench.executor.submit([attempt])
         await until_async(working.is_set)
         if end == "cancel":
             bench.executor.abandon(attempt)
-        bench.executor.submit([Attempt(lambda: asyncio.sleep(0.4), is_async=True)])
-        await bench.ended(1 if ordered else 2)
-        assert (attempt in [each[0] for each in bench.ends]) is not ordered
+        await bench.ended(1)
+        assert bench.executor.works(attempt)
         gate.set()
-        await bench.ended(2)
+        await until_async(lambda: not bench.executor.works(attempt))
 
 
 async def test_a_short_handler_does_not_wait_for_long_ones():

@@ -41,8 +41,13 @@ class Bench:
         self.publisher, self.consumer, self.stats = SilentPublisher(), RecordingConsumer(), Stats()
         self.submitted, self.abandoned = [], []
         self.link = ScriptedLink(settle={} if settle is None else settle)
+        self.working = set()
         executor = SimpleNamespace(
-            submit=self.submitted.extend, abandon=self.abandoned.append, unstarted=list, close=lambda: None
+            submit=self.submitted.extend,
+            abandon=self.abandoned.append,
+            unstarted=list,
+            close=lambda: None,
+            works=self.working.__contains__,
         )
         self.trust = SimpleNamespace(valid=True)
         self.pipeline = Pipeline(
@@ -96,38 +101,25 @@ def clock(monkeypatch):
 # From a message to a running handler.
 
 
-@pytest.mark.parametrize("until", ["its handler ends", "its limit goes", "a drain"])
+@pytest.mark.parametrize("until", ["its handler ends", "its limit goes", "its process ends"])
 async def test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not_in_the_worker(until):
     bench = Bench()
     pipeline, attempt = bench.pipeline, bench.attempt
-    attempt.run, attempt.phase = attempt.run._replace(limited=True), "given_up"
     bench.run(attempt)
-    pipeline.executor.stuck, pipeline.end_link = {attempt}, SimpleNamespace(run=AsyncMock(return_value=True))
+    bench.working.add(attempt)
+    bench.link.run = AsyncMock(return_value=True)
     pipeline._judge([(attempt, attempt.end("retry"), None)])
-    await pipeline.end_stuck()
+    await until_async(lambda: attempt.progress)
+    pipeline.release([attempt])
     assert (pipeline._outbox, pipeline.slots.room(), json.loads(attempt.progress)["note"]) == ([], 4, WORKS_ON)
-    if until == "a drain":
-        pipeline.release([attempt])
-    elif until == "its limit goes":
-        pipeline.end_link.run.return_value = False
+    if until == "its process ends":
+        assert ([end.kind for end in pipeline.last_ends()], pipeline._outbox) == (["retry"], [])
+        return
+    if until == "its limit goes":
+        bench.link.run.return_value = False
     else:
-        pipeline.executor.stuck.clear()
-    await pipeline.end_stuck()
-    assert [end.kind for _, end in pipeline._outbox] == ["retry"]
-
-
-async def test_a_run_keeps_its_order_key_until_its_handler_has_really_ended():
-    bench = Bench()
-    pipeline, attempt = bench.pipeline, bench.attempt
-    attempt.run, attempt.phase = attempt.run._replace(order_key="a"), "given_up"
-    bench.run(attempt)
-    pipeline.executor.stuck = {attempt}
-    pipeline._judge([(attempt, attempt.end("retry"), None)])
-    await pipeline.end_stuck()
-    assert pipeline._outbox == []
-    pipeline.executor.stuck.clear()
-    await pipeline.end_stuck()
-    assert [end.kind for _, end in pipeline._outbox] == ["retry"]
+        bench.working.clear()
+    await until_async(lambda: [end.kind for _, end in pipeline._outbox] == ["retry"])
 
 
 @pytest.mark.parametrize("draining", [False, True])

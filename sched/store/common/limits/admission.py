@@ -114,8 +114,10 @@ def next_turns(
 
 
 @transaction(reads=True)
-def keeps_others_out(store: Any, run: RunKey) -> Steps[bool]:
-    """Whether a live run can make others wait: through its job's `overlap` policy, or through a limit on running runs."""
+def keeps_others_out(store: Any, run: RunKey, order_key: str | None = None) -> Steps[bool]:
+    """Whether a run can make others wait: the jobs of its order key, its replacement, or through `overlap` or a limit on running runs."""
+    if order_key is not None or (yield from store.replacements([run.job_id])):
+        return True
     rows = yield from store.rows("run", Filter(job=run.job_id, tick=run.scheduled_for))
     texts = [json.dumps(row["limits"]) for row in rows if row["limits"]]
     known = yield from limits_of(store, texts)

@@ -1,0 +1,95 @@
+"""One handler for a thread, a task and a process, whose attempts end in each way. Their code notes its effects in a file."""
+
+import asyncio
+import os
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+from rota import App, Cancel, Context, NoRetry, Retry, Snooze
+
+from tests.handlers.player import finish
+
+app, POOL = App("ends"), ThreadPoolExecutor(16)
+
+
+@app.around_worker
+def slow_to_close():
+    yield
+    time.sleep(0.3)
+
+
+def note(name):
+    with Path(os.environ["NOTES"]).open("a") as file:
+        file.write(f"{name}\n")
+
+
+def noted(name):
+    return name in Path(os.environ["NOTES"]).read_text().splitlines()
+
+
+def work(name, seconds=None):
+    """Has effects for some time, or until the test lets it end."""
+    end = time.monotonic() + (seconds or 600)
+    while time.monotonic() < end and not Path(os.environ["NOTES"]).with_name(name).exists():
+        note(name)
+        time.sleep(0.02)
+
+
+async def act(ctx, way, name, blocking):
+    again = noted(name)
+    note(name)
+    match way:
+        case "raises" | "retries" if not again:
+            raise NoRetry("no") if way == "raises" else ConnectionError("later")
+        case "snoozes" if not again:
+            raise Snooze(0.1)
+        case "cancels":
+            raise Cancel("not needed")
+        case "times-out" | "is-cancelled" | "is-drained" | "is-killed" if not again:
+            await blocking(work, name)
+        case "commits-late":
+            await blocking(lambda: (work(name), commit(ctx)))
+        case "works-after-its-commit":
+            await blocking(lambda: (commit(ctx), work(name, 1)))
+        case "leaves-a-call" | "leaves-a-call-and-raises":
+            with suppress(TimeoutError):
+                await blocking(POOL.submit(work, name, 1.5).result, 0.05)
+            if way.endswith("raises"):
+                raise NoRetry("too slow")
+        case "leaves-a-thread":
+            (thread := threading.Thread(target=work, args=(name, 1.5))).start()
+            await blocking(thread.join, 0.05)
+    return way
+
+
+def commit(ctx):
+    with ctx.transaction():
+        pass
+
+
+async def in_place(function, *args):
+    function(*args)
+
+
+def in_thread(ctx: Context, way: str, name: str) -> None:
+    finish(act(ctx, way, name, in_place))
+
+
+async def in_task(ctx: Context, way: str, name: str) -> None:
+    await act(ctx, way, name, asyncio.to_thread)
+
+
+RETRY = Retry(attempts=2, base=0.1, never=TimeoutError)
+HANDLERS = {
+    "thread": app.handler(retry=RETRY)(in_thread),
+    "task": app.handler(retry=RETRY)(in_task),
+    "process": app.handler(retry=RETRY, name="in_process", isolate="process")(in_thread),
+}
+
+
+@app.handler
+def follows(name: str) -> None:
+    note(name)

@@ -1,0 +1,109 @@
+"""Holds back the end of an attempt until its code has stopped.
+
+A handler's code can outlive its outcome: a thread ignores a timeout, a cancel or a drain, or the handler stops waiting
+for one. The outcome is the same for all jobs. But once the store has it, the run gives up its order key, its limits and
+its successor. So the worker stores it only when the code has stopped, or no other run waits for this one.
+
+Only the end of its process stops a thread. A stopping worker therefore replaces its process with a new program, this
+module, which stores the last ends. If that fails, the worker's lease expires, and its runs count as lost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import pickle
+import signal
+import sys
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import RotaError
+from rota.sched.member.lifecycle import EXIT_SECONDS, until
+from rota.sched.model.attempts import WORKS_ON
+from rota.sched.store import open_store
+from rota.sched.store.common.limits.admission import keeps_others_out
+from rota.workers.runtime.shared_files import new_file
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from rota.sched.model.attempts import End
+    from rota.sched.store.protocol import AsyncLink, Store
+    from rota.workers.attempts.attempt import Attempt
+
+PROGRESS = json.dumps({"fraction": 1, "note": WORKS_ON})
+"""What a run shows while its end is held back."""
+
+
+@dataclass(eq=False)
+class HeldEnds:
+    """The ends that wait for their code. Their runs take no slot in this worker.
+
+    works: says whether any code of an attempt is running.
+    pass_on: gets each end once the store may have it.
+    """
+
+    store: Store
+    link: AsyncLink
+    works: Callable[[Attempt], bool]
+    pass_on: Callable[[Attempt, End, BaseException | None], None]
+    ends: dict[Attempt, End] = field(default_factory=dict)
+    _tasks: dict[Attempt, asyncio.Task[None]] = field(default_factory=dict)
+
+    def put(self, attempt: Attempt, end: End, error: BaseException | None = None) -> None:
+        if self.works(attempt):
+            self.ends[attempt] = end
+            self._tasks[attempt] = asyncio.create_task(self._outlast(attempt, error))
+        else:
+            self.pass_on(attempt, end, error)
+
+    def take(self) -> dict[Attempt, End]:
+        """Gives the ends to the caller instead."""
+        for task in self._tasks.values():
+            task.cancel()
+        ends, self.ends, self._tasks = self.ends, {}, {}
+        return ends
+
+    async def _outlast(self, attempt: Attempt, error: BaseException | None) -> None:
+        def stopped() -> bool:
+            return attempt.ownership == "dropped" or not self.works(attempt)
+
+        seconds = 0.05
+        while not await until(stopped, seconds, 0.025):
+            with suppress(RotaError):  # the heartbeat reports an outage
+                if not await self.link.run(keeps_others_out(self.store, attempt.run.key, attempt.run.order_key)):
+                    break
+            if seconds < 1:
+                seconds, attempt.progress = 1.0, PROGRESS
+        del self._tasks[attempt]
+        self.pass_on(attempt, self.ends.pop(attempt), error)
+
+
+def leave_without_threads(url: str, member: int, figures: Mapping[str, Any], ends: list[End], code: int) -> None:
+    """Replaces this process with one that stores the ends and leaves. Returns only if that is impossible."""
+    with suppress(OSError):
+        with os.fdopen(new_file(), "wb") as file:
+            pickle.dump((url, member, figures, ends, code), file)
+            file.seek(0)
+            os.dup2(file.fileno(), 0)
+        os.execv(sys.executable, [sys.executable, "-P", "-m", __name__])  # noqa: S606 - this module
+
+
+def _leave(url: str, member: int, figures: Mapping[str, Any], ends: list[End], code: int) -> int:
+    store = open_store(url)
+    with closing(store.link("worker finish")) as link:
+        # The messages of these runs have returned to their queues, where they would wait for the end of the lease.
+        refused = link.run(store.settle([end._replace(redispatch=True, waits=True) for end in ends]))
+        stopped = [end for end in ends if end.key in refused and refused[end.key].fence == end.fence]
+        link.run(store.settle([end.as_cancelled()._replace(waits=True) for end in stopped]))
+        link.run(store.leave(member, figures))
+    return code
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    signal.alarm(round(EXIT_SECONDS))
+    sys.exit(_leave(*pickle.load(sys.stdin.buffer)))  # noqa: S301 - written by `leave_without_threads`
