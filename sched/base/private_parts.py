@@ -176,6 +176,8 @@ PARTS = (
          "The log shows where a handler or a blocked event loop hangs."),
     Part("multiprocessing.resource_tracker", "ensure_running", (_WORKER,),
          "A worker starts this helper early, because its start would unblock the signals that a new process must not get yet."),
+    Part("threading:Thread", "_target", (_WORKER,),
+         "Rota finds the log handlers behind a `QueueListener`, whose filters may hide a secret in an attempt's log."),
     Part("asyncio.events:Handle", "_run(self) get_context|_context", (_WORKER,),
          "A worker finds the run that blocks its event loop, or that exits in a callback. `get_context` is public since Python 3.12."),
     Part("asyncio.base_events:BaseEventLoop", "_ready", None,

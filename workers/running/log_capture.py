@@ -17,8 +17,10 @@ import threading
 import traceback
 from contextlib import suppress
 from contextvars import ContextVar
-from copy import copy
+from copy import copy, deepcopy
 from functools import cache, partial, wraps
+from logging.handlers import QueueHandler, QueueListener
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
@@ -26,7 +28,7 @@ from rota.workers.attempts.log_buffer import LogBuffer
 from rota.workers.runtime import forks
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
+    from collections.abc import Callable, Collection, Iterable, Iterator
 
     from rota.workers.attempts.attempt import Attempt
 
@@ -83,8 +85,8 @@ def _wrap_threads() -> None:
 
 def _attempt() -> Any:
     """The attempt that gets the caller's lines. None if there is none, or if it is over."""
-    attempt = getattr(CURRENT.get(), "_attempt", None) or getattr(threading.current_thread(), _OWNER, None)
-    return attempt if size and attempt is not None and attempt.over is False else None
+    attempt = getattr(CURRENT.get(), "_whole", None) or getattr(threading.current_thread(), _OWNER, None)
+    return attempt if size and attempt is not None and attempt.phase == "active" else None
 
 
 def _log_of(attempt: Any) -> LogBuffer:
@@ -123,8 +125,10 @@ def _wrap_logging() -> None:
         try:
             return call_handlers(logger, record)
         finally:
-            with suppress(Exception):  # a record can contain anything, and must not fail a run
-                _add(attempt, record if handling[0] else _tried_out(logger, record), extra, handling)
+            try:  # noqa: SIM105 - faster
+                _add(attempt, record if handling[0] else _tried_out(_handlers(logger), record), extra, handling)
+            except Exception:  # noqa: BLE001, S110 - a record can contain anything, and must not fail a run
+                pass
             HANDLING.reset(before)
 
     @wraps(ask_filters)
@@ -137,7 +141,16 @@ def _wrap_logging() -> None:
     @wraps(format_)
     def format_and_note(handler: logging.Handler, record: logging.LogRecord) -> str:
         text = format_(handler, record)
-        if handling := HANDLING.get():
+        if not (handling := HANDLING.get()):
+            return text
+        if isinstance(handler, QueueHandler) and (behind := _handlers_behind(handler)):
+            queued, verdicts = copy(record), handling[0]
+            queued.msg, queued.args, queued.exc_info, queued.exc_text = text, None, None, None
+            verdicts[-1:], own = [False], len(verdicts)
+            with suppress(Exception):
+                if (queued := _tried_out(behind, queued)) and any(verdicts[own:]):
+                    verdicts.insert(own, queued)
+        else:
             handling[1].append(None if _hides_nothing(type(handler.formatter)) else text)  # type: ignore[arg-type]
         return text
 
@@ -151,13 +164,24 @@ def _hides_nothing(formatter: type) -> bool:
     return formatter.__module__.partition(".")[0] in {"builtins", "logging", "rota"}
 
 
-def _tried_out(logger: logging.Logger, record: logging.LogRecord) -> logging.LogRecord:
-    """Passes a record that is below the levels of all log handlers through their filters and formatters."""
+def _tried_out(handlers: Iterable[logging.Handler], record: logging.LogRecord) -> logging.LogRecord:
+    """Passes a record through the filters and formatters of log handlers that do not get it in this thread.
+
+    It uses copies of the filters, because one that counts lines or drops repeated ones would change the app's own log.
+    """
     record = copy(record)
-    for handler in _handlers(logger):
-        if not isinstance(handler, logging.NullHandler) and (verdict := handler.filter(record)):
+    for handler in (each for each in handlers if not isinstance(each, logging.NullHandler)):
+        twin: Any = SimpleNamespace(filters=deepcopy(handler.filters)) if handler.filters else handler
+        if verdict := type(handler).filter(twin, record):
             handler.format(verdict if isinstance(verdict, logging.LogRecord) else record)
     return record
+
+
+def _handlers_behind(handler: QueueHandler) -> list[logging.Handler]:
+    """The log handlers to which the listeners of this process pass the records of a queue."""
+    owners = (getattr(getattr(thread, "_target", None), "__self__", None) for thread in threading.enumerate())
+    listeners = (each for each in owners if isinstance(each, QueueListener) and each.queue is handler.queue)
+    return [behind for listener in listeners for behind in listener.handlers]
 
 
 def _handlers(logger: logging.Logger | None) -> Iterator[logging.Handler]:
@@ -171,7 +195,8 @@ def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str], ha
     if record.name in _REPEATS_THE_ERROR or (verdicts and not any(verdicts)):
         return
     for each in verdicts:  # since Python 3.12, a filter can return another record
-        record = each if each is not record and isinstance(each, logging.LogRecord) else record
+        if each is not True and isinstance(each, logging.LogRecord):
+            record = each
     shown = "" if None in formatted else "".join([f"{each}\n" for each in formatted] or printed)
     plain = not (shown or extra or record.exc_info) and type(record.msg) is str
     message = (plain and record.__dict__.get("message")) or _text(record, extra, shown)

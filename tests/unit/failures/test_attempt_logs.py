@@ -8,6 +8,8 @@ import re
 import sys
 import threading
 import tracemalloc
+from logging.handlers import QueueHandler, QueueListener
+from queue import SimpleQueue
 
 import loguru
 import pytest
@@ -140,6 +142,25 @@ def test_a_line_below_the_level_of_all_handlers_passes_their_filters():
         log.info("charging %s", CARD)
         log.info("private")
         assert own.getvalue() == ""
+
+    assert messages(work) == ["charging [card]"]
+
+
+def test_a_line_passes_the_filters_behind_a_queue_and_the_apps_own_log_stays_the_same():
+    class Once(logging.Filter):
+        def filter(self, record):
+            record.msg, record.args = hide_cards(record.getMessage()), None
+            before, self.name = self.name, record.msg
+            return "private" not in record.msg and record.msg != before
+
+    def work():
+        own = logging_to(logging.INFO, None, Once())
+        (listener := QueueListener(SimpleQueue(), *log.handlers)).start()
+        log.handlers = [QueueHandler(listener.queue)]
+        log.info("charging %s", CARD)
+        log.info("private")
+        listener.stop()
+        assert own.getvalue() == "charging [card]\n"
 
     assert messages(work) == ["charging [card]"]
 

@@ -48,6 +48,7 @@ OWN = {
     "_rota_data",
     "_rota_refuse",
     "_rows",
+    "_whole",
     "_with_connection",
 }
 """Rota's own names, which one of its modules uses on the objects of another."""
@@ -57,6 +58,7 @@ PUBLIC_MODULES = [
     r"alembic\.(command|config|context|op)",
     r"asgiref\.sync",
     r"billiard\.einfo",
+    r"logging\.handlers",
     r"celery\.(app\.(backends|defaults|task)|beat|exceptions|schedules|signals|states|utils\.(nodenames|time))",
     r"celery\.(backends\.base|bootsteps|platforms|utils\.(imports|saferepr)|worker(\.(consumer|request|state))?)",
     r"kombu\.(common|compression|exceptions|serialization|transport(\.base|\.virtual)?|utils(\.json|\.encoding)?)",
