@@ -60,6 +60,7 @@ class First(NamedTuple):
     job_id: None if the line is empty.
     state: `behind` while the job still has the due time BEHIND. It is `busy` once a scheduler has made it due, until
         its handler has ended.
+    died: its place has the mark `died`, and the job was neither cancelled nor replaced.
     """
 
     order_key: str

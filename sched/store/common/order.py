@@ -65,8 +65,8 @@ class Lines(Protocol):
     def leave_lines(self, ids: Sequence[str], *, dead: bool) -> Steps[None]:
         """Deletes the places of ended jobs.
 
-        `dead` says that the jobs have failed for good. Unless such a job has the option `release_on_dead`, its place
-        stays, and is marked as `died`. It blocks its line until the job is redriven or discarded.
+        `dead` says that the jobs have failed for good. The place of such a job stays, is marked as `died`, and blocks
+        its line, unless the job has the option `release_on_dead`, or was cancelled or replaced.
         """
 
     def note_lines(self, keys: Collection[str]) -> Steps[None]:
@@ -206,7 +206,7 @@ def sweep_lines(store: Lines) -> Steps[None]:
     """Deletes empty lines, and restarts lines that are stuck because their note is missing.
 
     A note is missing if a worker dies after a `ctx.transaction()` has committed, but before its handler returns, or if
-    an older release ends a job.
+    an older release ends a job. The sweep also removes a dead job whose cancel or replacement committed after its death.
     """
     keys = yield from store.lines_after(store.swept_line, SWEPT)
     store.swept_line = keys[-1] if len(keys) == SWEPT else ""

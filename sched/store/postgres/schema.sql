@@ -696,9 +696,18 @@ create table rota.order_note (              -- order keys whose line has changed
 alter table rota.order_note replica identity full;
 create index order_note_due on rota.order_note (due_at);
 
+-- Whether a job was replaced, or cancelled during an attempt. Such a job never blocks its line. This waits for no lock.
+create function rota.is_called_off(job uuid) returns boolean language plpgsql stable set enable_seqscan = off as $$
+begin
+  return exists (select from rota.replaced_job where job_id = job) or exists (select from rota.cancelled_run where job_id = job);
+end $$;
+
+grant execute on function rota.is_called_off to public;
+
 -- Takes a job out of its line, unless it is dead and has to keep its place. Returns whether the next job may start.
 create function rota.leave_line(job uuid, dead boolean) returns boolean language plpgsql set enable_seqscan = off as $$
 begin
+  dead := dead and not rota.is_called_off(job);
   with gone as (delete from rota.order_place where job_id = job and (release_on_dead or not dead) returning order_key)
   insert into rota.order_note (order_key) select order_key from gone;
   if found then
@@ -1153,7 +1162,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0601');
+insert into rota.migration values ('0602');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

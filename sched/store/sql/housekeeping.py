@@ -115,10 +115,10 @@ def _ended_before(day: str) -> sa.Select[Any]:
 
 
 def _forget_with_jobs(table: sa.Table, *where: sa.ColumnElement[bool]) -> Steps[None]:
-    """Deletes the rows whose job is neither scheduled, nor alive or dead."""
+    """Deletes the rows whose job is neither scheduled, nor alive or dead, nor in the line of an order key."""
     key, job = table.c[0], table.c.job_id
     there = sa.exists().where(t.job.c.id == job) | sa.exists().where(t.run.c.job_id == job, LIVE_OR_DEAD)
-    gone = sa.select(key, job).where(~there, *where)
+    gone = sa.select(key, job).where(~there, ~sa.exists().where(t.order_place.c.job_id == job), *where)
     for each, job_id in (yield Query(gone)):
         yield Query(sa.delete(table).where(key == each, job == job_id, *where))
 

@@ -35,6 +35,8 @@ _NOTES = sa.select(_n.id, _n.order_key).order_by(_n.id).limit(NOTES).with_for_up
 _BEHIND = sa.select(_j.id, _j.scheduled_for).where(_j.id.in_(KEYS), _j.next_run_at == BEHIND)
 _LOCK_BEHIND = locking(_BEHIND, t.job, skip_locked=True)
 _MAKE_DUE = sa.update(t.job).where(_j.id == sa.bindparam("its_id"))
+_CALLED_OFF = _r.cancel_reason.is_not(None) | sa.exists().where(t.replaced_job.c.job_id == _r.job_id)
+"""Whether a run was cancelled during an attempt, or its job was replaced. Such a job never blocks its line."""
 
 
 def _first_jobs() -> sa.Select[Any]:
@@ -53,7 +55,7 @@ def _first_jobs() -> sa.Select[Any]:
         else_="ended",
     )
     rows = first.outerjoin(t.order_place, _p.job_id == first.c.id).outerjoin(t.job, _j.id == first.c.id)
-    return sa.select(*first.c, state, _p.died).select_from(rows.outerjoin(t.run, _r.job_id == first.c.id))
+    return sa.select(*first.c, state, _p.died & ~_CALLED_OFF).select_from(rows.outerjoin(t.run, _r.job_id == first.c.id))
 
 
 _FIRST_JOBS = _first_jobs()
@@ -129,7 +131,9 @@ def leave_lines(ids: Sequence[str], *, dead: bool) -> Steps[None]:
 
 def _leave(ids: Sequence[str], *, dead: bool) -> Steps[None]:
     places = [Place(*row) for row in (yield from in_portions(locking(_PLACES, t.order_place), ids))]
-    leaving = {place.job_id: place.order_key for place in places if place.release_on_dead or not dead}
+    blocking = sa.select(_r.job_id).where(_r.job_id.in_(KEYS), ~_CALLED_OFF)
+    blocks = {job_id for (job_id,) in (yield from in_portions(blocking, ids))} if dead else set()
+    leaving = {each.job_id: each.order_key for each in places if each.release_on_dead or each.job_id not in blocks}
     staying = [place.job_id for place in places if place.job_id not in leaving]
     yield from in_portions(sa.update(t.order_place).where(_p.job_id.in_(KEYS)).values(died=True), staying)
     yield from in_portions(Delete(t.order_place).where(_p.job_id.in_(KEYS)), leaving)

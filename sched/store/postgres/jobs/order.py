@@ -104,7 +104,7 @@ select l.order_key, l.last, p.job_id::text, case when p.job_id is null then 'end
     (select case when r.ready_at = {BEHIND} then 'behind' else 'busy' end from rota.run r where r.job_id = p.job_id limit 1),
     (select 'dead' from rota.dead d where d.job_id = p.job_id limit 1),
     (select 'busy' from rota.history h where h.job_id = p.job_id and h.goes_on and {RESULT_MAY_COME} limit 1), 'ended') end,
-  p.died is true
+  case when p.died then not rota.is_called_off(p.job_id) else false end
 from unnest(%s::text[]) x(order_key) cross join lateral (select * from rota.order_line l where l.order_key = x.order_key offset 0) l
 left join lateral ({_FIRST}) p on true
 """

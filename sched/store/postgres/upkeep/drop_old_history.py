@@ -31,7 +31,8 @@ FORGET_MEMBERS = "delete from rota.member where state <> 'live' and ended_at < c
 
 _NEEDED = """coalesce((select true from rota.job j where j.id = k.job_id),
     (select true from rota.run r where r.job_id = k.job_id limit 1),
-    (select true from rota.dead d where d.job_id = k.job_id limit 1), false)"""
+    (select true from rota.dead d where d.job_id = k.job_id limit 1),
+    (select true from rota.order_place p where p.job_id = k.job_id), false)"""
 FORGET_KEYS = f"""
 with old as materialized (
   select ctid as place, {_NEEDED} as needed
