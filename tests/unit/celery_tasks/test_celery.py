@@ -17,7 +17,7 @@ from kombu.common import Broadcast
 from kombu.exceptions import EncodeError, OperationalError
 from psycopg.errors import InsufficientPrivilege
 from rota import Call, Each, Limit, Unreachable, UsageError
-from rota.contrib.celery import adopt, groups, messages
+from rota.contrib.celery import adopt, beat, groups, messages
 from rota.sched.client import plans
 from rota.sched.model.celery_tasks import name_of
 from rota.testing import Sandbox
@@ -455,6 +455,32 @@ def test_a_task_can_declare_its_order_key(celery, start):
     book.apply_async([3], order_key="other")
     box.advance("10m")
     assert celery.calls == [3, 1, 2]
+
+
+def test_routes_and_signatures_can_give_an_order_key(celery, start):
+    celery.conf.task_routes = {"shop.add": {"order_key": "routed"}}
+    box = start()
+    celery.add.delay(1, 2)
+    celery.send_task("shop.note", order_key="sent")
+    group(celery.note.si(), celery.note.si()).apply_async(order_key="group")
+    (celery.note.si().set(order_key="first") | celery.note.si().set(order_key="second")).delay()
+    chord([celery.note.si().set(order_key="head")], celery.note.si().set(order_key="body")).delay()
+    box.advance("1m")
+    keys = sorted(filter(None, (run["order_key"] for run in box.client.runs(history=True))))
+    assert keys == ["body", "first", "group", "group", "head", "routed", "second", "sent"]
+
+
+@pytest.mark.parametrize("where", ["options", "decorator", "route"])
+def test_a_beat_entry_with_an_order_key_is_refused(celery, where):
+    given = {where: {"order_key": "ledger"}}
+
+    @celery.task(name="shop.book", shared=False, **given.get("decorator", {}))
+    def book(): ...
+
+    celery.conf.task_routes = {"shop.book": given.get("route", {})}
+    celery.conf.beat_schedule = {"books": {"task": "shop.book", "schedule": 60, "options": given.get("options")}}
+    with pytest.raises(UsageError, match=r"'books'.*order_key"):
+        beat.declare(rota.App("shop"), celery)
 
 
 def test_retries_are_attempts_of_one_run_and_other_errors_get_none(celery, start):

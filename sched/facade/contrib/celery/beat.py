@@ -187,6 +187,10 @@ def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
     of_task = {option: getattr(task, option, None) for option in (*_ROUTE, "expires", "serializer")}
     options = {option: value for option, value in of_task.items() if value is not None} | options
     route = routes_of(celery).router.route(dict(options), name, args, kwargs, task)
+    if route.get("order_key", getattr(task, "order_key", None)) is not None:
+        raise UsageError(
+            f"a schedule cannot have the order_key that {name} gets from its decorator or route: schedule a task that sends {name}"
+        )
     queue, properties = _destination(celery, route)
     headers = {**options.get("headers", {}), "celery_beat_task": True}
     headers |= {option: options[option] for option in ("ignore_result", "shadow") if option in options}
