@@ -27,7 +27,7 @@ LIMIT = {"limit": count(f"List at most this many entries. Default: {SHOWN}.")}
     options={
         **OF_JOBS,
         **LIMIT,
-        "state": text("Only jobs in this state: scheduled or paused.", "STATE"),
+        "state": text("Only jobs in this state: scheduled, paused, or waiting behind an order key.", "STATE"),
         "schedules": flag("--schedules", "Only schedules, without the jobs that run once."),
     },
 )

@@ -1,7 +1,7 @@
 """Formats the status for `rota status` and `rota top`.
 
 The lines fit into 80 columns, and use up to WIDTH if there is room. A *member* is a scheduler or worker process. An
-order key, whose jobs run one at a time, is *blocked* if its later jobs wait behind a dead one.
+order key, whose jobs run one at a time, is *stuck* if its first job keeps the later ones waiting.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 from rota.cli.render.output import cut, duration, when, wrapped
 from rota.sched.base.ids import short
+from rota.sched.model import order
 from rota.sched.model.expect import overdue_text
-from rota.sched.model.order import COUNTED, behind_text
+from rota.sched.model.order import STUCK, behind_text
 from rota.sched.store.common.overdue import LISTED
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 ALWAYS = ("succeeded", "dead", "cancelled")
 """The outcomes that are shown even if their count is 0."""
 SHOWN = 3
-"""The most overdue schedules, and the most blocked order keys, that are shown."""
+"""The most overdue schedules, and the most stuck order keys, that are shown."""
 WIDTH = 98
 """The largest width that is used."""
 LEAST = 68
@@ -113,18 +114,20 @@ def _line(title: str, figures: Mapping[str, object]) -> Text:
 
 
 def _troubles(view: StatusView, width: int) -> Iterable[Text]:
-    """Yields the first overdue schedules and blocked order keys, the last death, and the oldest day of history that should have been deleted."""
+    """Yields the first overdue schedules and stuck order keys, the last death, and the oldest day of history that should have been deleted."""
     for each in view.overdue[:SHOWN]:
         paused = " (paused)" if each["paused"] else ""
         yield Text(cut(f"overdue {each['name'] or short(each['job_id'])}{paused}: {overdue_text(each)}", width), "red")
     if (more := len(view.overdue) - SHOWN) > 0:
         yield Text(f"        and {more}{'+' if len(view.overdue) == LISTED else ''} more: see `rota jobs`", "red")
-    for each in view.blocked_keys["longest"][:SHOWN]:
-        text = f": {behind_text(each['behind'])} behind dead job {short(each['job_id'])}"
-        yield Text(f"blocked {cut(each['order_key'], width - 8 - len(text))}{text}", "red")
-    if (more := view.blocked_keys["count"] - SHOWN) > 0:
-        plus = "+" * (more + SHOWN > COUNTED)
-        yield Text(f"        and {more}{plus} more order keys: see `rota status --json`", "red")
+    for each in view.stuck_keys[:SHOWN]:
+        text = f" for {duration(each['stuck_s'])}: {behind_text(each['behind'])}"
+        color = "red" if each["why"] == "dead" else "yellow"
+        yield Text(f"stuck   {cut(each['order_key'], width - 8 - len(text))}{text}", color)
+        yield Text(f"        job {short(each['job_id'])} {STUCK[each['why']]}", color)
+    if (more := max(len(view.stuck_keys), view.blocked_keys["count"]) - SHOWN) > 0:
+        plus = "+" * (len(view.stuck_keys) == order.LISTED)
+        yield Text(f"        and {more}{plus} more order keys: see `rota status --json`", "yellow")
     if death := view.last_death:
         reason = " ".join(death["reason"].split())
         text = f"{duration(death['age_s'])} ago   {short(death['job_id'])}   {death['handler']} on {death['queue']}: {reason}"

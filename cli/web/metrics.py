@@ -57,6 +57,11 @@ class Collector:
         yield GaugeMetricFamily("rota_order_keys_blocked", "Order keys that a dead job blocks", blocked["count"])
         behind = {each["order_key"]: each["behind"] for each in blocked["longest"]}
         yield _gauges("rota_order_key_waiting", "Jobs behind the dead job of an order key", "order_key", behind)
+        text = "Time for which the first job of an order key has been stuck"
+        stuck = GaugeMetricFamily("rota_order_key_stuck_seconds", text, labels=["order_key", "why"])
+        for each in view.stuck_keys:
+            stuck.add_metric([each["order_key"], each["why"]], each["stuck_s"])
+        yield stuck
 
 
 def _gauges(name: str, text: str, label: str, values: Mapping[str, float]) -> GaugeMetricFamily:

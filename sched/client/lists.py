@@ -19,7 +19,7 @@ from rota.sched.model.names import split_handler
 from rota.sched.model.states import LISTED_STATES, OUTCOMES
 from rota.sched.store.common.large_args import is_brief, whole
 from rota.sched.store.transaction import transaction
-from rota.sched.store.views import JOB_STATES, Filter
+from rota.sched.store.views import LISTED_JOB_STATES, Filter
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Mapping, Sequence
@@ -151,7 +151,7 @@ def of_jobs(
     kind: RowKind, which: Mapping[str, Any], state: str | None, limit: int | None, *, recent: bool
 ) -> Listing[JobRow]:
     """Lists jobs that have not ended, or only schedules. Raises UsageError for an invalid argument."""
-    check_state(state, JOB_STATES)
+    check_state(state, LISTED_JOB_STATES)
     return Listing(kind, _filter(checked(which, JOB_FILTERS), state, limit, recent=recent))
 
 

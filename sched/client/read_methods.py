@@ -49,7 +49,7 @@ class ReadMethods(Base):
     def jobs(
         self,
         *,
-        state: JobState | None = None,
+        state: JobState | Literal["waiting"] | None = None,
         limit: int | None = None,
         recent: bool = False,
         **which: Unpack[JobKeywords],
@@ -62,7 +62,7 @@ class ReadMethods(Base):
         Without a limit, this reads any number of rows page by page, in no particular order. With `AsyncClient`, use `async for`.
 
         Args:
-            state: only jobs in this state.
+            state: only jobs in this state. "waiting" selects the jobs that wait behind others of their order key.
             limit: read only this many rows, in one request. The next job to run then comes first.
             recent: search only the latest 20,000 rows or so, in one request. This takes a bounded time, however large the store is.
             queue, handler, tenant, order_key: only jobs with these values.

@@ -15,8 +15,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from rota.sched.base.arguments import check_flags, quoted
+from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import UsageError
-from rota.sched.model.steps import check_name
+from rota.sched.model.steps import SLEEPING, check_name
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -34,7 +35,23 @@ GAP = 1_000_000
 COUNTED = 1000
 """Counts of the jobs in a line, and of blocked lines, are exact up to this number."""
 LISTED = 20
-"""The status names this many blocked lines."""
+"""The status names this many blocked lines, and this many stuck ones."""
+SEARCHED = 2000
+"""The status searches for stuck keys among this many lines, this many of the oldest jobs, and this many dead ones."""
+SLOW_SECONDS = 10.0
+"""A first job that needs nobody's help makes its key stuck after this time."""
+STUCK = {
+    "dead": "is dead",
+    "paused": "is paused",
+    "delayed": "is delayed",
+    SLEEPING: "is asleep",
+    "needs": "waits for the jobs that it needs",
+    "running": "is still running its code, or hangs",
+    "retrying": "waits for a retry",
+    "held": "is held by a limit",
+    "queued": "waits for a worker",
+}
+"""The reasons why a key is stuck, each with the words that describe its first job."""
 RETRY_SECONDS = 0.2
 """If a user's transaction has locked the first job of a line, a scheduler tries again after this time at the earliest."""
 
@@ -68,6 +85,44 @@ class First(NamedTuple):
     job_id: str | None
     state: Literal["behind", "busy", "dead", "ended"]
     died: bool
+
+
+class Head(NamedTuple):
+    """The stored facts about the first job of a line, from which `stuck` decides whether the line stands still.
+
+    followed: other jobs wait behind it.
+    state: `behind`, `needs` or `scheduled` for a job without a run, and otherwise the state of its run as lists show it.
+        Code after a `ctx.transaction()` is `running`. None if the job has ended.
+    since: the time of its death, or else of its latest begin. For a job without a run, the time of its submit.
+    paused_at: when the job or its queue was paused. None if neither is.
+    """
+
+    order_key: str
+    job_id: str
+    position: int
+    followed: bool
+    state: str | None
+    due_at: str
+    since: str
+    paused_at: str | None
+
+
+def stuck(head: Head, now: str) -> tuple[str, float] | None:
+    """Why a line stands still (a key of STUCK), and for how many seconds. None if it is not stuck."""
+    if head.state is None or not (head.followed or head.state == "dead"):
+        return None
+    if head.paused_at and head.state not in {"dead", "running"}:
+        why, since = "paused", head.paused_at
+    elif head.state in {"dead", "running", "needs", SLEEPING}:
+        why, since = head.state, head.since
+    elif head.state in {"behind", "scheduled"} and head.due_at > now:
+        why, since = "delayed", head.since
+    elif head.state == "behind":  # it has only just become first, however long ago it was due
+        return None
+    else:
+        why, since = head.state if head.state in STUCK else "queued", head.due_at
+    seconds = max(0.0, round(seconds_between(since, now), 3))
+    return None if why in {"running", "retrying", "held", "queued"} and seconds < SLOW_SECONDS else (why, seconds)
 
 
 class Continuing(str):

@@ -131,6 +131,9 @@ class StatusView:
     broker: the broker that the latest member has used. Only a Postgres store knows it.
     blocked_keys: the `count` of the order keys that dead jobs block, which stops at 1,001. `longest` has the 20 with the most jobs, each
     with its `order_key`, the `job_id` of the dead job, and the number of jobs `behind` it. Numbers above 1,000 are estimates.
+    stuck_keys: the 20 order keys whose first job has been stuck longest, each with its `order_key`, that job's `job_id`, `why` it is
+    stuck, for how long (`stuck_s`), and the number of jobs `behind` it.
+    jobs_waiting: how many of the scheduled jobs wait behind other jobs of their order key, and are not paused themselves.
     """
 
     now: str
@@ -156,6 +159,8 @@ class StatusView:
     causes: dict[str, str] = field(default_factory=dict)
     broker: str | None = None
     blocked_keys: Row = field(default_factory=lambda: {"count": 0, "longest": []})
+    stuck_keys: list[Row] = field(default_factory=list)
+    jobs_waiting: int = 0
 
     def problem(self, code: str) -> tuple[str, str]:
         """The meaning of a code in `degraded`, with its cause if a member has named one, and the remedy."""
@@ -218,6 +223,8 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     late, newest = late_days(days), max(deaths, key=lambda run: str(run["died_at"]), default=None)
     names = ("queue", "job_id", "scheduled_for", "handler", "reason", "died_at")
     age = round(seconds_between(newest["died_at"], now), 3) if newest else 0.0
+    blocked = counted.get("blocked_keys", {}).get("longest", ())  # a third party's store may know only these
+    counted.setdefault("stuck_keys", [{**each, "why": "dead", "stuck_s": 0.0} for each in blocked])
     view = StatusView(
         now=now,
         members=[row for row in rows if row["state"] in {"live", "silent"}],

@@ -69,6 +69,8 @@ SIGNAL_COLUMNS = "scheduled_for signal_name value bytes key sent_at sent_by take
 
 JobState = Literal["scheduled", "paused"]
 JOB_STATES: tuple[JobState, ...] = get_args(JobState)
+LISTED_JOB_STATES = (*JOB_STATES, "waiting")
+"""A list can also select the scheduled jobs that are `waiting` behind other jobs of their order key."""
 
 
 class JobRow(TypedDict):

@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.model.job import NewJob
-from rota.sched.model.order import COUNTED, GAP, LISTED, Place, jobs_between
+from rota.sched.model.order import COUNTED, GAP, LISTED, Place, jobs_between, stuck
 from rota.sched.store.optional import OrderKeys, lacks
 from rota.sched.store.transaction import transaction
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-    from rota.sched.model.order import First
+    from rota.sched.model.order import First, Head
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 
@@ -257,5 +257,15 @@ def blocked_lines(store: Lines) -> Steps[Row]:
     return {"count": len(dead), "longest": listed}
 
 
-def _behind(store: Lines, place: Place) -> Steps[int]:
+def stuck_lines(store: Lines, heads: Sequence[Head], now: str) -> Steps[list[Row]]:
+    """The lines that have stood still longest, for the field `stuck_keys` of the status (`StatusView`)."""
+    found = [(head, *cause) for head in heads if (cause := stuck(head, now))]
+    listed: list[Row] = []
+    for head, why, seconds in sorted(found, key=lambda each: (-each[2], each[0].order_key))[:LISTED]:
+        row = {"order_key": head.order_key, "job_id": head.job_id, "why": why, "stuck_s": seconds}
+        listed.append({**row, "behind": (yield from _behind(store, head))})
+    return listed
+
+
+def _behind(store: Lines, place: Place | Head) -> Steps[int]:
     return jobs_between(*(yield from store.count_places(place.order_key, place.position, _END)))

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between
-from rota.sched.model.order import BEHIND, COUNTED, RETRY_SECONDS, First, Place
+from rota.sched.model.order import BEHIND, COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
 from rota.sched.model.run import expiry
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking
@@ -37,6 +37,7 @@ _LOCK_BEHIND = locking(_BEHIND, t.job, skip_locked=True)
 _MAKE_DUE = sa.update(t.job).where(_j.id == sa.bindparam("its_id"))
 _CALLED_OFF = _r.cancel_reason.is_not(None) | sa.exists().where(t.replaced_job.c.job_id == _r.job_id)
 """Whether a run was cancelled during an attempt, or its job was replaced. Such a job never blocks its line."""
+_GOES_ON = _r.goes_on & (sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery() == "live")
 
 
 def _first_jobs() -> sa.Select[Any]:
@@ -44,21 +45,46 @@ def _first_jobs() -> sa.Select[Any]:
     first = (
         sa.select(_l.order_key, _l.last, line.scalar_subquery().label("id")).where(_l.order_key.in_(KEYS)).subquery()
     )
-    worker = sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery()
     state = sa.case(
         (sa.or_(_j.next_run_at == BEHIND, _r.ready_at == BEHIND), "behind"),
         (_r.state == "dead", "dead"),
-        (
-            sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None), _r.goes_on & (worker == "live")),
-            "busy",
-        ),
+        (sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None), _GOES_ON), "busy"),
         else_="ended",
     )
     rows = first.outerjoin(t.order_place, _p.job_id == first.c.id).outerjoin(t.job, _j.id == first.c.id)
-    return sa.select(*first.c, state, _p.died & ~_CALLED_OFF).select_from(rows.outerjoin(t.run, _r.job_id == first.c.id))
+    return sa.select(*first.c, state, _p.died & ~_CALLED_OFF).select_from(
+        rows.outerjoin(t.run, _r.job_id == first.c.id)
+    )
 
 
-_FIRST_JOBS = _first_jobs()
+def _heads() -> sa.Executable:
+    places, other, q = sa.select(_p.order_key), t.order_place.alias().c, t.queue.c
+    some = (
+        sa.select(_l.order_key).order_by(_l.order_key),
+        places.order_by(_p.job_id),
+        places.where(_p.died == sa.true()),
+    )
+    keys = sa.union(*(sa.select(each.limit(SEARCHED).subquery()) for each in some)).subquery()
+    line = sa.select(other.job_id).where(other.order_key == keys.c.order_key)
+    first = line.order_by(other.position, other.job_id).limit(1).scalar_subquery()
+    state = sa.case(
+        (_j.needs.is_not(None), "needs"),
+        (sa.or_(_j.next_run_at == BEHIND, _r.ready_at == BEHIND), "behind"),
+        (_j.id.is_not(None), "scheduled"),
+        (_r.ended_at.is_(None) | (_r.state == "dead"), t.shown_state(_r)),
+        (_GOES_ON, "running"),
+    )
+    due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, BEHIND), _j.scheduled_for, _r.due_at)
+    since = sa.case((_r.state == "dead", _r.ended_at), else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at))
+    queue = sa.select(q.paused_at).where(q.name == sa.func.coalesce(_j.queue, _r.queue), q.paused).scalar_subquery()
+    paused = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at, queue)
+    rows = keys.join(t.order_place, _p.job_id == first).outerjoin(t.job, _j.id == _p.job_id)
+    followed = line.where(other.position > _p.position).exists()
+    facts = sa.select(_p.order_key, _p.job_id, _p.position, followed, state, due, since, paused)
+    return facts.select_from(rows.outerjoin(t.run, _r.job_id == _p.job_id))
+
+
+_FIRST_JOBS, _HEADS = _first_jobs(), _heads()
 
 
 def lock_lines(store: Base, added: Mapping[str, int]) -> Steps[dict[str, int]]:
@@ -215,3 +241,7 @@ def count_places(key: str, above: int, below: int) -> Steps[tuple[int, int, int]
 def dead_places(most: int) -> Steps[list[tuple[Place, int]]]:
     dead = sa.select(*_PLACE, _l.last).join(t.order_line, _l.order_key == _p.order_key).where(_p.died == sa.true())
     return [(Place(*place), last) for *place, last in (yield Query(dead.limit(most)))]
+
+
+def heads() -> Steps[list[Head]]:
+    return [Head(*row) for row in (yield Query(_HEADS))]

@@ -16,18 +16,20 @@ from rota.sched.base.version import __version__
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
+from rota.sched.model.order import BEHIND
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import OUTCOMES, STATES, is_idle, states_that
 from rota.sched.model.steps import SLEEPING
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
-from rota.sched.store.common.order import blocked_lines
+from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.drivers import MYSQL
 from rota.sched.store.sql.large_args import brief
 from rota.sched.store.sql.migrate import missing_migrations
+from rota.sched.store.sql.order import heads
 from rota.sched.store.sql.overdue import EXPECTING
 from rota.sched.store.sql.redrive import chosen, passing
 from rota.sched.store.status import StatusView, member_state, summary
@@ -108,7 +110,9 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
         where.append(c.recurring)
     if not jobs:
         where.append(_ended(c) if kind == "history" else c.state.in_(_STATES[kind]))
-    if which.state is not None:
+    if jobs and which.state == "waiting":
+        where += [c.next_run_at == BEHIND, ~c.paused]
+    elif which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
         where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
     order = [c.next_run_at] if jobs else [*[t.asleep(c)] * (kind == "run"), at.desc(), c.scheduled_for.desc()]
@@ -216,6 +220,7 @@ def status(store: Base) -> Steps[StatusView]:
     waiting = sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(states_that(is_idle))).distinct()
     due = sa.case((sa.and_(~j.paused, j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
+    counted = counted.add_columns(sa.func.sum(sa.case((~j.paused & (j.next_run_at == BEHIND), 1), else_=0)))
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
     oldest = sa.select(j.queue, sa.func.min(j.next_run_at)).where(~j.paused, j.next_run_at <= now)
     due_s = {queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))}
@@ -226,7 +231,7 @@ def status(store: Base) -> Steps[StatusView]:
     last = (yield from store.rows("dead", Filter(limit=1))) if dead else []
     days = yield from _days(store)
     ((keep,),) = yield Query(sa.select(t.store.c.keep_s))
-    totals = [sum(column) for column in zip(*jobs.values(), strict=True)] or [0, 0, 0]
+    totals = [sum(column) for column in zip(*jobs.values(), strict=True)] or [0, 0, 0, 0]
     begun = runs.get("running", (0, None))[1]
     going = {queue["name"] for queue in queues if not queue["paused"]}
     return summary(
@@ -250,6 +255,8 @@ def status(store: Base) -> Steps[StatusView]:
         waiting={queue for (queue,) in (yield Query(waiting))},
         limits=(yield from limits_in_use(store)),
         blocked_keys=(yield from blocked_lines(store)),
+        stuck_keys=(yield from stuck_lines(store, (yield from heads()), now)),
+        jobs_waiting=totals[3],
         read_only=not schedulers and (yield from _is_read_only(store)),
     )
 

@@ -9,18 +9,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.model.order import COUNTED, RETRY_SECONDS, First, Place
+from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
 from rota.sched.store.postgres.fragments import (
     BEHIND,
     RESULT_MAY_COME,
     SAME_JOB,
     SAME_RUN,
+    SHOWN_STATE,
     WAKE_CHANNEL,
     array,
     late,
     quoted,
     text_array,
+    tick,
 )
+from rota.sched.store.postgres.jobs.held import NOTED
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -125,6 +128,25 @@ DEAD_PLACES = f"""
 select {_PLACE}, (select l.last from rota.order_line l where l.order_key = p.order_key) from rota.order_place p where p.died limit %s
 """
 
+HEADS = f"""
+select l.order_key, p.job_id::text, p.position,
+  (select true from rota.order_place n where n.order_key = l.order_key and n.position > p.position order by position limit 1) is true,
+  x.state, {tick("x.due_at")}, {tick("x.since")},
+  {tick("coalesce(x.paused_at, (select q.paused_at from rota.queue q where q.name = x.queue and q.paused))")}
+from ((select order_key from rota.order_line order by order_key limit {SEARCHED})
+  union (select order_key from rota.order_place order by job_id limit {SEARCHED})
+  union (select order_key from rota.order_place where died limit {SEARCHED})) l
+cross join lateral ({_FIRST}) p cross join lateral (
+  select case when needs is not null then 'needs' when next_run_at = {BEHIND} then 'behind' else 'scheduled' end,
+    case when next_run_at = {BEHIND} then scheduled_for else next_run_at end, created_at, case when paused then paused_at end, queue
+  from rota.job where id = p.job_id
+  union all select case when ready_at = {BEHIND} then 'behind' else {SHOWN_STATE} end, due_at, coalesce(begun_at, due_at),
+    coalesce(paused_at, {NOTED.format("r", "paused_at")}), queue from rota.run r where job_id = p.job_id
+  union all select 'dead', due_at, died_at, null, queue from rota.dead where job_id = p.job_id
+  union all select 'running', due_at, begun_at, null, queue from rota.history where job_id = p.job_id and goes_on and {RESULT_MAY_COME}
+  limit 1) x(state, due_at, since, paused_at, queue)
+"""
+
 # This checks that the job is still dead, because it may have been redriven since the caller read it.
 LEAVE_LINES = """
 select count(rota.leave_line(id, %(dead)s)) from unnest(%(ids)s::uuid[]) x(id)
@@ -193,3 +215,7 @@ def count_places(key: str, above: int, below: int) -> Steps[tuple[int, int, int]
 
 def dead_places(most: int) -> Steps[list[tuple[Place, int]]]:
     return [(Place(*place), last or 0) for *place, last in (yield Query(DEAD_PLACES, [most]))]
+
+
+def heads() -> Steps[list[Head]]:
+    return [Head(*row) for row in (yield Query(HEADS))]

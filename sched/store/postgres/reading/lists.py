@@ -18,11 +18,12 @@ from rota.sched.model.states import STATES
 from rota.sched.model.steps import SLEEPING
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
-from rota.sched.store.common.order import blocked_lines
+from rota.sched.store.common.order import blocked_lines, stuck_lines
 from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import (
     ALIVE,
+    BEHIND,
     CANCELLED_FOR,
     HELD,
     RESULT_MAY_COME,
@@ -35,6 +36,7 @@ from rota.sched.store.postgres.fragments import (
 )
 from rota.sched.store.postgres.jobs.held import NOTED
 from rota.sched.store.postgres.jobs.lanes import share
+from rota.sched.store.postgres.jobs.order import heads
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
 from rota.sched.store.status import StatusView, member_state, summary
@@ -168,6 +170,8 @@ select lane.queue, round(extract(epoch from clock_timestamp() - min(due.next_run
 from {_jobs(f"{_DUE} limit 1")} group by lane.queue
 """
 STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
+_WAITING = f"and j.next_run_at = {BEHIND} limit %(each)s"
+STATUS_WAITING = f"select count(*)::int from (select from {_jobs(_WAITING)} limit %(each)s) x"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
 STATUS_RUNS = f"""
 select state, sum(n)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8, jsonb_agg(queue)
@@ -274,6 +278,7 @@ def status(store: Base) -> Steps[StatusView]:
     going = [queue["name"] for queue in queues if not queue["paused"]]
     due_s: dict[str, float] = dict((yield Query(STATUS_OLDEST, walk.lanes(going))))
     jobs, estimated = yield from _count_jobs(walk, [queue["name"] for queue in queues])
+    waiting = yield from _in_lanes(STATUS_WAITING, walk, [queue["name"] for queue in queues])
     dead = yield from _count("dead")
     days = yield from past_days()
     clashes = yield from store.clashes()
@@ -291,6 +296,7 @@ def status(store: Base) -> Steps[StatusView]:
         estimated=[
             *estimated,
             *(f"queues.{queue['name']}.dead" for queue in queues if queue["dead"] >= COUNTED_DEAD),
+            *["jobs_waiting"] * waiting.estimated,
             *["dead"] * dead.estimated,
             *["runs.held"] * held.estimated,
             *["runs.sleeping"] * many_asleep,
@@ -304,6 +310,8 @@ def status(store: Base) -> Steps[StatusView]:
         waiting={queue for state, _, _, names in alive if state not in {"running", SLEEPING} for queue in names},
         limits=(yield from limits_in_use(store)),
         blocked_keys=(yield from blocked_lines(store)),
+        stuck_keys=(yield from stuck_lines(store, (yield from heads()), now)),
+        jobs_waiting=waiting.n,
     )
 
 
@@ -368,6 +376,8 @@ def _values(which: Filter) -> dict[str, Any]:
 def _tests(of: _List, which: Filter) -> str:
     """The conditions of a filter."""
     own = {"state": f"{of.state} = %(state)s", "tick": "scheduled_for = %(tick)s"}
+    if of.key == "id" and which.state == "waiting":
+        own["state"] = f"next_run_at = {BEHIND} and not paused"
     tests = [test for name, test in own.items() if getattr(which, name) is not None]
     return " and ".join([*conditions(which, of.at, of.key, of.errors), *tests]) or "true"
 
@@ -434,13 +444,18 @@ def _count_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[tuple[dict[str, int
     paused, held = (yield from _count("job", "paused")), (yield from _count("job", "held and not paused"))
     ((waiting,),) = yield Query(STATUS_SCHEDULED, {**walk.lanes(queues), "each": COUNTED + 1})
     scheduled = yield from _total("job", waiting + paused.n + held.n)
-    ((due,),) = yield Query(STATUS_DUE, {**walk.lanes(queues), "each": COUNTED + 1})
-    if due > COUNTED:  # extrapolate from partition 1: ids spread evenly, and it has no schedules
-        ((sample,),) = yield Query(STATUS_DUE, {**walk.lanes(queues, parts=[1]), "each": 10 * COUNTED})
-        due = max(due, PARTITIONS * sample)
-    totals = {"scheduled": scheduled, "paused": paused, "due": _Total(due, estimated=due > COUNTED)}
+    totals = {"scheduled": scheduled, "paused": paused, "due": (yield from _in_lanes(STATUS_DUE, walk, queues))}
     estimated = [f"jobs.{name}" for name, total in totals.items() if total.estimated]
     return {name: total.n for name, total in totals.items()}, estimated
+
+
+def _in_lanes(count: str, walk: _Walk, queues: Sequence[str]) -> Steps[_Total]:
+    """The result of a statement that counts jobs by lane, or an estimate if there are more than COUNTED."""
+    ((n,),) = yield Query(count, {**walk.lanes(queues), "each": COUNTED + 1})
+    if n > COUNTED:  # extrapolate from partition 1: ids spread evenly, and it has no schedules
+        ((sample,),) = yield Query(count, {**walk.lanes(queues, parts=[1]), "each": 10 * COUNTED})
+        n = max(n, PARTITIONS * sample)
+    return _Total(n, estimated=n > COUNTED)
 
 
 class _Walk(NamedTuple):
