@@ -120,7 +120,12 @@ ACTIONS: dict[str, Action] = {
         [Input("name", "Signal"), Input("value", "Value", hint='JSON, such as true, 7 or "text"; empty for null')],
         arguments=["name", "value"],
     ),
-    "discard": Action("discard", "Discard", "These dead runs move to history, and never run again.", scope=_DEAD),
+    "discard": Action(
+        "discard",
+        "Discard",
+        "These dead runs move to history, and never run again. If one blocks an order key, the key's next job starts.",
+        scope=_DEAD,
+    ),
     "redrive-members": Action(
         "redrive",
         "Redrive dead members",

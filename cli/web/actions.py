@@ -12,23 +12,27 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
 from subprocess import DEVNULL, PIPE
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.cli.actions import ACTIONS, Action, invocation
-from rota.cli.web.formats import label, of_jobs
+from rota.cli.web.filters import filled, keywords
+from rota.cli.web.formats import FILTERS, described, label, of_jobs
 from rota.cli.web.run_lists import LISTS, MOST, selection
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.client.members import dead_below
 from rota.sched.model.celery_tasks import handler_text, is_editable
-from rota.sched.model.filters import one_line
+from rota.sched.model.filters import RUN_FILTERS, one_line
 from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.needs import is_waiting
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rota.cli.web.connections import Context, Desk, Query
+    from rota.sched.store.views import Row
 
 NAMED = 20
 """If the user has selected at most this many rows, the confirmation page lists them by name."""
@@ -52,8 +56,14 @@ async def ask(desk: Desk, query: Query) -> Context:
         dead = await desk.client._do(dead_below(desk.client.store, fields["members-of"]))  # noqa: SLF001 - a plan without a method
         fields["count"] = str(len(await _redrivable(desk, dead)))
     names = {each.name for each in action.inputs} - {"members"}
-    if len(names) < len(action.inputs) and query.get("id") and (await desk.client.get(query["id"])).needs:
-        names.add("members")
+    if query.get("id") and not action.command.startswith("limits"):
+        view = await desk.client.get(query["id"])
+        rows: list[Any] = [view.job] if view.job else [*view.runs, *view.dead, *view.history][:1]
+        fields |= await _named(desk, action, await described(desk.client, rows))
+        names |= {"members"} if view.needs else set()
+    elif "cause" in fields and (limit := fields.get("limit", "")) in map(str, range(1, NAMED + 1)):
+        found = desk.client.dead(recent=True, limit=int(limit), **keywords(filled(fields, RUN_FILTERS)))
+        fields |= await _named(desk, action, await described(desk.client, [run async for run in found]))
     if action.command != "update":
         fields |= {each.name: each.value for each in action.inputs if each.name in names}
         return _page(action, fields | {name: query[name] for name in action.arguments[:1] if name in query})
@@ -62,6 +72,22 @@ async def ask(desk: Desk, query: Query) -> Context:
         action = action._replace(says=f"{action.says} To change an argument of this task, use `rota update --arg`.")
     before = {f"was:{name}": value for name, value in values.items()}
     return _page(action, fields | values | before | {"version": version, "reason": ""})
+
+
+async def _named(desk: Desk, action: Action, rows: Sequence[Row]) -> dict[str, str]:
+    """The fields that name the jobs of an action, and the jobs that it lets go next in their order keys."""
+    ids, nexts = [row.get("job_id") or row["id"] for row in rows], []
+    for job_id, row in zip(ids, rows, strict=True):
+        ends = action.command in {"cancel", "discard"} and row.get("order_key")
+        if ends and (order := (await desk.client.get(job_id)).order) and not order["ahead"]:
+            line = desk.client.jobs(order_key=order["order_key"], limit=len(ids) + 1)
+            first = await described(desk.client, [job async for job in line if job["id"] not in ids][:1])
+            nexts += [f"Next in order key {job['order_key']!r}, once this job has ended: {_call(job)}" for job in first]
+    return {"names": "\n".join(map(_call, rows)), "next": "\n".join(nexts)}
+
+
+def _call(row: Row) -> str:
+    return one_line(f"{handler_text(row)} {label(row)} {FILTERS['compact'](row)}")
 
 
 async def _current(desk: Desk, target: str) -> tuple[str, dict[str, str]]:
@@ -96,8 +122,7 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
     fields["counted"] = f"{len(states):,} {noun}{'s' * (len(states) != 1)}"
     if len(states) <= NAMED:
         rows = await of_jobs(desk.client, {LISTS[query["rows"]].kind: [_job(each) for each in states]})
-        named = (rows.get(_job(each)) for each in states)
-        fields["names"] = "\n".join(one_line(f"{handler_text(row)} {label(row)}") for row in named if row)
+        fields |= await _named(desk, action, [row for each in states if (row := rows.get(_job(each)))])
     fields["states"] = ", ".join(f"{n:,} {state}" for state, n in Counter(states.values()).most_common())
     if more:
         fields["states"] += f". More than {MOST:,} match: repeat this for the others"

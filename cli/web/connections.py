@@ -16,6 +16,10 @@ from rota.sched.client.client import AsyncClient
 from rota.sched.client.explain import examining
 from rota.sched.client.redrive import judging
 from rota.sched.model.backfill import Backfill
+from rota.sched.store.common.order import keeping_order
+from rota.sched.store.optional import OrderKeys, lacks
+from rota.sched.store.transaction import transaction
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -47,6 +51,17 @@ class Reader(AsyncClient):
     def judged(self, runs: Iterable[Mapping[str, Any]]) -> Plan[list[Row]]:
         """Returns the dead runs, each with `refusal`: the reason why a redrive would reject it, if there is one."""
         return (yield from judging(self.store, [dict(run) for run in runs]))
+
+    @request
+    def job_of_key(self, order_key: str) -> Plan[str | None]:
+        """The id of the first job of an order key, or else of the key's job that has ended last."""
+        if lacks(self.store, OrderKeys) or not order_key.isprintable():
+            return None
+        firsts = yield transaction(reads=True)(keeping_order(self.store).first_jobs)([order_key])
+        if firsts and firsts[0].job_id:
+            return str(firsts[0].job_id)
+        past = yield self.store.find("history", Filter(order_key=order_key, recent=True, limit=1))
+        return next((run["job_id"] for run in past.rows), None)
 
     async def figures(self) -> list[HandlerFigures]:
         """Like `handler_figures`, but adds up in a thread. With many workers, the sums would block the web app's event loop."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections import defaultdict
 from datetime import datetime
 from functools import wraps
@@ -18,7 +19,7 @@ from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.limits.held import is_paused
-from rota.sched.model.order import behind_text
+from rota.sched.model.order import STUCK, behind_text
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.steps import SHOWN_BYTES
 from rota.sched.store.views import JOB_STATES, Filter
@@ -43,6 +44,12 @@ def plain(at: str | None) -> str:
 def sentence(text: str) -> str:
     """A text that begins with a capital letter. Jinja's own filter would change the other letters, too."""
     return text[:1].upper() + text[1:]
+
+
+def code(text: str) -> Markup:
+    """A message in which each part in backticks is shown as code."""
+    parts = re.split(r"(?<![^\s(])`([^`\n]+)`(?!\w)", text)
+    return Markup().join(Markup("<code>{}</code>").format(part) if n % 2 else part for n, part in enumerate(parts))
 
 
 def moment(at: str | None, now: str) -> Markup:
@@ -185,6 +192,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "arguments": arguments,
     "as_json": as_json,
     "change": change_text,
+    "code": code,
     "compact": lambda row: rows.arguments(row, 500),
     "duration": duration,
     "expression": expression,
@@ -213,6 +221,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "state": state,
     "step_text": lambda step: steps.step_text(step, SHOWN_BYTES),
     "step_took": steps.step_took,
+    "stuck": STUCK.get,
     "target": target,
     "task": task_of,
     "took": took,

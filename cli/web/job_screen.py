@@ -90,7 +90,12 @@ def _start(schedule: Schedule, cursor: datetime, end: datetime) -> datetime:
 async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     """A job, or one of its runs: first why it has not run, then everything else."""
     target, status, client = query.get("id", "").strip(), await desk.status(), desk.client
-    view, reasons = await client.examine(target, status)
+    try:
+        view, reasons = await client.examine(target, status)
+    except (NotFound, Refused, UsageError):
+        if not (target := await client.job_of_key(target) or ""):
+            raise
+        view, reasons = await client.examine(target, status)
     runs = [*view.runs, *view.dead, *view.history]
     return {
         "view": view,

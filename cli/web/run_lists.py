@@ -10,7 +10,7 @@ from rota.cli.web.formats import described, kind, plain, target
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.states import LISTED_STATES, OUTCOMES
-from rota.sched.store.views import JOB_STATES, RECENT
+from rota.sched.store.views import LISTED_JOB_STATES, RECENT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -52,7 +52,7 @@ LISTS = {
         LIVE_FILTERS,
     ),
     "dead": List("dead", lambda client: client.dead, "rota dead", (), RUN_FILTERS, ("redrive", "discard")),
-    "upcoming": List("job", lambda client: client.jobs, "rota jobs", JOB_STATES, JOB_FILTERS, ("cancel",)),
+    "upcoming": List("job", lambda client: client.jobs, "rota jobs", LISTED_JOB_STATES, JOB_FILTERS, ("cancel",)),
 }
 
 

@@ -1,8 +1,10 @@
 """Order keys in the commands, in files and on the screens."""
 
 import html
+import re
 import shlex
 from contextlib import closing, nullcontext
+from urllib.parse import urlencode
 
 import pytest
 from rota import after
@@ -64,10 +66,12 @@ def test_the_remedies_of_explain_work_when_pasted(blocked):
 def test_the_status_the_metrics_and_the_console_name_a_blocked_key(blocked, capsys):
     with pytest.raises(SystemExit):
         COMMANDS.main(["status"])
-    assert f"blocked {KEY}: 2 jobs wait behind dead job {short(blocked.jobs[1])}" in capsys.readouterr().out
+    shown = f"stuck   {re.escape(KEY)} for .*: 2 jobs wait\n +job {short(blocked.jobs[1])} is dead"
+    assert re.search(shown, capsys.readouterr().out)
     metrics = exposition(blocked.client.status(), "")[0].decode()
     assert "rota_order_keys_blocked 1.0" in metrics
     assert [row[-4:] for row in metrics.splitlines() if row.startswith("rota_order_key_waiting{")] == [" 2.0"]
+    assert re.search('^rota_order_key_stuck_seconds{order_key=".*",why="dead"} ', metrics, re.MULTILINE)
     home = page(blocked.place.url, "/")
     assert KEY in html.unescape(home)
     assert "<b>Ł" not in home
@@ -85,3 +89,39 @@ def test_no_screen_shows_the_due_time_that_stands_for_a_turn(blocked, capsys):
     assert "other jobs" not in shown
     blocked.client.update(job, after(0))
     assert blocked.begin() == []
+
+
+def test_the_console_counts_jobs_behind_a_key_as_waiting(blocked):
+    blocked.submit(4, order_key=None, when=after("1h"))
+    assert "Waiting behind a key 2 Scheduled 1" in text(page(blocked.place.url, "/"))
+    assert page(blocked.place.url, "/runs", "list=upcoming&state=waiting").count('name="row:') == 2
+    assert '"state waiting">waiting' in page(blocked.place.url, "/job", f"id={blocked.jobs[2]}")
+
+
+def test_the_search_finds_an_order_key(line):
+    line.submit(1, order_key="ended")
+    line.drain()
+    line.submit(2, 3, order_key="ann@example.com")
+    for key, n in (("ended", 1), ("ann@example.com", 2)):
+        assert f"rota show {line.jobs[n]}" in page(line.place.url, "/job", urlencode({"id": key}))
+    for unknown in ("id=nothing", "id=", "id=a%00", f"id={'a' * 300}"):
+        assert "Not possible" in page(line.place.url, "/job", unknown)
+
+
+def test_a_confirmation_names_the_call_and_the_next_job(blocked):
+    first, second = (f'event {short(blocked.jobs[n])} {{"n": {n}}}' for n in (1, 2))
+    for which in (f"id={blocked.jobs[1]}", "rows=dead&all=yes", "cause=no+such+account&limit=1"):
+        shown = text(page(blocked.place.url, "/do", f"do=discard&{which}"))
+        assert first in shown
+        assert f"Next in order key {KEY!r}, once this job has ended: {second}" in shown
+    shown = text(page(blocked.place.url, "/do", f"do=cancel&id={blocked.jobs[2]}"))
+    assert second in shown
+    assert "Next in" not in shown
+
+
+def test_banners_of_problems_are_marked_and_show_commands_as_code(blocked):
+    blocked.house.lose(blocked.scheduler, blocked.worker)
+    for path, query in (("/", ""), ("/job", f"id={blocked.jobs[2]}")):
+        banners = page(blocked.place.url, path, query).partition('class="reasons"')[2].partition("</ul>")[0]
+        assert "<code>rota " in banners
+        assert not re.search("`|<li>|<b>", banners)
