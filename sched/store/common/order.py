@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.model.job import NewJob
-from rota.sched.model.order import COUNTED, GAP, LISTED, Place, jobs_between
+from rota.sched.model.order import COUNTED, GAP, LISTED, Place, jobs_between, stuck
 from rota.sched.store.optional import OrderKeys, lacks
 from rota.sched.store.transaction import transaction
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-    from rota.sched.model.order import First
+    from rota.sched.model.order import First, Head
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 
@@ -65,8 +65,8 @@ class Lines(Protocol):
     def leave_lines(self, ids: Sequence[str], *, dead: bool) -> Steps[None]:
         """Deletes the places of ended jobs.
 
-        `dead` says that the jobs have failed for good. Unless such a job has the option `release_on_dead`, its place
-        stays, and is marked as `died`. It blocks its line until the job is redriven or discarded.
+        `dead` says that the jobs have failed for good. The place of such a job stays, is marked as `died`, and blocks
+        its line, unless the job has the option `release_on_dead`, or was cancelled or replaced.
         """
 
     def note_lines(self, keys: Collection[str]) -> Steps[None]:
@@ -206,7 +206,7 @@ def sweep_lines(store: Lines) -> Steps[None]:
     """Deletes empty lines, and restarts lines that are stuck because their note is missing.
 
     A note is missing if a worker dies after a `ctx.transaction()` has committed, but before its handler returns, or if
-    an older release ends a job.
+    an older release ends a job. The sweep also removes a dead job whose cancel or replacement committed after its death.
     """
     keys = yield from store.lines_after(store.swept_line, SWEPT)
     store.swept_line = keys[-1] if len(keys) == SWEPT else ""
@@ -257,5 +257,15 @@ def blocked_lines(store: Lines) -> Steps[Row]:
     return {"count": len(dead), "longest": listed}
 
 
-def _behind(store: Lines, place: Place) -> Steps[int]:
+def stuck_lines(store: Lines, heads: Sequence[Head], now: str) -> Steps[list[Row]]:
+    """The lines that have stood still longest, for the field `stuck_keys` of the status (`StatusView`)."""
+    found = [(head, *cause) for head in heads if (cause := stuck(head, now))]
+    listed: list[Row] = []
+    for head, why, seconds in sorted(found, key=lambda each: (-each[2], each[0].order_key))[:LISTED]:
+        row = {"order_key": head.order_key, "job_id": head.job_id, "why": why, "stuck_s": seconds}
+        listed.append({**row, "behind": (yield from _behind(store, head))})
+    return listed
+
+
+def _behind(store: Lines, place: Place | Head) -> Steps[int]:
     return jobs_between(*(yield from store.count_places(place.order_key, place.position, _END)))
