@@ -36,35 +36,47 @@ def mask(url: str) -> str:
     return _SECRET_FIELD.sub(lambda found: found["name"] + _HIDDEN, scheme + separator + rest)
 
 
-_NAME = r"""(?:password|passwd|passphrase|pwd|(?<=[_.-])pass|secret|token|credentials?|authorization|session[_-]?id
+_NAME = r"""(?:password|passwd|passphrase|pwd|(?<=[_.'"-])pass|\bpass(?==)|secret|token|credentials?|auth(?:orization)?\b|jwt
+    |session[_-]?id|(?:cookies|tokens|secrets|passwords|api_?keys)(?=['"]?[=:][ ]?[\[({])|(?-i:(?<=[A-Z])_KEY)|(?<=[?&])key
     |(?:api|access|secret|private|signing|encryption|auth|account|subscription|license|master|client|app)[_. -]?key
     )(?:\d|[_-]?(?:confirm(?:ation)?|hash|value|base))?"""
 """Matches the end of a secret's name."""
+_PROSE = r"""(?:token|secret|credentials?|auth(?:orization)?):[ ](?:access|bad|cannot|connection|could|denied|error|expired|failed
+    |invalid|missing|no|not|permission|request|signature|the|timed|timeout|unable|unknown)(?![^\s,.:]|[,.:]\S)"""
+"""Matches the start of a sentence that follows such a name, as in `cannot refresh token: connection refused`."""
 _QUOTED = r"""(?:[bru]?(?:'(?:\\.|[^'\\\n])*'?|"(?:\\.|[^"\\\n])*"?)|\\+(?P<quote>['"]).*?(?:\\(?P=quote)|(?=\n)|$))"""
 """Matches a string or bytes, also inside another string, and also if its end was cut off."""
 _BARE = r"""(?:[^\s,;&)\]}'"]|[,;&)\]}'"](?=[\w!#$%*+@^~])(?![\w.-]{1,40}[=:]))+"""
 """Matches a value without quotes. Punctuation ends it only before a space, more punctuation, or the next name."""
+_INSIDE = r"""(?:'[^'\n]*'|"[^"\n]*"|[^'"()\[\]{}])"""
+_NESTED = rf"[\w.]{{0,40}}[\[({{](?:{_INSIDE}|[\[({{]{_INSIDE}{{0,200}}[\])}}]){{0,200}}[\])}}]"
+"""Matches a list, a dict or a call."""
 _VALUE = rf"""(?:(?:bearer|basic|token|bot|api-?key|negotiate|ntlm)[ ]+(?![\w-]+=[^=\s]))?
-    (?:(?:\w{{0,20}}[\[(])?{_QUOTED}|{_BARE})"""
+    (?:{_NESTED}[\w!#$%*+@^~]*|(?:\w{{0,20}}[\[(])?{_QUOTED}|{_BARE})"""
 _SECRETS = [
     re.compile(pattern, re.IGNORECASE | re.VERBOSE)
     for pattern in (
-        r"(?P<keep>\b[a-z][a-z0-9+.-]{0,30}://[^\s:/@]*:)(?:[^\s/]{1,200}|(?!\d{1,5}[/?\#])\S{1,200})(?=@)",  # in a URL
+        r"(?P<keep>\b[a-z][a-z0-9+.-]{0,30}://[^\s:/@]*:)(?:(?!\d{1,5}\?\w+=)[^\s/]{1,200}|(?!\d{1,5}[/?\#])\S{1,200})(?=@)",  # in a URL
+        r"""(?P<keep>└[ ])b?['"\[({][^\n]*""",  # a variable's value in a traceback of loguru
+        r"(?P<keep>://)[\w-]{20,200}(?=@)",
+        r"(?P<keep>hooks\.slack\.com/services/|discord\.com/api/webhooks/|telegram\.org/bot)[\w/:-]+",
         r"(?P<keep>[?&][\w-]{0,20}sig(?:nature)?=)[^\s&'\"]+",
         r"(?P<keep>-----BEGIN[ ][A-Z ]{0,20}PRIVATE[ ]KEY-----)(?:[\w\s+/=\\:,*]|-(?!-))*",
         # These headers have several parts.
         r"""(?P<keep>(?:cookie|authorization)\\*['"]?[:,=][ ]?(?:b?\\*['"])?)(?=(?:[\w-]{1,30}[ ])?[\w.-]{1,60}=[^=\s])
             (?:[^\s'"\\]|(?<==)"[^"\n]*"|[ ](?=[\w.-]{1,60}=))+""",
-        rf"""(?P<keep>{_NAME}(?:\\*['"]\]?)?(?:[ \t]+(?:=[=>]?|:)[ \t]*|=>?|:[ \t]*))(?!\*\*\*(?!\w)){_VALUE}""",
+        rf"(?!{_PROSE})(?P<keep>authorization[:=][ ]?)(?-i:[A-Z])[a-z-]{{1,30}}[ ]{_BARE}",  # any scheme
+        rf"""(?!{_PROSE})(?P<keep>{_NAME}(?:\\*['"]\]?)?(?:[ \t]+(?:=[=>]|=(?![=>])|:)[ \t]*|=>|=(?!>)|:[ \t]*))(?!\*\*\*(?!\w)){_VALUE}""",
         rf"""(?P<keep>(?<![\w-])--[\w.-]{{0,40}}?{_NAME}(?:[ ]+|['"],[ ]*))(?!['"]?-){_VALUE}""",  # an option
         rf"""(?P<keep>\(b?['"][\w.-]{{0,40}}?{_NAME}['"],[ ]*){_QUOTED}(?=\))""",  # a pair, as in a list of headers
         rf"(?P<keep><[\w:.-]{{0,60}}?{_NAME}>)[^<\n]{{1,500}}(?=</)",
         rf"(?P<keep>\b(?:(?:with|encrypted|login)[ ]password|identified[ ]by)[ ]){_QUOTED}",  # in SQL
         r"""(?P<keep>\b(?:mysql|mariadb)[\w-]{0,10}\b[^\n]{0,200}?[ '"](?-i:-p)
+            |\b(?:sshpass|docker[ '",]+login|redis-cli)\b[^\n]{0,200}?[ '"](?-i:-p(?![ '",]+\d+\b)|-a)[ '",]{1,4}
             |\bcurl\b[^\n]{0,200}?[ '"](?:-u|--user)[ '",=]{1,4}[^\s:'"]{0,100}:)[^\s'"]+""",
         # These show by their form that they are secrets.
         r"""(?P<keep>\bbearer[ ])(?=[\w.~+/-]{0,40}\d)[\w.~+/=-]{16,}
-            |(?<![\w-])(?-i:eyJ[\w-]{8,}\.eyJ|[sr]k_(?:live|test)_|gh[opsur]_|github_pat_|glpat-|xox[abprs]-|AIza|sk-(?=[\w-]{30}))[\w.-]{16,}""",
+            |(?<![\w-])(?-i:eyJ[\w-]{8,}\.eyJ|[sr]k_(?:live|test)_|gh[opsur]_|github_pat_|whsec_|glpat-|xox[abprs]-|AIza|sk-(?=[\w-]{30}))[\w.-]{16,}""",
     )
 ]
 """Each pattern matches a secret. Its group `keep` is the text before the secret."""
@@ -86,6 +98,6 @@ def mask_text(text: str) -> str:
 
 
 _HINT = re.compile(
-    r"://|sig|pass|pwd|secret|token|cred|auth|session|key|cookie|identified|mysql|mariadb|curl|bearer|eyj|k_|gh._|hub_|glpat|xox|aiza|sk-"
+    r"://|sig|pass|pwd|secret|token|cred|auth|session|key|cookie|identified|mysql|mariadb|curl|bearer|eyj|k_|gh._|hub_|glpat|xox|aiza|sk-|jwt|whsec|docker|redis|└"
 )
 """A text without one of these has nothing to hide. Most log lines are such texts, and this test is much faster."""

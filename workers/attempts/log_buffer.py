@@ -15,7 +15,7 @@ from collections import deque
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
-from itertools import accumulate
+from itertools import accumulate, chain, groupby, repeat
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
@@ -25,7 +25,7 @@ from rota.sched.model.attempts import LOG
 from rota.workers.runtime import forks
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
 ROOM = 3
 """A buffer takes up to this many times the `size` of its log. The spare room lets it drop old lines only rarely."""
@@ -170,7 +170,7 @@ def with_log(error: str | None, log: LogBuffer | ReadLog | None) -> str | None:
     """Adds the first and the last lines of a log to an error, which is JSON text. The lines take about `log.size` bytes."""
     if not (error and log and (lines := log.lines())) or "interruption" in (entry := json.loads(error)):
         return error
-    size = log.size
+    size, lines = log.size, list(_whole(lines))
     stored = [_stored(line._replace(message=masked(line.message, size >> 3))) for line in lines]
     sizes = [len(json.dumps(each, ensure_ascii=False).encode()) + 2 for each in stored]
     first = min([_fitting(sizes, size // 3), *(n for n, line in enumerate(lines) if line.left_out)])
@@ -180,6 +180,23 @@ def with_log(error: str | None, log: LogBuffer | ReadLog | None) -> str | None:
         number = sum(line.left_out or 1 for line in lines[first:last])
         stored[first:last] = [_stored(Line(lines[first].at, left_out=number))]
     return json.dumps({**entry, LOG: stored}, ensure_ascii=False)
+
+
+def _whole(lines: Sequence[Line]) -> Iterator[Line]:
+    """Joins what was printed in parts, because a mask needs a secret together with its name."""
+    for (level, logger), group in groupby(lines, lambda line: (line.level, line.logger)):
+        parts = list(group)
+        text = "\n".join(each.message for each in parts)
+        if logger == "celery.redirected":  # Celery logs each argument of a `print`, and each space between them
+            text = text.replace("\n \n", " ")
+        elif logger or not level:
+            yield from parts
+            continue
+        hidden = mask_text(_COLOURS.sub("", text)).split("\n")
+        yield from (
+            part._replace(message=message)
+            for part, message in zip(chain(parts, repeat(parts[-1])), hidden, strict=False)
+        )
 
 
 def _fitting(sizes: Iterable[int], room: int) -> int:

@@ -15,11 +15,12 @@ import reprlib
 import sys
 import threading
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import ContextVar
 from copy import copy, deepcopy
 from functools import cache, partial, wraps
-from logging.handlers import QueueHandler, QueueListener
+from logging.handlers import MemoryHandler, QueueHandler, QueueListener
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -28,7 +29,7 @@ from rota.workers.attempts.log_buffer import LogBuffer
 from rota.workers.runtime import forks
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator
+    from collections.abc import Callable, Collection, Iterator
 
     from rota.workers.attempts.attempt import Attempt
 
@@ -49,6 +50,9 @@ _USUAL = frozenset(vars(logging.LogRecord("", 0, "", 0, "", None, None)))
 _REPEATS_THE_ERROR = frozenset({"celery.app.trace", "django.tasks", "django_tasks"})
 """These loggers report a task's failure, whose traceback the store has anyway."""
 _NO_FIELDS = frozenset({"event", "level", "logger", "timestamp", "exc_info", "message", "asctime"})
+_FORWARDING = (QueueHandler, MemoryHandler)
+_PLAIN = frozenset({"builtins", "logging", "rota", "rich", "_pytest"})
+"""The packages whose log handlers and formatters hide nothing."""
 _WORD = re.compile(r"\w+")
 
 
@@ -80,7 +84,17 @@ def _wrap_threads() -> None:
         setattr(thread, _OWNER, _attempt())
         start(thread)
 
+    def submit_for_attempt(pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **more: Any) -> Any:
+        return submit(pool, _for_attempt, _attempt(), partial(function, *args, **more))
+
+    submit: Callable[..., Any] = ThreadPoolExecutor.submit
     threading.Thread.start = start_for_attempt  # type: ignore[method-assign, assignment]
+    ThreadPoolExecutor.submit = submit_for_attempt  # type: ignore[method-assign, assignment]
+
+
+def _for_attempt(attempt: Attempt | None, function: Callable[[], Any]) -> Any:
+    setattr(threading.current_thread(), _OWNER, attempt)
+    return function()
 
 
 def _attempt() -> Any:
@@ -111,7 +125,7 @@ def keep_printed(stream: str, text: str | bytes) -> None:
 
 
 @cache
-def _wrap_logging() -> None:
+def _wrap_logging() -> None:  # noqa: C901 - three wrappers
     call_handlers, ask_filters, format_ = logging.Logger.callHandlers, logging.Handler.filter, logging.Handler.format
 
     @wraps(call_handlers)
@@ -125,8 +139,10 @@ def _wrap_logging() -> None:
         try:
             return call_handlers(logger, record)
         finally:
-            try:  # noqa: SIM105 - faster
-                _add(attempt, record if handling[0] else _tried_out(_handlers(logger), record), extra, handling)
+            try:
+                if not handling[0]:
+                    _try_out(list(_handlers(logger)), copy(record), handling)
+                _add(attempt, record, extra, handling)
             except Exception:  # noqa: BLE001, S110 - a record can contain anything, and must not fail a run
                 pass
             HANDLING.reset(before)
@@ -135,23 +151,20 @@ def _wrap_logging() -> None:
     def filter_and_note(handler: logging.Handler, record: logging.LogRecord) -> Any:
         verdict = ask_filters(handler, record) if handler.filters else True
         if handling := HANDLING.get():
-            handling[0].append(verdict)
+            if verdict and isinstance(handler, _FORWARDING) and (behind := _handlers_behind(handler)):
+                _try_out(behind, _prepared(handler, record), handling)
+            else:
+                handling[0].append(verdict)
         return verdict
 
     @wraps(format_)
     def format_and_note(handler: logging.Handler, record: logging.LogRecord) -> str:
         text = format_(handler, record)
-        if not (handling := HANDLING.get()):
-            return text
-        if isinstance(handler, QueueHandler) and (behind := _handlers_behind(handler)):
-            queued, verdicts = copy(record), handling[0]
-            queued.msg, queued.args, queued.exc_info, queued.exc_text = text, None, None, None
-            verdicts[-1:], own = [False], len(verdicts)
-            with suppress(Exception):
-                if (queued := _tried_out(behind, queued)) and any(verdicts[own:]):
-                    verdicts.insert(own, queued)
-        else:
-            handling[1].append(None if _hides_nothing(type(handler.formatter)) else text)  # type: ignore[arg-type]
+        if handling := HANDLING.get():
+            if _hides_nothing(type(handler), type(handler.formatter)) and not handler.filters:  # type: ignore[arg-type]
+                handling[1].append(None)
+            elif not (isinstance(handler, _FORWARDING) and _handlers_behind(handler)):
+                handling[1].append(text if type(handler).format is format_and_note else _formatted(handler, record))
         return text
 
     logging.Logger.callHandlers = call_and_keep  # type: ignore[method-assign, assignment]
@@ -160,28 +173,60 @@ def _wrap_logging() -> None:
 
 
 @cache
-def _hides_nothing(formatter: type) -> bool:
-    return formatter.__module__.partition(".")[0] in {"builtins", "logging", "rota"}
+def _hides_nothing(handler: type, formatter: type) -> bool:
+    plain = (kind.__module__.partition(".")[0] in _PLAIN for kind in (handler, formatter))
+    return all(plain) and not issubclass(handler, _FORWARDING)
 
 
-def _tried_out(handlers: Iterable[logging.Handler], record: logging.LogRecord) -> logging.LogRecord:
-    """Passes a record through the filters and formatters of log handlers that do not get it in this thread.
+def _formatted(handler: logging.Handler, record: logging.LogRecord) -> str:
+    """Formats a record, without noting it."""
+    before = HANDLING.set(None)
+    try:
+        return handler.format(record)
+    finally:
+        HANDLING.reset(before)
 
-    It uses copies of the filters, because one that counts lines or drops repeated ones would change the app's own log.
-    """
+
+def _prepared(handler: logging.Handler, record: logging.LogRecord) -> logging.LogRecord:
+    """A copy of the record that a log handler will pass on."""
     record = copy(record)
-    for handler in (each for each in handlers if not isinstance(each, logging.NullHandler)):
-        twin: Any = SimpleNamespace(filters=deepcopy(handler.filters)) if handler.filters else handler
-        if verdict := type(handler).filter(twin, record):
-            handler.format(verdict if isinstance(verdict, logging.LogRecord) else record)
+    if handler.formatter and isinstance(handler, QueueHandler):
+        record.msg, record.args, record.exc_info, record.exc_text = _formatted(handler, record), None, None, None
     return record
 
 
-def _handlers_behind(handler: QueueHandler) -> list[logging.Handler]:
-    """The log handlers to which the listeners of this process pass the records of a queue."""
+def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handling: Handling) -> None:
+    """Notes what log handlers would make of a record that they get later, or that is below their levels.
+
+    Only those count that would show it first. It uses copies of the filters, because one that counts lines or drops
+    repeated ones would change the app's own log.
+    """
+    handlers = [each for each in handlers if not isinstance(each, logging.NullHandler)]
+    level, verdicts = max(record.levelno, min((each.level for each in handlers), default=0)), handling[0]
+    for handler in (each for each in handlers if each.level <= level):
+        known = len(verdicts)
+        try:
+            twin: Any = SimpleNamespace(filters=deepcopy(handler.filters)) if handler.filters else handler
+            if verdict := type(handler).filter(twin, record):
+                handler.format(record := verdict if isinstance(verdict, logging.LogRecord) else record)
+        except Exception:  # noqa: BLE001 - so the line is not stored
+            verdict = False
+        if not (verdict and any(each is not True for each in verdicts[known:])):
+            verdicts[known:] = [verdict and record]
+
+
+def _handlers_behind(handler: QueueHandler | MemoryHandler) -> list[logging.Handler]:
+    """The log handlers of this process to which a log handler passes its records."""
+    if isinstance(handler, MemoryHandler):
+        return [handler.target] if handler.target else []
     owners = (getattr(getattr(thread, "_target", None), "__self__", None) for thread in threading.enumerate())
     listeners = (each for each in owners if isinstance(each, QueueListener) and each.queue is handler.queue)
     return [behind for listener in listeners for behind in listener.handlers]
+
+
+def _feeds_loguru(handler: logging.Handler) -> bool:
+    """Whether a log handler follows loguru's recipe for intercepting records. Rota cannot see what its sinks hide."""
+    return "loguru" in sys.modules and not {"opt", "log"}.isdisjoint(type(handler).emit.__code__.co_names)
 
 
 def _handlers(logger: logging.Logger | None) -> Iterator[logging.Handler]:
@@ -197,7 +242,12 @@ def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str], ha
     for each in verdicts:  # since Python 3.12, a filter can return another record
         if each is not True and isinstance(each, logging.LogRecord):
             record = each
-    shown = "" if None in formatted else "".join([f"{each}\n" for each in formatted] or printed)
+    if not (formatted or printed):
+        handlers = list(_handlers(logging.getLogger(record.name)))
+        if any(map(_feeds_loguru, handlers)):
+            return
+        formatted = [_formatted(each, record) for each in handlers if type(each).format is not logging.Handler.format]
+    shown = "" if None in formatted else "".join(printed or [f"{each}\n" for each in formatted])
     plain = not (shown or extra or record.exc_info) and type(record.msg) is str
     message = (plain and record.__dict__.get("message")) or _text(record, extra, shown)
     _log_of(attempt).add(record.created, record.levelname, record.name, message)
@@ -219,6 +269,7 @@ def _text(record: logging.LogRecord, extra: Collection[str], shown: str) -> str:
     """
     values = vars(record)
     fields = {name: values[name] for name in sorted(extra) if isinstance(values.get(name), str | int | float)}
+    fields = {name: value for name, value in fields.items() if not shown or name in shown or str(value) in shown}
     raised: Any = record.exc_info
     try:
         if isinstance(event := record.msg, dict) and "event" in event:
@@ -227,7 +278,7 @@ def _text(record: logging.LogRecord, extra: Collection[str], shown: str) -> str:
         else:
             text = values.get("message") or record.getMessage()
         text = _within(shown, text) + "".join(
-            f" {name}={_within(shown if name in shown else '', repr(value))}"
+            f" {name}={_within(shown, repr(value))}"
             for name, value in fields.items()
             if name not in _NO_FIELDS and name[0] != "_"
         )

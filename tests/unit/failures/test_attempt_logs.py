@@ -8,7 +8,7 @@ import re
 import sys
 import threading
 import tracemalloc
-from logging.handlers import QueueHandler, QueueListener
+from logging.handlers import MemoryHandler, QueueHandler, QueueListener
 from queue import SimpleQueue
 
 import loguru
@@ -163,6 +163,36 @@ def test_a_line_passes_the_filters_behind_a_queue_and_the_apps_own_log_stays_the
         assert own.getvalue() == "charging [card]\n"
 
     assert messages(work) == ["charging [card]"]
+
+
+class HidingFormatter(logging.Formatter):
+    def format(self, record):
+        return hide_cards(super().format(record))
+
+
+class HidingHandler(logging.StreamHandler):
+    def format(self, record):
+        return hide_cards(super().format(record))
+
+
+@pytest.mark.parametrize("way", ["unused handler", "memory", "handler's format", "loguru's file"])
+def test_no_setup_makes_the_log_show_a_word_or_a_field_that_the_app_hides(way):
+    class Intercept(logging.Handler):
+        def emit(self, record):
+            pytest.importorskip("loguru").logger.opt(depth=1)
+
+    def work():
+        logging_to(logging.WARNING, HidingFormatter())
+        log.handlers = {
+            "unused handler": [*log.handlers, logging.StreamHandler(io.StringIO())],
+            "memory": [MemoryHandler(10, target=log.handlers[0])],
+            "handler's format": [HidingHandler(io.StringIO())],
+            "loguru's file": [Intercept()],
+        }[way]
+        log.handlers[-1].setLevel(logging.ERROR if way == "unused handler" else 0)
+        log.info("charging %s", CARD, extra={"number": CARD})
+
+    assert messages(work) == ([] if way == "loguru's file" else ["charging ***"])
 
 
 @pytest.mark.parametrize("level", [logging.INFO, logging.CRITICAL])

@@ -1,6 +1,7 @@
 """The masks hide the usual spellings of secrets, and nothing else."""
 
 import json
+import logging
 import random
 import string
 import subprocess
@@ -34,6 +35,9 @@ NAMES = [
     "sessionid",
     "Ocp-Apim-Subscription-Key",
     "AccountKey",
+    "STRIPE_KEY",
+    "jwt",
+    "X-Auth",
 ]
 NAMED = [
     "{0}={1}".format,
@@ -50,6 +54,9 @@ NAMED = [
     "<{0}>{1}</{0}>".format,
     lambda name, secret: str({name: secret}),
     lambda name, secret: str({name: [secret]}),
+    lambda name, secret: str({name: ["a]", secret]}),
+    lambda name, secret: f"{name}={('ann', {'key': secret})}",
+    lambda name, secret: json.dumps({name: {"value": secret}}, indent=2),
     lambda name, secret: str({name.encode(): secret.encode()}),
     lambda name, secret: str([(name.encode(), secret.encode())]),
     lambda name, secret: str(f"GET / HTTP/1.1\r\n{name}: {secret}\r\n".encode()),
@@ -62,6 +69,15 @@ UNNAMED = [
     "redis://:{}@cache",
     "Authorization: Bearer {}",
     "Authorization: Token {}",
+    "Authorization: DeepL-Auth-Key {}",
+    "https://maps/api?key={}&q=1",
+    "https://{}@git/shop.git",
+    "https://hooks.slack.com/services/T0/B0/{}",
+    "{{'user': 'me', 'pass': '{0}'}} pass={0}",
+    "     └ '{}'",
+    "cookies={{'sid': '{}'}}",
+    "['sshpass', '-p', '{}', 'ssh']",
+    "redis-cli -p 6379 -a {} ping",
     "{{'Proxy-Authorization': 'Basic {}=='}}",
     'Authorization: Digest username="me", response="{}"',
     "Authorization: AWS4-HMAC-SHA256 Credential=me/x, Signature={}",
@@ -110,6 +126,9 @@ def test_no_spelling_of_a_secret_reaches_the_store(seed):
         "mysql -P 3306 --port 3306",
         "the bearer of bad news",
         "risk_test_results_of_the_year and task-runner-for-the-nightly-export-of-invoices",
+        "cannot refresh token: connection refused",
+        "InvalidToken: Signature has expired",
+        "https://example.com:8080?email=ann@example.com",
         "see http://host:80/x?mail=a@b",
     ],
 )
@@ -129,3 +148,17 @@ def test_an_ordinary_line_stays_as_it_is(line):
 )
 def test_a_mask_hides_the_value_and_keeps_the_words_beside_it(line, shown):
     assert (mask_text(line), mask_text(shown)) == (shown, shown)
+
+
+def test_a_secret_that_is_printed_in_parts_is_hidden():
+    def work():
+        for line in ("-----BEGIN PRIVATE KEY-----", "abc", "-----END PRIVATE KEY-----", '"token": [', '"abc"', "]"):
+            print(line)
+        for part in ("password:", " ", "abc"):  # as Celery passes on a `print`
+            logging.getLogger("celery.redirected").warning(part)
+
+    assert messages(work) == [
+        "-----BEGIN PRIVATE KEY-----***-----END PRIVATE KEY-----",
+        '"token": ***',
+        "password: ***",
+    ]
