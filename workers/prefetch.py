@@ -85,15 +85,17 @@ class Prefetch:
         """Whether it has started to consume all queues."""
         self._begun: Counter[str] = Counter()
         self._then = time.monotonic()
+        self._alone, self._counted = True, 0.0
 
     async def run(self) -> None:
         """Adapts the prefetch until it is cancelled."""
         while True:
-            full = self.pipeline.slots.full(0.5)
+            alone = await self._runs_in_order()
+            full = self.pipeline.slots.full(0.5) and not alone
             if not self.trust.valid:
                 await self._stop()
             elif self._current:
-                await self._adapt(full=full)
+                await self._adapt(full=full, keeps=alone)
             else:
                 await self._start()
             await asyncio.sleep(0.1)
@@ -101,6 +103,17 @@ class Prefetch:
                 settled = self.pipeline.idle and set(self._current.values()) == {self.least}
                 await set_within(self.pipeline.slots.stirred, min(10.0 if settled else 2.0, max(0.0, self.trust.left)))
                 self.pipeline.slots.stirred.clear()
+
+    async def _runs_in_order(self) -> bool:
+        """Whether this worker runs one job at a time, and no other serves its queues. Returning a message would then only reorder it."""
+        if self.settings.concurrency > 1 or self.pipeline.slots.ahead:
+            return False
+        if self.pipeline.running and time.monotonic() > self._counted + 1:
+            with suppress(Unreachable):
+                depths = await self.consumer.depths([work_queue(queue) for queue in self.queues])
+                self._alone = all(depth is None or depth.consumers <= 1 for depth in depths)
+            self._counted = time.monotonic()
+        return self._alone
 
     async def _start(self) -> None:
         if self.pipeline.weighted is not None:
@@ -119,10 +132,10 @@ class Prefetch:
             await self.consumer.cancel()
             self.pipeline.messages.return_waiting()
 
-    async def _adapt(self, *, full: bool) -> None:
+    async def _adapt(self, *, full: bool, keeps: bool = False) -> None:
         if self.pipeline.weighted is not None:
             await self._find_backlogs(self._competing(self.pipeline.weighted))
-        self.pipeline.messages.unpack(0.0 if full else UNPACK_SECONDS)
+        self.pipeline.messages.unpack(0.0 if full else math.inf if keeps else UNPACK_SECONDS)
         now, begun = time.monotonic(), self.pipeline.begun.copy()
         for queue, current in self._current.items():
             rate = (begun[queue] - self._begun[queue]) / max(0.001, now - self._then)
@@ -141,7 +154,8 @@ class Prefetch:
             if next_ != current:
                 self._current[queue] = next_
                 await self.consumer.resize(work_queue(queue), next_, priority=-1 if full else 0)
-            self.pipeline.messages.return_waiting(queue, keep=0 if full else next_)
+            if not keeps:
+                self.pipeline.messages.return_waiting(queue, keep=0 if full else next_)
         if full:
             self.pipeline.return_unstarted()
         self._begun, self._then = begun, now

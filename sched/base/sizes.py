@@ -10,6 +10,8 @@ from __future__ import annotations
 import json
 import os
 import re
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.arguments import quoted
@@ -17,7 +19,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.least_size import least_size
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
 T = TypeVar("T")
 
@@ -39,6 +41,7 @@ LEFT_OUT = {"...": "large arguments, left out"}
 LEFT_OUT_JSON = json.dumps(LEFT_OUT)
 
 _SIZE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([kmgt])(i?))?b?", re.ASCII | re.IGNORECASE)
+_RAISED = ContextVar("args_limit", default=0)
 SOURCES: list[Callable[[], object]] = [lambda: os.environ.get("ROTA_MAX_ARGS")]
 """The functions that read ROTA_MAX_ARGS. The first non-empty result wins.
 
@@ -66,7 +69,17 @@ def args_limit() -> int:
 
     The limit is never below ARGS_LIMIT, so callers can skip this function for arguments up to that size.
     """
-    return checked_limit(next(filter(None, (source() for source in SOURCES)), ARGS_LIMIT))
+    return _RAISED.get() or checked_limit(next(filter(None, (source() for source in SOURCES)), ARGS_LIMIT))
+
+
+@contextmanager
+def highest_limit() -> Iterator[None]:
+    """Allows the largest arguments meanwhile. Celery's tasks get them, because their former broker took them."""
+    before = _RAISED.set(HIGHEST_LIMIT)
+    try:
+        yield
+    finally:
+        _RAISED.reset(before)
 
 
 def refuse_far_too_large(args: object, allowed: int = ARGS_LIMIT, *, objects: bool = True) -> None:

@@ -60,6 +60,9 @@ class Stalls:
         except RotaError as error:
             self.failed(place, code, f"{what}: {error}", time.monotonic() - began)
             raise
+        self.ended(place)
+
+    def ended(self, place: str) -> None:
         self._series.pop(place, None)
 
     def current(self) -> dict[str, str]:

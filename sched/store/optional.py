@@ -364,6 +364,14 @@ class Mailboxes(Protocol):
         """The number of due jobs and of runs in a queue that wait for their start. Delays and retries that lie ahead do not count."""
         raise UsageError("this store cannot count one queue: use `rota status`")
 
+    @transaction(reads=True)
+    def used_keys(self: Any, keys: Sequence[str]) -> Steps[list[str]]:
+        """Those of these idempotency keys that name a job, in the given order. It may also return keys that have expired."""
+        found = []
+        for key in keys:
+            found += [key] if (yield from self.jobs_with_key(key)) else []
+        return found
+
 
 class Starts(Protocol):
     """Records when the user's code really starts.

@@ -100,7 +100,7 @@ def ensure_lowest(root: Path) -> None:
 
 
 def ensure_oldest_celery(root: Path) -> None:
-    """Create `.rota/oldest-celery` with the locked versions, but the oldest release of Celery. Needs `.venv`. Raises `Missing`.
+    """Create `.rota/oldest-celery` with the locked versions, the oldest release of Celery, and its green pools. Needs `.venv`. Raises `Missing`.
 
     It finds most packages in `.venv`, with their bytecode. Rota and pytest are installed again for the sake of their programs.
     """
@@ -111,7 +111,7 @@ def ensure_oldest_celery(root: Path) -> None:
     _create(folder, "--without-pip")
     locked = re.findall(r"^(?!celery=|kombu=)(\w.*?) \\$", (root / LOCK).read_text(encoding="utf-8"), re.MULTILINE)
     oldest = [each for each in lowest_versions(root) if _name(each) == "celery"]
-    _install_pinned(root, folder, locked, "-c", *oldest, "pytest")
+    _install_pinned(root, folder, locked, "-c", *oldest, "pytest", "gevent", "eventlet")
     (packages,), (shared,) = (each.glob("lib/*/site-packages") for each in (folder, root / ".venv"))
     (packages / "dependencies.pth").write_text(f"{shared}\n", encoding="utf-8")
     if not _uv(root, folder, "--no-deps", "--no-build-isolation", "-e", str(root)):

@@ -23,9 +23,11 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.apps.app import App
 from rota.sched.apps.load_app import load_app
 from rota.sched.apps.several_apps import queues_of, together
-from rota.sched.base.errors import RotaError
+from rota.sched.base.errors import NotFound, RotaError
+from rota.sched.base.ids import short
 from rota.sched.base.weights import parse_queues
 from rota.sched.client import default
+from rota.sched.client.client import Client
 from rota.sched.handlers.handler import Handler
 from rota.sched.member.lifecycle import STOP_SIGNALS, end_after, end_at_once, hide_environment, tolerant
 from rota.sched.member.monitor import close_port
@@ -38,6 +40,7 @@ from rota.workers.service import Worker
 if TYPE_CHECKING:
     from collections.abc import Collection
 
+    from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Steps
@@ -56,7 +59,10 @@ UNSTARTED_SECONDS = 60.0
 It waits this long for the host to start the kept ones. Then it takes them back, as the host may have dropped them.
 """
 LOOK_SECONDS = (5.0, 60.0)
-"""The time until the first check that a scheduler is running, and the interval of later checks."""
+"""The time until the first check that tasks can reach the host, and the interval of later checks."""
+IDLE = "idle_worker"
+_ON_PURPOSE = {"paused", "held", "not_due", "retrying", "running", "order", "order_blocked", "replaces", "overlap"}
+"""The codes of `explain` for a wait that is no problem of the worker."""
 _CHUNK = 1 << 18
 
 
@@ -124,6 +130,12 @@ class _Passed:
     noted: bool = False
 
 
+def _concerns_no_other(attempt: Attempt) -> bool:
+    """Whether no worker may repeat an attempt, and no run may have to wait for it. Killing it would prevent nothing."""
+    limit = attempt.handler.limit
+    return not (attempt.handler.repeatable or attempt.run.order_key or (limit and (limit.running or limit.each)))
+
+
 class _Elsewhere(Isolated):
     """Runs the attempts of hosted handlers in the host, and isolated ones as any worker does."""
 
@@ -151,6 +163,9 @@ class Bridge(Worker):
         self._isolated.bridge = self
         self._pipeline: Pipeline | None = None
         self._passed: dict[int, _Passed] = {}
+        self._orphans: dict[RunKey, int] = {}
+        """The attempts that went on when this worker lost its lease. If their runs come back, these get their outcomes."""
+        self._active_at = time.monotonic()
         self._numbers = itertools.count()
         self._unsent: list[bytes] = []
         self._unnoted: set[_Passed] = set()
@@ -163,7 +178,7 @@ class Bridge(Worker):
         if spec.prepare is None:
             logging.root.addHandler(_Forward(self))
             logging.getLogger("rota").setLevel(spec.settings.log_level.upper())
-        parts = (self._listen(reader, received), self._note_starts(), self._watch_schedulers(), self._watch_recycling())
+        parts = (self._listen(reader, received), self._note_starts(), self._watch_queues(), self._watch_recycling())
         tasks = [asyncio.create_task(each) for each in parts]
         try:
             if spec.main is None:
@@ -198,13 +213,16 @@ class Bridge(Worker):
     async def pass_on(self, attempt: Attempt) -> End:
         """Lets the host run an attempt, and returns its end."""
         run, attempt.started = attempt.run, None
-        asked = self._store.has_started(run.key, run.attempt) if run.returned or run.losses else None
-        started = asked is not None and await self._end_link.run(asked)
-        if self._retiring.is_set():
-            return attempt.end("release")
-        number = next(self._numbers)
-        passed = self._passed[number] = _Passed(attempt)
-        self.send("run", number, Order(attempt.delivered.queue, run, started, attempt.unknown_after))
+        if (number := self._orphans.pop(run.key, None)) is not None and run.losses:  # a redrive has none
+            passed = self._passed[number]
+            passed.attempt, attempt.started = attempt, passed.attempt.started
+        else:
+            asked = self._store.has_started(run.key, run.attempt) if run.returned or run.losses else None
+            started = asked is not None and await self._end_link.run(asked)
+            if self._retiring.is_set():
+                return attempt.end("release")
+            passed = self._passed[number := next(self._numbers)] = _Passed(attempt)
+            self.send("run", number, Order(attempt.delivered.queue, run, started, attempt.unknown_after))
         try:
             try:
                 await passed.ended.wait()
@@ -214,14 +232,18 @@ class Bridge(Worker):
                 self.send("cancel", number)
                 await passed.ended.wait()
         except asyncio.CancelledError:
-            self.send("kill", number)
+            if attempt.ownership == "dropped" and attempt.started and _concerns_no_other(attempt):
+                self._orphans[run.key] = number
+            else:
+                self.send("kill", number)
             raise
         finally:
-            del self._passed[number]
-            self._unnoted.discard(passed)
+            if run.key not in self._orphans:
+                del self._passed[number]
+                self._unnoted.discard(passed)
         if passed.noted:
             await self._note([passed])
-        return passed.end or attempt.end("release")
+        return passed.end._replace(fence=run.fence) if passed.end else attempt.end("release")
 
     async def _listen(self, reader: asyncio.StreamReader, received: bytearray) -> None:
         with suppress(OSError):
@@ -256,7 +278,8 @@ class Bridge(Worker):
 
     def _on_started(self, number: int) -> None:
         if passed := self._passed.get(number):
-            passed.attempt.started = time.monotonic()
+            passed.attempt.started = self._active_at = time.monotonic()
+            self._stats.stalls.ended(IDLE)
             if not passed.attempt.handler.repeatable:
                 self._unnoted.add(passed)
                 self._to_note.set()
@@ -264,6 +287,7 @@ class Bridge(Worker):
     def _on_ended(self, number: int, end: End, noted: bool) -> None:  # noqa: FBT001 - a message
         if passed := self._passed.get(number):
             passed.end, passed.noted = end, noted
+            self._active_at = time.monotonic() if passed.attempt.started else self._active_at
             passed.ended.set()
 
     def _on_retire(self, kept: Collection[int]) -> None:
@@ -310,14 +334,41 @@ class Bridge(Worker):
 
     # Conditions that the bridge reports to the host.
 
-    async def _watch_schedulers(self) -> None:
-        """Logs an error while no scheduler is running. Users who come from a plain broker do not expect to need one."""
+    async def _watch_queues(self) -> None:
+        """Says why this worker takes no tasks. Users who come from a plain broker do not expect to need a scheduler."""
         await asyncio.sleep(LOOK_SECONDS[0])
         while True:
             members = await tolerant(log, "cannot list the schedulers", self._end_link.run(_members(self._store)))
+            works = any(each.attempt.started and not each.end for each in self._passed.values())
             if members is not None and all(kind != "scheduler" for kind, *_ in members):
                 log.error("no Rota scheduler is running, so no task reaches this worker: start `rota scheduler`")
-            await asyncio.sleep(LOOK_SECONDS[1])
+            elif not (works or self._retiring.is_set()) and time.monotonic() - self._active_at >= LOOK_SECONDS[1]:
+                await tolerant(log, "cannot look at the queues", self._say_why_idle())
+            idle = time.monotonic() - self._active_at
+            await asyncio.sleep(LOOK_SECONDS[1] - (0 if works or idle >= LOOK_SECONDS[1] else idle))
+
+    async def _say_why_idle(self) -> None:
+        self._stats.stalls.ended(IDLE)
+        for queue in self._queues:
+            if await self._end_link.run(self._store.queue_length(queue)):
+                with suppress(NotFound):  # another worker has run it meanwhile
+                    await asyncio.to_thread(self._explain_first, queue)
+
+    def _explain_first(self, queue: str) -> None:
+        with Client(self._store, "worker") as client:
+            runs = [
+                *client.runs(queue=queue, state="waiting", limit=1),
+                *client.runs(queue=queue, state="held", limit=1),
+            ]
+            ids = [run["job_id"] for run in runs] + [job["id"] for job in client.jobs(queue=queue, limit=1)]
+            time.sleep(LOOK_SECONDS[0])
+            if not ids or time.monotonic() - self._active_at < LOOK_SECONDS[1] or client.get(ids[0]).history:
+                return
+            reason = client.explain(ids[0])[0]
+        why = f"it has started no task for a minute, although queue {queue} has some. Of job {short(ids[0])}: {reason.text}"
+        log.warning("this worker is idle: %s", why)
+        if reason.code not in _ON_PURPOSE:
+            self._stats.stalls.failed(IDLE, IDLE, why, LOOK_SECONDS[1])
 
     async def _watch_recycling(self) -> None:
         """Asks the host to replace this bridge once it has reached the worker's limit of runs or memory."""

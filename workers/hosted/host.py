@@ -172,6 +172,10 @@ class _Context(RunContext):
         _here.get().reporting.add(self._attempt)
         _here.get().tend()
 
+    def _fenced(self, txn: Transaction[Any]) -> Transaction[Any]:
+        """A task that no other worker may repeat sends its tasks even if its worker has lost the lease meanwhile."""
+        return super()._fenced(txn) if self._whole.handler.repeatable or self._whole.over else txn
+
     def _request(self, txn: Transaction[Any], *, awaited: bool) -> Any:
         _here.get().tend()
         return super()._request(txn, awaited=awaited)

@@ -285,6 +285,7 @@ class PostgresStore(Base):
     post = staticmethod(mailboxes.post)
     take_letters = staticmethod(mailboxes.take_letters)
     count_letters = staticmethod(mailboxes.count_letters)
+    used_keys = staticmethod(mailboxes.used_keys)
     queue_length = staticmethod(mailboxes.queue_length)
     note_starts = staticmethod(mailboxes.note_starts)
     has_started = staticmethod(mailboxes.has_started)

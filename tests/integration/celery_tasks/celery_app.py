@@ -67,6 +67,12 @@ def hang(self):
         time.sleep(0.02)
 
 
+@shared_task(name="shop.count")
+def count(n, seconds=0):
+    note("count", n)
+    time.sleep(seconds)
+
+
 @shared_task(name="shop.crash")
 def crash():
     print("about to crash")

@@ -6,7 +6,10 @@ import secrets
 import signal
 import subprocess
 from contextlib import contextmanager, suppress
+from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import unquote, urlsplit
 from urllib.request import urlopen
 
@@ -14,6 +17,7 @@ import pytest
 from celery import chord
 from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
 from rota import Call, Client
+from rota.contrib.celery.checkup import examine
 from rota.sched.client import default
 from servers import process
 
@@ -23,6 +27,7 @@ from tests.integration.celery_tasks import celery_app as shop
 from tests.integration.conftest import alive, fleet_on
 
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+RUNNING_AGAIN = "select count(*) from rota.run where state = 'running' and losses = 1"
 
 
 class Project:
@@ -41,7 +46,7 @@ class Project:
         if command == "rota":
             worker = fleet.start("worker", *options)
         else:
-            words = [PYTHON, "-m", "celery", "-A", "celery_app", "worker", "--without-mingle", *options]
+            words = [PYTHON, "-m", "celery", "-A", "celery_app", "worker", "--without-mingle", "-P", pool, *options]
             with (path := fleet.logs / f"celery-{len(fleet.members)}.log").open("wb") as log:
                 worker = subprocess.Popen(words, env=fleet.env_of("worker"), stdout=log, stderr=log)
             fleet.members.append(worker)
@@ -153,6 +158,19 @@ def check_remote_control(project):
     inspect = control.inspect(timeout=BOUND, limit=1)
     assert list(inspect.ping().values()) == [{"ok": "pong"}]
     assert running.id in [task["id"] for tasks in inspect.active().values() for task in tasks]
+    later, busy, next_ = shop.count.apply_async([1], countdown=600), project.hanging(), shop.count.delay(2)
+
+    def listed(tasks):
+        return [(each["id"], each["name"], each["args"]) for each in tasks]
+
+    def scheduled():
+        return listed(task["request"] for tasks in inspect.scheduled().values() for task in tasks)
+
+    project.fleet.until("the later task", lambda: scheduled() == [(later.id, "shop.count", [1])])
+    project.fleet.until(
+        "the next task", lambda: listed(*inspect.reserved().values()) == [(next_.id, "shop.count", [2])]
+    )
+    (project.folder / busy.id).touch()
     running.revoke(terminate=True)
     project.ended(running)
     assert running.state == "REVOKED"
@@ -272,3 +290,81 @@ def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(pro
     assert [line["message"] for line in timeout["log"]] == [f"task {late.id} waits"]
     assert timeout["traceback"].splitlines()[1].endswith("in hang")
     assert [line["message"] for line in kill["log"]] == ["about to crash"]
+
+
+@pytest.mark.parametrize("pool", ["gevent", "eventlet"])
+def test_a_green_pool_runs_tasks_side_by_side(project, pool):
+    if not find_spec(pool):
+        pytest.skip("`make test-oldest-celery` has it")
+    project.start("celery", pool=pool)
+    for each in [project.hanging(), project.hanging()]:
+        (project.folder / each.id).touch()
+        assert project.outcome(each) == "succeeded"
+
+
+@pytest.mark.parametrize("broker", ["rabbitmq", "store"])
+def test_a_worker_with_one_process_runs_a_queue_in_the_order_of_sending(
+    store_url, broker_url, tmp_path, monkeypatch, broker
+):
+    with project_on(store_url, "store" if broker == "store" else broker_url, tmp_path, monkeypatch) as project:
+        for n in range(100):  # a backlog, which travels in bundles
+            shop.count.delay(n, 1.5 * (n == 30))
+        project.fleet.start("scheduler")
+        project.start("celery", "--concurrency", "1")
+        for n in range(100, 130):
+            last = shop.count.delay(n, 1.5 * (n == 105))
+        project.ended(last)
+        assert [int(n) for (n,) in project.notes("count")] == list(range(130))
+
+
+def test_a_task_that_nobody_else_may_run_outlives_the_lease_of_its_worker(project):
+    project.start("celery")
+    running, (bridge,) = project.hanging(), project.bridges()
+    project.fleet.until("the note", lambda: project.fleet.value("select count(*) from rota.run_start"))
+    project.fleet.freeze(SimpleNamespace(pid=bridge, send_signal=partial(os.kill, bridge)))
+    os.kill(bridge, signal.SIGCONT)
+    project.fleet.until("the run to return", lambda: project.fleet.value(RUNNING_AGAIN))
+    (project.folder / running.id).touch()
+    assert (project.outcome(running), running.state, len(project.notes("began"))) == ("succeeded", "SUCCESS", 1)
+
+
+@pytest.mark.empty_vhost
+def test_the_staged_move_and_the_way_back_lose_no_task(store_url, rabbitmq, tmp_path, monkeypatch):
+    """Follows "Move in stages" in docs/guides/celery.md. Each side has a task in flight when the senders leave it."""
+    with project_on(store_url, "store", tmp_path, monkeypatch, rabbitmq) as project, shop.make(tmp_path) as new:
+        fleet, old = project.fleet, project.celery
+
+        def send(celery, name, *args, **options):
+            celery.set_current()
+            return celery.send_task(f"shop.{name}", args, **options)
+
+        def waiting(celery):
+            celery.set_current()
+            inspect = celery.control.inspect(timeout=BOUND, limit=1)
+            return [
+                task
+                for ask in (inspect.scheduled, inspect.reserved, inspect.active)
+                for task in next(iter(ask().values()))
+            ]
+
+        def switch(before, after, worker):
+            flying = send(before, "hang", countdown=2)
+            fleet.until("the task in flight", lambda: waiting(before))
+            assert isinstance(project.ended(send(after, "pid")), int)
+            assert waiting(before)
+            (tmp_path / flying.id).touch()
+            fleet.until("the all-clear", lambda: not waiting(before))
+            worker.terminate()
+            assert (worker.wait(BOUND), after.AsyncResult(flying.id).state) == (0, "SUCCESS")
+
+        on_rabbitmq = project.start("celery", "-n", "old")
+        fleet.env["RABBITMQ"] = ""
+        assert examine(new)[-1].state == "ok"
+        fleet.start("scheduler")
+        on_rota = project.start("celery", "-n", "new")
+        switch(old, new, on_rabbitmq)
+        fleet.env["RABBITMQ"] = rabbitmq
+        project.start("celery", "-n", "back")
+        switch(new, old, on_rota)
+        left = [line for command in ("jobs", "runs", "dead") for line in fleet.rota(command, "--json").splitlines()]
+        assert all("celery-find-cancels" in line for line in left)

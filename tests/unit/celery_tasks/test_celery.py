@@ -2,6 +2,7 @@
 
 import math
 import uuid
+from contextlib import nullcontext
 from contextvars import copy_context
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -320,7 +321,7 @@ def test_celery_repeats_a_batch_by_its_policy_and_no_task_runs_twice(celery, sta
     assert len(batches.sizes) == 7
 
 
-@pytest.mark.parametrize(("value", "error"), [(object(), EncodeError), ("x" * 2**20, UsageError)], ids=["odd", "large"])
+@pytest.mark.parametrize(("value", "error"), [(object(), EncodeError), ("x" * 2**24, UsageError)], ids=["odd", "large"])
 def test_a_group_sends_the_tasks_before_a_faulty_one(celery, start, batches, value, error):
     copies = []
     celery.conf.task_routes = [lambda *_, **__: copies.append(copy_context())]
@@ -956,6 +957,57 @@ def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(ce
 
 def test_arguments_far_above_the_limit_are_refused_before_kombu_writes_them(celery, start):
     start()
-    with pytest.raises(UsageError, match="bytes of JSON or more, the limit is 1048576"):
-        celery.note.delay(repeated(22))
-    celery.note.apply_async(["x" * 3_000_000], compression="zlib")
+    with pytest.raises(UsageError, match="bytes of JSON or more, the limit is 16777216"):
+        celery.note.delay(repeated(26))
+    celery.note.apply_async(["x" * 40_000_000], compression="zlib")
+
+
+def test_a_task_can_have_a_file_of_several_megabytes_but_other_jobs_keep_their_limit(celery, start):
+    celery.conf.accept_content = ["json", "pickle"]
+    box, file = start(), bytes(5_000_000)
+    celery.note.apply_async([file], serializer="pickle")
+    box.run_due()
+    assert celery.calls == [((file,), {})]
+    with pytest.raises(UsageError, match="the limit is 1048576"):
+        box.client.submit(Call("other", {"text": "x" * 1_500_000}, "celery"))
+
+
+def test_an_outage_never_switches_to_the_next_broker_of_a_list(celery):
+    celery.conf.broker_url = ["amqp://nobody@127.0.0.1:1/", "amqp://nobody@127.0.0.1:2/"]
+    with celery.connection_for_write() as connection:
+        connection.connect()
+        for each in (connection, connection.clone()):
+            each.maybe_switch_next()
+            assert each.transport_cls == "rota.contrib.celery:Transport"
+
+
+def test_purge_skips_a_queue_that_was_never_used(celery, start):
+    celery.conf.task_queues = [Queue("archive"), Queue("celery")]
+    start()
+    celery.note.delay()
+    assert celery.control.purge() == 1
+
+
+@pytest.mark.parametrize("call", ["get", "revoke", "chain", "group"])
+@pytest.mark.parametrize("hold", ["transaction", "write"])
+def test_a_call_that_needs_a_task_which_its_caller_holds_back_fails_at_once(celery, start, hold, call):
+    @celery.task(name="shop.outer", shared=False)
+    def outer():
+        ctx = rota.current_run()
+        with ctx.transaction() if hold == "transaction" else nullcontext(ctx.write("delete from nothing")):
+            one = celery.add.s(1, 2)
+            result = {"chain": one | celery.add.s(3), "group": group([one, one.clone()])}.get(call, one).delay()
+            result.revoke() if call == "revoke" else result.get(timeout=BOUND, disable_sync_subtasks=False)
+
+    box = start()
+    outer.delay()
+    assert "because it is stored only when" in str(box.run_due()[0].error)
+
+
+def test_a_revoke_takes_a_few_requests(celery, start, monkeypatch):
+    box, result, requests = start(), celery.note.delay(), []
+    run = type(box.client._link).run
+    monkeypatch.setattr(type(box.client._link), "run", lambda link, txn: (requests.append(txn.name), run(link, txn))[1])
+    result.revoke()
+    assert len(requests) < 8, requests
+    assert (outcomes(box.run_due()), result.state) == ([], "REVOKED")

@@ -5,14 +5,15 @@
 Celery's own worker runs the tasks (docs/guides/celery.md). Except for `checkup`, which serves `rota doctor`, the
 modules fall into three groups. A process that only sends tasks imports only the first group.
 
-    send      transport, mailboxes, groups, sending, messages
-    run       intake, pooled and delivery (the worker's main process), running and commits (its pool), ends,
-              adoption, launch
+    send      transport, channel, mailboxes, refusals, groups, routes, sending, messages
+    run       launch, intake, feeder, control, pooled and delivery (the worker's main process), tickets, running and
+              commits (its pool), ends, adoption
     schedule  beat, periodic_tasks
 """
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import extras
@@ -22,6 +23,8 @@ if not extras.installed("celery"):
     raise extras.missing("running Celery's tasks", "celery")
 
 with uncollected():
+    from celery import signals
+    from rota.contrib.celery import refusals
     from rota.contrib.celery.transport import Transport
 
 if TYPE_CHECKING:
@@ -37,4 +40,21 @@ def adopt(celery: Any) -> App:
     """
     from rota.contrib.celery.adoption import with_schedules  # noqa: PLC0415 - a sender does not need it
 
-    return with_schedules(celery)
+    def launch(start: Any) -> tuple[int, Any]:
+        from rota.contrib.celery.launch import run_worker  # noqa: PLC0415 - nor does a sandbox need this
+
+        return run_worker(celery, app, start)
+
+    app = with_schedules(celery)
+    app.launch = launch
+    return app
+
+
+@signals.worker_init.connect  # type: ignore[untyped-decorator]
+def _extend_worker(**_: Any) -> None:
+    from rota.contrib.celery import intake  # noqa: F401, PLC0415 - its import adds the bootstep
+
+
+refusals.install()
+if "celery.worker.consumer" in sys.modules:  # a worker may load its transport after that signal
+    sys.modules["celery.worker.consumer"].Consumer.Blueprint.default_steps.append("rota.contrib.celery.intake:Step")

@@ -7,14 +7,13 @@ import logging
 import sys
 from contextlib import contextmanager, suppress
 from functools import cache
-from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from celery.app.trace import setup_worker_optimizations
 from celery.utils.time import rate
 from rota.contrib.celery import beat, commits, delivery, ends, messages, running
+from rota.contrib.celery.routes import is_broadcast, routes_of
 from rota.contrib.celery.sending import REVOKED
-from rota.contrib.celery.transport import is_broadcast, routes_of
 from rota.sched.apps.app import App
 from rota.sched.base import private_parts
 from rota.sched.base.errors import UsageError
@@ -56,7 +55,6 @@ def app_of(celery: Any) -> App:
     if config := sys.modules.get("rota.contrib.django.config"):  # so `rota dev` does not open a store of its own
         app.store = lambda: config.store_url(config.store_alias())
     app.queues = {name_of(name) for name, queue in routes_of(celery).queues.items() if not is_broadcast(queue)}
-    app.launch = lambda start: import_module("rota.contrib.celery.launch").run_worker(celery, app, start)
     _add_reports(app, celery)
     add_tasks(app, celery)
 

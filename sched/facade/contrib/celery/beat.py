@@ -13,7 +13,8 @@ from celery.beat import BeatLazyFunc
 from kombu import Connection
 from kombu.utils import json as kombu_json
 from rota.contrib.celery import messages, sending
-from rota.contrib.celery.transport import Transport, routes_of
+from rota.contrib.celery.routes import routes_of
+from rota.contrib.celery.transport import Transport
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.celery_tasks import name_of

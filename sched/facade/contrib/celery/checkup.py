@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 from celery import Task, signals
 from rota.contrib.celery import beat
 from rota.contrib.celery.adoption import app_of, load, queue_names
-from rota.contrib.celery.transport import TRANSPORT, Transport, is_broadcast
+from rota.contrib.celery.routes import TRANSPORT, is_broadcast
+from rota.contrib.celery.transport import Transport
 from rota.sched.apps.app import App
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
@@ -64,6 +65,7 @@ def _settings(celery: Any) -> Iterator[Check]:
         yield Check("broker_url", "failed", "its scheme contains a +, so kombu ignores broker_transport", _NO_URL)
     elif str(conf.broker_url).startswith(("redis", "sentinel")):
         yield _warn("broker_url", "code that reads this URL may try to call Redis through Celery's broker", _NO_URL)
+    yield Check("size", "ok", "a task can have 16 MiB of JSON, or 12 MiB once it is pickled or compressed")
     if others := sorted((conf.broker_transport_options or {}).keys() - {"apply_schedules"}):
         yield _warn("broker_transport_options", f"Rota ignores {', '.join(others)}", "they do no harm")
     if "auth" in conf.accept_content:

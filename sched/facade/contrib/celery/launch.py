@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from celery import platforms, signals
 from rota.contrib.celery.adoption import queue_names
 from rota.contrib.celery.intake import Launch
-from rota.contrib.celery.transport import TRANSPORT
+from rota.contrib.celery.routes import TRANSPORT
 from rota.sched.apps.several_apps import queues_of
 from rota.sched.base.weights import parse_queues
 from rota.sched.client import default
@@ -60,7 +60,7 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
         if launch.intake is not None:
             launch.intake.drain()
             time.sleep(max(0.0, settings.drain_timeout - min(3.0, settings.drain_timeout / 2) - 0.2))
-            launch.intake.abandon()
+            launch.intake.feeder.abandon()
 
     @signals.worker_shutting_down.connect  # type: ignore[untyped-decorator]
     def stop(**_: Any) -> None:

@@ -6,15 +6,15 @@ import signal
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cached_property, partial
-from importlib import import_module
-from typing import TYPE_CHECKING, Any, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from billiard.einfo import ExceptionInfo
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from celery.worker import state
-from rota.contrib.celery import adoption, commits, ends
-from rota.contrib.celery.running import REQUEUE_SECONDS, TRACED, Traced
+from rota.contrib.celery import commits, ends
+from rota.contrib.celery.running import REQUEUE_SECONDS
+from rota.contrib.celery.tickets import Returned, Ticket, in_pool
 from rota.sched.handlers.exceptions import NoRetry, Snooze
 from rota.workers.hosted import host, pool_logs
 
@@ -22,54 +22,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rota.sched.model.attempts import End
-    from rota.workers.attempts.attempt import Attempt
-    from rota.workers.hosted.line import Order
-
-
-@dataclass(eq=False)
-class Ticket:
-    """Carries an attempt into the pool.
-
-    A pool thread shares this object, and so sees a cancel. A pool process gets a copy.
-    """
-
-    order: Order
-    celery: Any = None
-    log_size: int = 0
-    slot: int | None = None
-
-    @cached_property
-    def attempt(self) -> Attempt:
-        # Do not use Celery's current app, which a task may change.
-        celery = self.celery or import_module("celery._state").default_app
-        return host.attempt_of(self.order, adoption.handler_of(celery, self.order.run.handler))
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return Ticket, (self.order, None, self.log_size, self.slot)
-
-
-class _Returned(NamedTuple):
-    end: End | None
-    outcome: Any
-
-
-def _in_pool(ticket: Ticket, function: Callable[..., Any] | None = None, *args: Any) -> _Returned:
-    """Executes an attempt inside the pool.
-
-    `function` is the function with which Celery runs a task in its pool. It is None for Rota's own handlers, which run
-    no task, but report to Celery an outcome that it has missed, such as a lost worker (`ends.py`).
-    """
-    traced = function and Traced(function, args)
-    before = TRACED.set(traced)
-    if ticket.celery is None:  # pickling has dropped the app, so this is a pool process
-        pool_logs.begin(ticket.attempt, ticket.slot, ticket.log_size)
-    try:
-        end = None if ticket.attempt.lost else host.execute(ticket.attempt)
-    finally:
-        TRACED.reset(before)
-    if traced and traced.escaped:
-        raise traced.escaped
-    return _Returned(end, traced and traced.outcome)
 
 
 @dataclass(eq=False)
@@ -110,7 +62,7 @@ class Taken:
         if self.request is not None:  # note a reject now: Celery's loop would report it after the attempt has ended
             self.request.on_reject = partial(self._rejected, self.request.on_reject)
         own = {"accept_callback": self._accepted, "callback": self._returned, "error_callback": self._failed}
-        return apply(_in_pool, (self.ticket, *words), **options | own | {"timeout_callback": self._timed_out})
+        return apply(in_pool, (self.ticket, *words), **options | own | {"timeout_callback": self._timed_out})
 
     def _tell_celery(self, name: str, *args: Any) -> None:
         if self.request is not None:
@@ -130,7 +82,7 @@ class Taken:
     def _returned(self, value: Any, **_: Any) -> None:
         if isinstance(value, ExceptionInfo):
             return self._failed(value)
-        end, outcome = value if isinstance(value, _Returned) else (None, value)
+        end, outcome = value if isinstance(value, Returned) else (None, value)
         self.silent |= outcome is None
         try:
             self._tell_celery("callback", outcome)

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import hashlib
 import itertools
+import threading
 import time
-from collections import Counter
+from collections import Counter, deque
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 from celery._state import _get_active_apps, get_current_app
 from rota.contrib.celery import messages
 from rota.sched.base.errors import Conflict, NotFound, Unreachable, UsageError
+from rota.sched.base.sizes import highest_limit
 from rota.sched.client import default
 from rota.sched.handlers.callables import signature_of
 from rota.sched.handlers.context import current_run
@@ -32,7 +34,7 @@ from rota.sched.model.submission import Submission
 from rota.sched.timing.schedule import Once, at
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
     from rota.sched.model.job import JobRef
     from rota.sched.store.protocol import Store
@@ -143,6 +145,7 @@ class Sender:
 
 
 SENDER: ContextVar[Sender | None] = ContextVar("celery", default=None)
+_THREAD = threading.local()
 
 
 def sending_app() -> Any:
@@ -214,6 +217,8 @@ def origin(task_id: str) -> dict[str, str]:
 
 def send(*batch: Sent) -> None:
     """Stores the jobs for messages. Inside a task, some messages are deferred until the task ends (see `Sender`)."""
+    if any(transaction()):
+        _in_transaction().extend(sent.task_id for sent in batch)
     if (sender := SENDER.get()) is None:
         submit(batch)
         return
@@ -224,6 +229,39 @@ def send(*batch: Sent) -> None:
     else:
         submit(others, repeated=sender.repeats)
     sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
+
+
+def _in_transaction() -> deque[str]:
+    """The ids of the latest tasks that this thread has sent inside transactions."""
+    return vars(_THREAD).setdefault("sent", deque(maxlen=10_000))  # type: ignore[no-any-return]
+
+
+def refuse_if_held_back(task_ids: Iterable[str], verb: str) -> None:
+    """Raises UsageError if one of these tasks is stored only when the caller's transaction or task ends."""
+    sender, sent = SENDER.get(), set(_in_transaction() if any(transaction()) else ())
+    deferred = {each.task_id for each in sender.later} if sender else set()
+    for task_id in task_ids if sent or deferred else ():
+        if task_id in deferred or (task_id in sent and not _is_stored(task_id)):
+            until = (
+                "the sending task ends, which has called ctx.write"
+                if task_id in deferred
+                else "the transaction commits"
+            )
+            raise UsageError(
+                f"cannot {verb} task {task_id}, because it is stored only when {until}: do that after the commit, for "
+                "example in transaction.on_commit. In a view with ATOMIC_REQUESTS, use @transaction.non_atomic_requests"
+            )
+
+
+def _is_stored(task_id: str) -> bool:
+    """Whether an earlier transaction has committed a task."""
+    with suppress(UsageError):  # SQLite allows no second connection during a transaction
+        return bool(_used_keys(task_id))
+    return False
+
+
+def _used_keys(task_id: str) -> list[str]:
+    return list(patiently(lambda store: store.used_keys(list(keys_of(task_id)))))
 
 
 def transaction() -> tuple[object, ...]:
@@ -240,6 +278,7 @@ def _block() -> Any:
     return AdaptedRun(ctx).attempt.block
 
 
+@highest_limit()
 def submit(batch: Sequence[Sent], *, repeated: bool = False) -> None:
     """Stores the jobs for messages. If kombu repeats a publish, the request is identical, so no second job is stored.
 
@@ -331,17 +370,21 @@ def purge(queue: str) -> int:
         job["id"] for job in jobs if (instant(job["scheduled_for" if is_behind(job) else "next_run_at"]) or now) <= now
     ]
     ended = sum(bool((done := client.cancel(job, reason="purged")).job or done.runs) for job in due)
-    return ended + sum(client.cancel(queue=queue, state=state, reason="purged").runs for state in ("held", "waiting"))
+    with suppress(NotFound):  # nothing has used the queue yet
+        ended += sum(client.cancel(queue=queue, state=state, reason="purged").runs for state in ("held", "waiting"))
+    return ended
 
 
-def revoke(task_id: str, *, terminate: bool) -> None:
+def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
     """Cancels the jobs of a task.
 
     If the task has no job yet, this reserves its key, so that the task does not run if it is sent before the key
     expires.
     """
     client, found = default.clients_of(None).blocking, False
-    for key in keys_of(task_id):
+    if not default.depth():  # a cancel joins Django's transaction, and no other
+        refuse_if_held_back([task_id], "revoke")
+    for key in keys_of(task_id) if task_id in _in_transaction() and default.depth() else _used_keys(task_id):
         try:
             view = client.get(f"key:{key}")
         except NotFound:
@@ -357,10 +400,12 @@ def revoke(task_id: str, *, terminate: bool) -> None:
         if view and row and (done.job or done.runs) and not (done.asked or done.running):
             report_cancelled(view.id, row, "revoked")
     if not found:
-        with suppress(Conflict):  # the task has just been sent
+        try:
             report_revoked({ENVELOPE: {"headers": {"id": task_id}}}, "revoked", key_of(task_id))
-            return
-        revoke(task_id, terminate=terminate)
+        except Conflict:  # the task has just been sent
+            if not again:
+                raise
+            revoke(task_id, terminate=terminate, again=False)
 
 
 def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
@@ -378,6 +423,7 @@ def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
             report_revoked(arguments, reason, f"{REVOKED}:{job_id}")
 
 
+@highest_limit()
 def report_revoked(arguments: Mapping[str, Any], reason: str, key: str | None = None) -> JobRef:
     """Submits a job that marks a task as revoked.
 

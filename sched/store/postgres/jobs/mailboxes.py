@@ -126,6 +126,12 @@ def count_letters(name: str) -> Steps[int]:
 
 
 @transaction(single=True, again=True, reads=True)
+def used_keys(keys: Sequence[str]) -> Steps[list[str]]:
+    used = yield Query("select key from rota.key where scope = '' and key = any(%s)", [list(keys)])
+    return [key for key in keys if (key,) in used]
+
+
+@transaction(single=True, again=True, reads=True)
 def queue_length(queue: str) -> Steps[int]:
     return int((yield Query(LENGTH, {"queue": queue}))[0][0])
 

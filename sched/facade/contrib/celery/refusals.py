@@ -1,0 +1,60 @@
+"""Makes two of Celery's calls fail at once that would otherwise fail late, or hang. A transport sees neither in time."""
+
+from __future__ import annotations
+
+from functools import wraps
+from typing import TYPE_CHECKING, Any
+
+from celery.result import AsyncResult, ResultSet
+from kombu import Producer
+from rota.contrib.celery import sending
+from rota.contrib.celery.transport import Transport
+from rota.sched.base.sizes import HIGHEST_LIMIT, refuse_far_too_large
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+_unchecked = Producer.publish
+
+
+@wraps(_unchecked)
+def _publish_checked(self: Any, body: Any, *args: Any, **options: Any) -> Any:
+    """Refuses a task that is far too large, before kombu serializes it.
+
+    The transport sees a message only after that. Only plain JSON is checked, because a pickle or compression can make a
+    large task fit.
+    """
+    plain = (options.get("serializer") or self.serializer) == "json" and not (
+        options.get("compression") or self.compression
+    )
+    headers, sender = options.get("headers") or {}, sending.SENDER.get()
+    new = "task" in headers and not (sender and sender.task_id == headers.get("id"))  # a retry may need no new job
+    if plain and new and isinstance(getattr(self.connection, "transport", None), Transport):
+        refuse_far_too_large(body, HIGHEST_LIMIT, objects=False)
+    return _unchecked(self, body, *args, **options)
+
+
+def _unless_held_back(wait: Callable[..., Any]) -> Callable[..., Any]:
+    """Refuses to wait for a result whose task, or a task before it, cannot start until the caller commits."""
+
+    @wraps(wait)
+    def checked(result: Any, *args: Any, **options: Any) -> Any:
+        if not getattr(result, "ignored", False):
+            sending.refuse_if_held_back(_ids(result), "wait for")
+        return wait(result, *args, **options)
+
+    return checked
+
+
+def _ids(result: Any) -> Iterator[str]:
+    while result is not None:
+        for member in getattr(result, "results", ()):
+            yield from _ids(member)
+        yield str(getattr(result, "id", None))
+        result = getattr(result, "parent", None)
+
+
+def install() -> None:
+    Producer.publish = _publish_checked
+    AsyncResult.get = AsyncResult.wait = _unless_held_back(AsyncResult.get)
+    ResultSet.iter_native = _unless_held_back(ResultSet.iter_native)
