@@ -1573,7 +1573,8 @@ MUTATIONS = (
         "order-next-job-never-gets-its-turn",
         0,
         (Edit(SQL_LINES, "yield from note_lines(set(leaving.values()))", "pass"),),
-        ("tests/store/order/test_order.py",),  # in the state machine, a sweep mends the line in time
+        # In the state machine, a sweep mends the line in time.
+        (ON_SQLITE + "test_the_jobs_of_a_key_run_one_at_a_time_across_queues_and_other_keys_run_beside_them",),
     ),
     Mutation(
         "message-in-the-former-broker-stays-valid",
@@ -1585,31 +1586,31 @@ MUTATIONS = (
         "order-dead-job-loses-its-place",
         0,
         (Edit(SQL_LINES, " if place.release_on_dead or not dead}", "}"),),
-        (ORDER + "test_a_dead_job_blocks_its_key_until_someone_decides",),
+        (ON_SQLITE + "test_a_dead_job_blocks_its_key_until_someone_decides",),
     ),
     Mutation(
         "order-redriven-job-does-not-wait",
         0,
         (Edit(SQL_LINES, "values(ready_at=BEHIND, expires_at=None)", "values(expires_at=None)"),),
-        (ORDER + "test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line",),
+        (ON_SQLITE + "test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line",),
     ),
     Mutation(
         "order-sweep-ignores-goes-on",
         0,
         (Edit(POSTGRES_LINES, "and h.goes_on and", "and false and"),),
-        (ORDER + "test_the_next_job_waits_for_the_code_after_a_transaction",),
+        (CONFORMANCE + "test_the_next_job_waits_for_the_code_after_a_transaction",),
     ),
     Mutation(
         "order-end-ignores-goes-on",
         0,
         (Edit(SQL_LINES, "not (run.live or run.goes_on)", "not run.live"),),
-        (ORDER + "test_the_next_job_waits_for_the_code_after_a_transaction",),
+        (ON_SQLITE + "test_the_next_job_waits_for_the_code_after_a_transaction",),
     ),
     Mutation(
         "order-positions-ignore-the-calls",
         0,
         (Edit(LINES, " - left[place.order_key] * GAP", " + left[place.order_key] * GAP"),),
-        (ORDER + "test_the_jobs_of_a_key_run_one_at_a_time_across_queues_and_other_keys_run_beside_them",),
+        (ON_SQLITE + "test_the_jobs_of_a_key_run_one_at_a_time_across_queues_and_other_keys_run_beside_them",),
     ),
     Mutation(
         "order-members-line-up-last",
@@ -1621,7 +1622,7 @@ MUTATIONS = (
         "order-cancel-spares-the-dead-job",
         0,
         (Edit("sched/store/common/changes/__init__.py", "any(place.died for", "any(False for"),),
-        (ORDER + "test_a_dead_job_blocks_its_key_until_someone_decides",),
+        (ON_SQLITE + "test_a_dead_job_blocks_its_key_until_someone_decides",),
     ),
     Mutation(
         "order-locked-job-loses-its-turn",

@@ -23,6 +23,7 @@ from rota.sched.store.conformance.backfill import *
 from rota.sched.store.conformance.begin_and_end import *
 from rota.sched.store.conformance.breakers import *
 from rota.sched.store.conformance.buffers import *
+from rota.sched.store.conformance.capabilities import *
 from rota.sched.store.conformance.changes import *
 from rota.sched.store.conformance.claim import *
 from rota.sched.store.conformance.dead import *
@@ -30,15 +31,18 @@ from rota.sched.store.conformance.declarations import *
 from rota.sched.store.conformance.events import *
 from rota.sched.store.conformance.held import *
 from rota.sched.store.conformance.limits import *
+from rota.sched.store.conformance.mailboxes import *
 from rota.sched.store.conformance.membership import *
 from rota.sched.store.conformance.names import *
 from rota.sched.store.conformance.old_workers import *
 from rota.sched.store.conformance.on_dead import *
+from rota.sched.store.conformance.order_keys import *
 from rota.sched.store.conformance.overdue import *
 from rota.sched.store.conformance.overlap import *
 from rota.sched.store.conformance.reading import *
 from rota.sched.store.conformance.replace import *
 from rota.sched.store.conformance.retry_now import *
+from rota.sched.store.conformance.steps import *
 from rota.sched.store.conformance.submit import *
 from rota.sched.store.conformance.testbed import *
 from rota.sched.store.conformance.turns import *

@@ -45,7 +45,12 @@ PARTS = list(range(PARTITIONS))
 
 
 class Testbed(Protocol):
-    """An empty, migrated store, with control over its time."""
+    """An empty, migrated store, with control over its time.
+
+    A testbed may also have the attribute `leaves_out`: the classes of `rota.sched.store.optional` that its store lacks
+    on purpose. If the store lacks `OrderKeys`, `KeptSteps` or `Mailboxes` and the attribute does not list it, a test
+    fails. Without the attribute, that test only warns.
+    """
 
     __test__: bool = False  # pytest: not a test
 

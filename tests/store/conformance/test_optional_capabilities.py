@@ -1,5 +1,7 @@
 """A store without the optional capabilities runs jobs, and says what it cannot do."""
 
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -9,10 +11,12 @@ from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.optional import (
     Backfilling,
     Events,
+    KeptSteps,
     KeptTrends,
     Mailboxes,
     MemberFigures,
     Notifications,
+    OrderKeys,
     SqlConnections,
     Starts,
     SuspectRuns,
@@ -90,6 +94,48 @@ def test_the_suite_checks_events_only_if_the_store_has_them(kind, tmp_path):
     with closing(SqlTestbed(f"sqlite:///{tmp_path}/jobs.db", kind)) as bed, closing(conformance.House(bed)) as house:
         assert house.has_events == (kind is SqlStore)
         conformance.test_a_schedule_without_a_success_is_overdue_until_a_run_succeeds(house)
+
+
+THIRD_PARTY = """
+from contextlib import closing
+
+import pytest
+from rota.sched.store import optional
+from rota.sched.store.conformance import *
+from rota.sched.store.conformance.sql import *
+from rota.sched.store.sql.store import SqlStore
+
+lacking = optional.OrderKeys, optional.KeptSteps, optional.Mailboxes
+Plain = type("Plain", (SqlStore,), {k: v for each in lacking for k, v in vars(each).items() if k[0] != "_"})
+
+@pytest.fixture(scope="module")
+def bed():
+    with closing(SqlTestbed("sqlite:///jobs.db", Plain)) as bed:
+        yield bed
+"""
+
+
+def test_an_older_testbed_passes_with_a_warning_for_each_lack_even_if_warnings_are_errors(tmp_path):
+    (tmp_path / "test_plain.py").write_text(THIRD_PARTY)
+    modules = conformance.capabilities, conformance.order_keys, conformance.steps, conformance.mailboxes
+    tests = [f"test_plain.py::{name}" for each in modules for name in vars(each) if name.startswith("test_")]
+    command = [sys.executable, "-m", "pytest", "-q", "-W", "error", "-p", "no:django", *tests]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout
+    assert done.stdout.splitlines()[-1].startswith("3 passed")
+    for name in ("OrderKeys", "KeptSteps", "Mailboxes"):
+        assert f"UserWarning: the store lacks {name}" in done.stdout
+
+
+@pytest.mark.parametrize("capability", [OrderKeys, KeptSteps, Mailboxes])
+def test_a_testbed_that_lists_what_it_leaves_out_fails_for_any_other_lack(capability, tmp_path):
+    test, url = conformance.test_the_store_has_a_capability_or_leaves_it_out_on_purpose, f"sqlite:///{tmp_path}/jobs.db"
+    with closing(SqlTestbed(url, without(capability))) as bed, closing(conformance.House(bed)) as house:
+        bed.leaves_out = [capability]
+        test(house, capability)
+        bed.leaves_out = []
+        with pytest.raises(pytest.fail.Exception, match=f"lacks {capability.__name__}"):
+            test(house, capability)
 
 
 def test_a_store_holds_suspects_if_its_begin_takes_the_keyword():

@@ -1,4 +1,4 @@
-"""Order keys on every store: who runs when, through each way in which a job can wait, fail or end."""
+"""Order keys with the client, with `needs`, and in users' transactions. The conformance suite has the basic rules."""
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -27,7 +27,6 @@ from rota.sched.model.order import Continuing
 from rota.sched.model.request import new_job
 from rota.sched.store.common import order as lines
 from rota.sched.store.common.needs import waiters
-from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.postgres.connections.link import translate
 from rota.sched.store.values import NewMember
 from rota.testing import Sandbox
@@ -101,73 +100,25 @@ def line(place):
         yield found
 
 
-@pytest.mark.tier("core")
 @on_every_store
-def test_the_jobs_of_a_key_run_one_at_a_time_across_queues_and_other_keys_run_beside_them(line):
-    line.submit(1)
-    line.submit(2, queue="other")
-    line.submit(11, 12, order_key="A")
-    line.submit(21, order_key=None)
-    line.client.submit_many([Submission(event.call(n), order_key="a") for n in (5, 4, 3)])
-    assert [job["args"]["n"] for job in line.client.jobs(order_key="a", limit=10)] == [1, 2, 5, 4, 3]
-    assert line.drain() == [[1, 11, 21], [2, 12], [5], [4], [3]]
-    assert {run["args"]["n"] for run in line.client.runs(history=True, order_key="A")} == {11, 12}
+def test_the_client_shows_and_frees_a_blocked_line_and_an_empty_line_leaves_no_rows(line):
+    line.submit(1, release_on_dead=True)
+    line.submit(2, key="k")
+    line.submit(3)
+    with pytest.raises(Conflict, match="order_key"):
+        line.submit(2, key="k", order_key="b")
+    assert [job["args"]["n"] for job in line.client.jobs(order_key="a", limit=10)] == [1, 2, 3]
+    assert (line.begin(), line.after(1, "dead")) == ([1], [2])
+    line.client.redrive(line.jobs[1])
+    assert "It waits behind 2 jobs with order key 'a'" in line.client.explain(line.jobs[1])[0].text
+    assert line.after(2, "dead") == []
+    assert "order_blocked" in line.client.status().degraded
+    assert [run["order_key"] for run in line.client.dead(order_key="a")] == ["a"]
+    assert line.client.cancel(line.jobs[2]).runs == 1
+    line.submit(4, order_key=Continuing.of("a", line.jobs[3]))
+    assert line.drain() == [[3], [4], [1]]
     line.house.sweep()
     assert [line.count(name) for name in ("order_line", "order_place", "order_note")] == [0, 0, 0]
-    line.submit(6, 7)
-    assert line.drain() == [[6], [7]]
-
-
-@on_every_store
-@pytest.mark.parametrize("kind", ["retry", "snooze", "release", "lost"])
-def test_a_job_keeps_its_key_between_its_attempts(line, kind):
-    line.submit(1, 2)
-    assert line.begin() == [1]
-    if kind == "lost":
-        line.house.lose(line.scheduler, line.worker)
-        line.worker = line.house.join("worker")
-    else:
-        line.end(1, kind, seconds=0.0 if kind == "release" else 60.0, redispatch=True)
-        line.house.bed.pass_time(61)
-    assert line.drain() == [[1], [2]]
-
-
-@pytest.mark.tier("core")
-@on_every_store
-@pytest.mark.parametrize("way", ["redrive", "discard", "cancel", "replace"])
-def test_a_dead_job_blocks_its_key_until_someone_decides(line, way):
-    line.submit(1, key="first")
-    line.submit(2, 3)
-    assert (line.begin(), line.after(1, "dead")) == ([1], [])
-    line.house.sweep()
-    assert line.begin() == []
-    status = line.client.status()
-    assert status.blocked_keys == {"count": 1, "longest": [{"order_key": "a", "job_id": line.jobs[1], "behind": 2}]}
-    assert "order_blocked" in status.degraded
-    assert [run["order_key"] for run in line.client.dead(order_key="a")] == ["a"]
-    if way == "replace":
-        line.submit(4, key="first", on_conflict="replace")
-    elif way == "cancel":
-        assert line.client.cancel(line.jobs[1]).runs == 1
-    else:
-        getattr(line.client, way)(line.jobs[1])
-    assert line.client.status().blocked_keys["count"] == 0
-    assert line.drain() == [[1]] * (way == "redrive") + [[2], [3]] + [[4]] * (way == "replace")
-
-
-@pytest.mark.tier("core")
-@on_every_store
-def test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line(line):
-    line.submit(1, release_on_dead=True, expires="1h")
-    line.submit(2, 3)
-    assert (line.begin(), line.after(1, "dead")) == ([1], [2])
-    assert line.client.status().blocked_keys["count"] == 0
-    line.client.redrive(line.jobs[1])
-    line.submit(4)
-    assert "It waits behind 2 jobs with order key 'a'" in line.client.explain(line.jobs[1])[0].text
-    line.house.bed.pass_time(7200)
-    line.house.recover(line.scheduler)
-    assert (line.begin(), line.after(2), line.after(3), line.after(1, "dead")) == ([], [3], [1], [4])
 
 
 @on_every_store
@@ -222,16 +173,6 @@ def test_the_replacement_of_a_batch_frees_the_key_of_its_dead_member(line):
 
 
 @on_every_store
-def test_a_cancel_in_the_middle_lets_no_job_overtake(line):
-    line.submit(1, 2, 3, 4)
-    assert line.begin() == [1]
-    line.client.cancel(line.jobs[2])
-    line.client.cancel(line.jobs[1], running=True)
-    assert (line.begin(), line.after(1, "cancelled")) == ([], [3])
-    assert line.client.get(line.jobs[2]).history[0]["due_at"] < "9999"
-
-
-@on_every_store
 def test_a_delay_and_a_pause_keep_their_places_and_an_update_skips_no_job(line):
     line.submit(1, when=after("1h"))
     line.submit(2, 3)
@@ -248,51 +189,6 @@ def test_a_delay_and_a_pause_keep_their_places_and_an_update_skips_no_job(line):
     assert line.drain() == [[2], [3]]
 
 
-@on_every_store
-def test_expires_counts_from_the_turn_and_an_expired_job_lets_the_next_one_go(line):
-    line.submit(1)
-    line.submit(2, 3, expires="1m")
-    line.submit(4)
-    assert line.begin() == [1]
-    line.house.bed.pass_time(3600)
-    assert line.after(1) == [2]
-    line.end(2)
-    (late,) = line.house.claim(line.scheduler)
-    line.house.bed.pass_time(61)
-    assert line.house.begin(line.worker, late) == []
-    assert (line.house.outcomes(line.jobs[3]), line.drain()) == (["expired"], [[4]])
-
-
-@on_every_store
-def test_a_replacement_goes_to_the_end_and_a_duplicate_takes_no_place(line):
-    line.submit(1)
-    line.submit(2, key="k")
-    line.submit(3)
-    line.submit(2, key="k")
-    with pytest.raises(Conflict, match="order_key"):
-        line.submit(2, key="k", order_key="b")
-    assert line.count("order_place") == 3
-    line.submit(4, key="k", on_conflict="replace")
-    assert line.drain() == [[1], [3], [4]]
-
-
-@on_every_store
-@pytest.mark.parametrize("progress", ["stored", "running", "ended"])
-def test_a_submit_whose_answer_was_lost_keeps_its_first_place(line, progress):
-    job = new_job(event.call(1), after(0), order_key="a")
-    line.house.run(submit_jobs(line.house.store, [job]))
-    line.submit(2)
-    if progress != "stored":
-        assert line.begin() == [1]
-    if progress == "ended":
-        line.end(1)
-    line.house.run(submit_jobs(line.house.store, [job], repeated=True))
-    if progress == "running":
-        line.end(1)
-    assert line.drain() == [[1]] * (progress == "stored") + [[2]]
-    assert line.count("order_place") == 0
-
-
 @pytest.mark.tier("core")
 @on_every_store
 def test_members_get_their_places_before_the_job_that_needs_them(line):
@@ -306,31 +202,6 @@ def test_members_get_their_places_before_the_job_that_needs_them(line):
     assert (line.begin(), line.after(6)) == ([6], [])
     settle_waiters(line.house)
     assert (line.begin(), line.after(5)) == ([], [7])
-
-
-@pytest.mark.tier("core")
-@on_every_store
-def test_the_next_job_waits_for_the_code_after_a_transaction(line):
-    line.submit(1, 2, 3, 4)
-    assert (line.begin(), line.after(1, goes_on=True)) == ([1], [])
-    line.house.recover(line.scheduler)
-    assert (line.begin(), line.after(1, "completed")) == ([], [2])
-    line.end(2, goes_on=True)
-    assert line.after(2, "completed", reason="late", error='{"after_commit": true}', failed_after_commit=True) == []
-    line.client.discard(line.jobs[2])
-    assert (line.begin(), line.after(3, goes_on=True)) == ([3], [])
-    line.house.lose(line.scheduler, line.worker)
-    line.house.recover(line.scheduler)
-    line.worker = line.house.join("worker")
-    assert line.begin() == [4]
-
-
-@on_every_store
-def test_a_job_that_continues_the_running_one_comes_next(line):
-    line.submit(1, 3)
-    assert line.begin() == [1]
-    line.submit(2, order_key=Continuing.of("a", line.jobs[1]))
-    assert (line.begin(), line.after(1), line.after(2)) == ([], [2], [3])
 
 
 @on_every_store

@@ -1,15 +1,14 @@
-"""Mailboxes, the length of a queue, and the notes of starts, on every store."""
+"""The rows, locks and rights of mailboxes, and the notes of starts. The conformance suite has the rules of mailboxes."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 import sqlalchemy as sa
-from rota import Unreachable, UsageError
+from rota import Unreachable
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.store import open_store
 from rota.sched.store.postgres.jobs import mailboxes as in_postgres
-from rota.sched.timing.schedule import Once
 
 from tests import trust
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
@@ -50,52 +49,15 @@ def stored(place):
 
 
 @on_every_store
-def test_each_mailbox_that_fits_gets_a_letter_once_and_in_order(mail):
-    large = "x" * 3_000_000
-    mail.keep_mailbox("all", EVENTS, 60)
-    mail.keep_mailbox("tasks", [], 60)
-    mail.keep_mailbox("tasks", EVENTS[:1] * 2, 60)
-    assert mail.post("events", lambda key: key == "worker.#", "1", 60) == 1
-    assert mail.post("", "tasks", "2", 60) == 1
-    assert mail.post("events", lambda _: True, large, 60) == 2
-    assert mail.post("other", lambda _: True, "4", 60) == mail.post("", "nobody", "4", 60) == 0
-    mail.keep_mailbox("all", EVENTS, 60)
-    assert mail.count_letters("all") == 2
-    assert mail.take_letters(["tasks", "all"], 2) == [("all", "1"), ("tasks", "2")]
-    assert mail.take_letters(["all"], 9) == [("all", large)]
-    mail.drop_mailbox("tasks")
-    mail.keep_mailbox("tasks", [], 60)
-    assert mail.take_letters(["tasks", "all"], 9) == mail.take_letters([], 9) == []
-
-
-@on_every_store
-def test_names_are_compared_exactly_and_have_a_limit(mail):
-    names = ["a", "A", "a ", "ä", "%s'\\\x06", "".join(chr(0x1F000 + 7 * n) for n in range(255))]
-    for name in names:
-        mail.keep_mailbox(name, [(name, name)], 60)
-    for n, name in enumerate(names):
-        assert mail.post(name, lambda _: True, str(n), 60) == mail.post(name, name, str(n), 60) == 1
-        assert mail.take_letters(names, 9) == [(name, str(n))] * 2
-    for name, key in ("b" * 256, ""), ("a", "b" * 256), ("bbb\0", ""):
-        with pytest.raises(UsageError, match=r"bbb.*at most 255"):
-            mail.keep_mailbox(name, [("events", key)], 60)
-
-
-@on_every_store
-def test_mail_expires_and_housekeeping_deletes_it(place, mail):
+def test_expired_mail_leaves_no_rows(place, mail):
     for name, seconds in ("long", 600), ("short", 60), ("again", 60):
         mail.keep_mailbox(name, EVENTS, seconds)
     mail.post("events", "task.#", "lasting", 600)
     mail.post("events", "task.#", "brief", 60)
     place.house.bed.pass_time(100)
-    assert mail.take_letters(["short", "again"], 9) == []
-    assert [mail.count_letters("long"), mail.count_letters("short"), mail.post("", "short", "late", 60)] == [1, 0, 0]
     mail.keep_mailbox("again", [], 600)
-    assert mail.take_letters(["again"], 9) == []
-    assert mail.post("events", "task.#", "new", 60) == 1
     place.house.keep_house()
-    assert stored(place) == [2, 2, 2, 0]
-    assert mail.take_letters(["long"], 9) == [("long", "lasting"), ("long", "new")]
+    assert stored(place) == [2, 2, 1, 0]
 
 
 @on_every_store
@@ -124,17 +86,6 @@ def test_an_empty_take_and_a_post_to_nobody_write_nothing(place, mail):
         else:
             assert [place.store.drive(other, txn) for txn in idle] == [[], 0]
             assert other.scalar(sa.text("select pg_current_xact_id_if_assigned()")) is None
-
-
-@on_every_store
-def test_the_length_of_a_queue_counts_due_jobs_and_waiting_runs(place, mail):
-    house, queue = place.house, place.house.job().queue
-    house.submit(house.job(), house.job(), house.job(queue="other"), house.job(when=Once(after=600.0)))
-    assert mail.queue_length(queue) == 2
-    first, _ = (each for each in house.claim(house.join()) if each.queue == queue)
-    assert mail.queue_length(queue) == 2
-    house.begin(house.join("worker"), first)
-    assert [mail.queue_length(queue), mail.queue_length("unknown")] == [1, 0]
 
 
 @on_every_store

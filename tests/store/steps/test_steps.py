@@ -181,16 +181,6 @@ def test_a_resume_reads_a_thousand_steps_in_one_go(shop, monkeypatch):
     assert (shop.run(), shop.client.wait(job, 0), read) == (["succeeded"], 500_000, [None, "go"])
 
 
-@on_every_store
-def test_a_signal_that_comes_while_the_run_falls_asleep_wakes_it(shop):
-    job = shop.submit(waits)
-    (attempt,) = shop.begin()
-    ended = shop.call(attempt)
-    shop.client.signal(job, "go", "now")
-    assert shop.worker.end(attempt, *ended).sleeps
-    assert (shop.run(), shop.client.wait(job, 0)) == (["succeeded"], "now")
-
-
 @on(POSTGRES)
 def test_the_open_transaction_of_a_signal_holds_up_no_run_and_its_commit_wakes_it(shop):
     job = shop.submit(waits)
@@ -435,25 +425,6 @@ def test_steps_side_by_side_return_in_the_order_of_a_resume_although_an_answer_i
     monkeypatch.setattr(Pools, "request", late_request)
     shop.submit(races)
     assert (shop.run(), shop.run(61), orders) == (["sleep"], ["succeeded"], [["early", "late"]] * 2)
-
-
-@on_every_store
-def test_a_redrive_from_a_step_forgets_the_signals_that_the_repeated_waits_have_taken(shop):
-    def approves(ctx: Context):
-        answers = [ctx.wait_for("go", name=name) for name in ("first", "second")]
-        if answers[1] == "no":
-            raise NoRetry
-        return answers
-
-    job, signal = shop.submit(approves), shop.client.signal
-    signal(job, "go", 1, key="a")
-    signal(job, "go", "no", key="b")
-    signal(job, "other", key="c")
-    assert shop.run() == ["dead"]
-    shop.client.redrive(job, from_step="second")
-    assert (shop.run(), signal(job, "go", "no", key="b").duplicate, shop.run()) == (["sleep"], False, ["dead"])
-    assert signal(job, "go", 1, key="a").duplicate
-    assert signal(job, "other", key="c").duplicate
 
 
 @on_every_store

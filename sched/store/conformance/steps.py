@@ -1,0 +1,340 @@
+"""Steps, waits and signals.
+
+A *step* is a part of a handler whose result is stored. A *wait* is a step that ends at a time or with a signal, and
+meanwhile its run *sleeps*. A *call* is the row of a step that has no result, with its checkpoint and its latest error.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from rota.sched.base.errors import Conflict, NotFound, Refused
+from rota.sched.base.ids import new_job_id
+from rota.sched.model.attempts import End
+from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.model.steps import NewSignal, Step, Wait, call_name
+from rota.sched.store.common import steps as _common
+from rota.sched.store.common.submit import all_or_none, submit_jobs
+from rota.sched.store.conformance.capabilities import _require
+from rota.sched.store.optional import FormerKeys, KeptSteps
+from rota.sched.timing.schedule import every
+
+if TYPE_CHECKING:
+    from rota.sched.model.attempts import Begun, EndKind
+    from rota.sched.model.dead import DeadResult
+    from rota.sched.store.conformance.testbed import House
+
+_HOUR = 3600.0
+
+
+class _Flow:
+    """A job, with the requests that a worker makes for the steps of its latest attempt."""
+
+    run: Begun
+
+    def __init__(self, house: House, *, begin: bool = True, **fields: Any) -> None:
+        _require(house, KeptSteps)
+        self.house, self.store = house, _common.keeping_steps(house.store)
+        self.scheduler, self.worker = house.join(), house.join("worker")
+        house.submit(job := house.job(**fields))
+        self.id = job.id
+        if begin:
+            assert self.begins()
+
+    def begins(self, after: float = 0.0) -> bool:
+        """Lets time pass, and begins an attempt if one is due."""
+        if after:
+            self.house.bed.pass_time(after)
+        if begun := self.house.begin(self.worker, *self.house.claim(self.scheduler)):
+            (self.run,) = begun
+        return bool(begun)
+
+    def end(self, kind: EndKind, reason: str | None = None, **more: Any) -> bool:
+        """Returns whether the store has accepted the report."""
+        return not self.house.run(self.house.store.settle([End(self.run.key, self.run.fence, kind, reason, **more)]))
+
+    def step(self, name: str, result: object = None, number: int = 1) -> bool:
+        return self.end("step", name, result=json.dumps(result), number=number, turn=number, after_turn=number - 1)
+
+    def decide(self, name: str, *signals: str, seconds: float | None = None, number: int = 1) -> Step | None:
+        wait = Wait(name, number, list(signals), seconds, turn=number, after_turn=number - 1)
+        return self.house.run(_common.decide(self.store, self.run.key, self.run.fence, wait))
+
+    def wait(self, name: str, *signals: str, seconds: float | None = None, number: int = 1) -> object:
+        """Returns "open", "timeout", or the name and the value of the signal that has ended the wait."""
+        step = self.decide(name, *signals, seconds=seconds, number=number)
+        assert step is not None
+        if step.signal_name is not None:
+            return step.signal_name, json.loads(str(step.result))
+        return "timeout" if step.ended_at else "open"
+
+    def sleep(self, *waits: str, seconds: float = 0.0) -> None:
+        assert self.end("snooze", sleeps=json.dumps(waits), seconds=seconds, redispatch=True)
+
+    def keep(self, *rows: Step, **how: Any) -> list[Step] | None:
+        kept = self.house.run(_common.keep_calls(self.store, self.run.key, self.run.fence, rows, **how))
+        return None if kept is None else kept[1]
+
+    def signal(self, name: str, value: object = None, *, key: str = "", to: str = "", tick: str | None = None) -> bool:
+        """Returns whether the signal is new."""
+        signal = NewSignal(name, json.dumps(value), key or new_job_id(), "ann@here")
+        return not self.house.run(_common.send_signal(self.store, to or self.id, tick, signal)).duplicate
+
+    def steps(self, name: str | None = None) -> list[Step]:
+        found = self.house.run(_common.stored_steps(self.store, self.run.key, name))
+        return sorted(found, key=lambda step: step.number)
+
+    def unread(self) -> list[str]:
+        return sorted(self.house.run(_common.first_signals(self.store, self.run.key)))
+
+    def redrive(self, from_step: str | None = None) -> DeadResult:
+        how = Redrive("ann@here", from_step=from_step)
+        return self.house.run(self.house.store.redrive(DeadFilter(keys=[self.run.key]), how))
+
+
+def _call(name: str, **fields: Any) -> Step:
+    return Step(call_name(name, 1), 1, "", None, call_of=name, **fields)
+
+
+# Steps.
+
+
+def test_a_step_is_stored_once_and_a_later_attempt_reads_it(house: House) -> None:
+    flow = _Flow(house)
+    assert flow.step("pay", {"city": "Łódź"})
+    assert not flow.step("pay", "again")
+    assert flow.end("release", redispatch=True)
+    assert flow.begins()
+    assert not flow.step("pay", "later")
+    assert flow.step("Pay", None, 2)
+    assert [(each.step_name, json.loads(str(each.result)), each.turn, each.after_turn) for each in flow.steps()] == [
+        ("pay", {"city": "Łódź"}, 1, 0),
+        ("Pay", None, 2, 1),
+    ]
+    assert ([each.number for each in flow.steps("Pay")], flow.steps("other")) == ([2], [])
+
+
+@pytest.mark.parametrize("state", ["released", "begun again", "ended"])
+def test_an_attempt_that_has_lost_its_run_stores_no_step_wait_or_call(house: House, state: str) -> None:
+    flow = _Flow(house)
+    old = flow.run
+    flow.signal("go")
+    assert flow.end("dead" if state == "ended" else "release", redispatch=True)
+    if state == "begun again":
+        assert flow.begins()
+        flow.run = old
+    assert (flow.step("pay"), flow.decide("wait", "go"), flow.keep(_call("pay"))) == (False, None, None)
+    assert (flow.steps(), flow.unread()) == ([], ["go"])
+
+
+@pytest.mark.parametrize(("progress", "attempt"), [("step", 2), ("ended wait", 2), ("open wait", 3)])
+def test_only_a_step_that_ends_renews_the_attempts(house: House, progress: str, attempt: int) -> None:
+    flow = _Flow(house)
+    assert flow.end("retry", redispatch=True)
+    assert flow.begins()
+    if progress == "step":
+        flow.step("pay")
+    else:
+        flow.wait("rest", seconds=0.0 if progress == "ended wait" else _HOUR)
+    assert flow.end("retry", redispatch=True)
+    assert flow.begins()
+    assert flow.run.attempt == attempt
+
+
+# Waits.
+
+
+def test_a_run_sleeps_until_its_first_wait_ends_and_spends_no_attempt(house: House) -> None:
+    flow = _Flow(house)
+    assert [flow.wait("short", seconds=_HOUR), flow.wait("long", seconds=3 * _HOUR, number=2)] == ["open"] * 2
+    flow.sleep("long", "short")
+    assert [run["job_id"] for run in house.find("run", state="sleeping")] == [flow.id]
+    house.bed.pass_time(_HOUR - 600)
+    house.sweep("mail")  # a sleeping run has no message, and is not lost
+    assert (flow.begins(), flow.begins(after=601), flow.run.attempt) == (False, True, 1)
+    assert [flow.wait("short", seconds=_HOUR), flow.wait("long", seconds=0.0, number=2)] == ["timeout", "open"]
+    flow.sleep("long", seconds=600.0)
+    assert (flow.begins(), flow.begins(after=601)) == (False, True)
+
+
+def test_only_a_signal_that_a_run_waits_for_wakes_it(house: House) -> None:
+    flow = _Flow(house)
+    assert flow.wait("answer", "yes", "no") == "open"
+    flow.sleep("answer")
+    assert [len(house.find("run", awaits=name)) for name in ("no", "n")] == [1, 0]
+    flow.signal("other")
+    assert not flow.begins(after=24 * _HOUR)
+    flow.signal("no", {"by": "Łódź"})
+    assert flow.begins()
+    assert (flow.wait("answer", "yes", "no"), flow.unread()) == (("no", {"by": "Łódź"}), ["other"])
+
+
+def test_a_signal_that_comes_while_the_run_falls_asleep_wakes_it(house: House) -> None:
+    flow = _Flow(house)
+    assert flow.wait("wait", "go") == "open"
+    flow.signal("go", "now")
+    flow.sleep("wait")
+    assert (flow.begins(), flow.wait("wait", "go")) == (True, ("go", "now"))
+
+
+def test_a_signal_after_the_deadline_of_a_wait_stays_for_the_next_one(house: House) -> None:
+    flow = _Flow(house)
+    flow.wait("first", "go", seconds=_HOUR)
+    house.bed.pass_time(_HOUR + 1)
+    flow.signal("go", 1)
+    assert (flow.wait("first", "go", seconds=_HOUR), flow.wait("next", "go", number=2)) == ("timeout", ("go", 1))
+
+
+def test_a_wait_that_the_run_does_not_sleep_for_wakes_it_neither_by_time_nor_by_signal(house: House) -> None:
+    flow = _Flow(house)
+    flow.wait("removed", "go", seconds=_HOUR)
+    flow.wait("rest", seconds=3 * _HOUR, number=2)
+    flow.sleep("rest")
+    flow.signal("go", 1)
+    assert (flow.begins(after=2 * _HOUR), flow.begins(after=_HOUR + 1)) == (False, True)
+    assert flow.wait("removed", "go", seconds=_HOUR) == ("go", 1)
+
+
+def test_a_cancel_ends_a_sleeping_run_at_once(house: House) -> None:
+    flow = _Flow(house)
+    flow.wait("wait", "go")
+    flow.sleep("wait")
+    assert (house.cancel(flow.id).runs, house.outcomes(flow.id)) == (1, ["cancelled"])
+
+
+# Signals.
+
+
+def test_signals_can_come_before_the_run_and_each_is_taken_once_the_oldest_first(house: House) -> None:
+    flow = _Flow(house, begin=False)
+    for n, name in enumerate("bab"):
+        flow.signal(name, n)
+        house.bed.pass_time(1)
+    assert [each["value"] for each in house.run(_common.shown(flow.store, flow.id, []))[1]] == [0, 1, 2]
+    assert flow.begins()
+    for _ in range(2):  # a wait that has ended keeps its outcome
+        assert [flow.wait(f"wait {n}", "a", "b", number=n) for n in (1, 2)] == [("b", 0), ("a", 1)]
+    assert [flow.wait(f"wait {n}", "a", "b", number=n) for n in (3, 4)] == [("b", 2), "open"]
+
+
+def test_the_key_of_a_signal_makes_it_idempotent_even_after_the_end_of_the_job(house: House) -> None:
+    flow = _Flow(house)
+    assert [flow.signal("go", 1, key=key) for key in ("k", "k", "K")] == [True, False, True]
+    for name, value in ("go", 2), ("stop", 1):
+        with pytest.raises(Conflict):
+            flow.signal(name, value, key="k")
+    assert [flow.wait(f"wait {n}", "go", number=n) for n in (1, 2, 3)] == [("go", 1), ("go", 1), "open"]
+    assert flow.end("succeeded")
+    assert not flow.signal("go", 1, key="k")
+    with pytest.raises(Refused, match="has ended"):
+        flow.signal("go")
+    with pytest.raises(NotFound):
+        flow.signal("go", to=new_job_id())
+
+
+def test_each_run_of_a_schedule_has_its_own_steps_and_signals(house: House) -> None:
+    flow = _Flow(house, begin=False, when=every("1h"), name="hourly")
+    assert flow.begins(after=_HOUR + 1)
+    first = flow.run
+    assert (flow.step("pay"), flow.wait("wait", "go", number=2)) == (True, "open")
+    flow.sleep("wait")
+    assert flow.begins(after=_HOUR + 60)
+    assert (flow.steps(), flow.wait("wait", "go")) == ([], "open")
+    flow.sleep("wait")
+    with pytest.raises(Refused, match="JOB@TIME"):
+        flow.signal("go", to="hourly")
+    with pytest.raises(NotFound):
+        flow.signal("go", to="hourly", tick="2001-01-01T00:00:00.000000Z")
+    flow.signal("go", to="hourly", tick=first.key.scheduled_for)
+    assert flow.unread() == []
+    assert (flow.begins(), flow.run.key, flow.unread()) == (True, first.key, ["go"])
+
+
+def test_a_cancelled_wait_gives_its_signal_back(house: House) -> None:
+    flow = _Flow(house)
+    flow.signal("a", 1)
+    flow.signal("b", 2)
+    assert (flow.wait("winner", "a"), flow.wait("loser", "b", number=2)) == (("a", 1), ("b", 2))
+    assert flow.keep(cancelled=["loser"]) == []
+    assert ([each.step_name for each in flow.steps()], flow.unread()) == (["winner"], ["b"])
+    assert flow.wait("next", "a", "b", number=3) == ("b", 2)
+
+
+@pytest.mark.parametrize("state", ["ended", "running"])
+def test_a_successor_gets_the_unread_signals_and_knows_the_keys_of_the_others(house: House, state: str) -> None:
+    if state == "running":
+        _require(house, FormerKeys)
+    flow = _Flow(house, key="chat")
+    flow.signal("go", 1, key="taken")
+    assert flow.wait("wait", "go") == ("go", 1)
+    flow.signal("go", 2, key="unread")
+    if state == "ended":
+        assert flow.end("succeeded")
+    job = house.job(key="chat", request="next", on_conflict="replace")
+    submit = all_or_none(submit_jobs(house.store, [job]))
+    house.run(_common.with_signals(flow.store, submit, [(flow.run.key, job)], flow.run.fence))
+    assert flow.unread() == []
+    if state == "running":
+        assert flow.end("succeeded")
+    assert (flow.begins(after=2), flow.run.key.job_id) == (True, job.id)
+    assert not flow.signal("go", 1, key="taken", to=job.id)
+    assert not flow.signal("go", 2, key="unread", to=job.id)
+    assert [flow.wait(f"wait {n}", "go", number=n) for n in (1, 2)] == [("go", 2), "open"]
+
+
+# Calls.
+
+
+def test_a_call_keeps_its_checkpoint_and_its_latest_error_until_it_ends(house: House) -> None:
+    flow = _Flow(house)
+    flow.keep(_call("pay", checkpoint="7"))
+    flow.keep(_call("pay", error="KeyError: 1", attempts=1))
+    (call,) = flow.steps()
+    assert (call.checkpoint, call.error, call.attempts, call.ended_at) == ("7", "KeyError: 1", 1, None)
+    flow.keep(call._replace(error="KeyError: 'Łódź'", attempts=2, result='["Łódź"]'), ends=True)
+    (ended,) = flow.steps()
+    assert (ended.call_of, ended.error, ended.attempts) == ("pay", "KeyError: 'Łódź'", 2)
+    assert json.loads(str(ended.result)) == ["Łódź"]
+    assert flow.keep(_call("pay", error="late"), ends=True) == flow.steps() == [ended]
+    shown, _ = house.run(_common.shown(flow.store, flow.id, [flow.run.key.scheduled_for]))
+    assert [(row["step_name"], row["error"]) for row in shown] == [("pay", ended.error)]
+    assert house.shown(flow.id).runs[0]["policy"] == {"outcomes": True}
+
+
+def test_a_run_sleeps_through_the_backoff_of_a_call(house: House) -> None:
+    flow = _Flow(house)
+    flow.keep(call := _call("pay", error="KeyError", attempts=1), backoff=_HOUR)
+    flow.sleep(call.step_name)
+    assert (flow.begins(after=_HOUR - 600), flow.begins(after=601)) == (False, True)
+
+
+# Redrives.
+
+
+@pytest.mark.parametrize(("from_step", "kept"), [(None, "abcd"), ("b", "ac")])
+def test_a_redrive_forgets_only_its_step_and_those_that_began_after_it(
+    house: House, from_step: str | None, kept: str
+) -> None:
+    flow = _Flow(house)
+    flow.step("a")
+    flow.step("b", number=2)
+    flow.end("step", "c", result="null", number=3, turn=3, after_turn=1)  # it ran beside b
+    flow.step("d", number=4)
+    assert flow.end("dead")
+    assert (list(flow.redrive("unknown").left), flow.begins()) == ([flow.run.key], False)
+    assert (flow.redrive(from_step).runs, flow.begins()) == ([flow.run.key], True)
+    assert [each.step_name for each in flow.steps()] == list(kept)
+
+
+def test_a_redrive_from_a_step_forgets_the_signals_that_the_repeated_waits_have_taken(house: House) -> None:
+    flow = _Flow(house)
+    for n in (1, 2):
+        flow.signal("go", n, key=f"key {n}")
+        assert flow.wait(f"wait {n}", "go", number=n) == ("go", n)
+    flow.signal("other")
+    assert flow.end("dead")
+    flow.redrive("wait 2")
+    assert (flow.begins(), flow.unread(), flow.wait("wait 2", "go", number=2)) == (True, ["other"], "open")
+    assert [flow.signal("go", n, key=f"key {n}") for n in (1, 2)] == [False, True]
