@@ -16,8 +16,12 @@ import os
 import pickle
 import signal
 import sys
+import time
+from collections import defaultdict
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from itertools import count, takewhile
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError
@@ -25,6 +29,7 @@ from rota.sched.member.lifecycle import EXIT_SECONDS, until
 from rota.sched.model.attempts import WORKS_ON
 from rota.sched.store import open_store
 from rota.sched.store.common.limits.admission import keeps_others_out
+from rota.workers.runtime.left_threads import works_for
 from rota.workers.runtime.shared_files import new_file
 
 if TYPE_CHECKING:
@@ -33,6 +38,7 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import End
     from rota.sched.store.protocol import AsyncLink, Store
     from rota.workers.attempts.attempt import Attempt
+    from rota.workers.commits.connection_pools import Pools
 
 PROGRESS = json.dumps({"fraction": 1, "note": WORKS_ON})
 """What a run shows while its end is held back."""
@@ -51,18 +57,22 @@ class HeldEnds:
     works: Callable[[Attempt], bool]
     pass_on: Callable[[Attempt, End, BaseException | None], None]
     ends: dict[Attempt, End] = field(default_factory=dict)
-    _tasks: dict[Attempt, asyncio.Task[None]] = field(default_factory=dict)
+    _tasks: dict[Attempt, tuple[asyncio.Task[None], float]] = field(default_factory=dict)
 
     def put(self, attempt: Attempt, end: End, error: BaseException | None = None) -> None:
         if self.works(attempt):
             self.ends[attempt] = end
-            self._tasks[attempt] = asyncio.create_task(self._outlast(attempt, error))
+            self._tasks[attempt] = asyncio.create_task(self._outlast(attempt, error)), time.monotonic()
         else:
             self.pass_on(attempt, end, error)
 
+    def longer_than(self, seconds: float) -> bool:
+        """Whether an end has waited this long. Any thread may ask."""
+        return any(since + seconds < time.monotonic() for _, since in self._tasks.copy().values())
+
     def take(self) -> dict[Attempt, End]:
         """Gives the ends to the caller instead."""
-        for task in self._tasks.values():
+        for task, _ in self._tasks.values():
             task.cancel()
         ends, self.ends, self._tasks = self.ends, {}, {}
         return ends
@@ -82,6 +92,19 @@ class HeldEnds:
         self.pass_on(attempt, self.ends.pop(attempt), error)
 
 
+def outlast_here(attempt: Attempt, pools: Pools, *, failed: bool) -> None:
+    """Waits as `HeldEnds` does, in a process that runs an attempt for a worker."""
+    for tenths in takewhile(lambda _: works_for(attempt, failed=failed), count()):
+        time.sleep(0.1)
+        with suppress(RotaError):
+            if tenths % 10 == 0 and not pools.run(
+                keeps_others_out(pools.store, attempt.run.key, attempt.run.order_key)
+            ):
+                return
+        if tenths == 0:
+            attempt.progress = PROGRESS
+
+
 def leave_without_threads(url: str, member: int, figures: Mapping[str, Any], ends: list[End], code: int) -> None:
     """Replaces this process with one that stores the ends and leaves. Returns only if that is impossible."""
     with suppress(OSError):
@@ -92,7 +115,21 @@ def leave_without_threads(url: str, member: int, figures: Mapping[str, Any], end
         os.execv(sys.executable, [sys.executable, "-P", "-m", __name__])  # noqa: S606 - this module
 
 
+def _kill_programs() -> None:
+    """Kills the programs that the threads have started, except those with a session of their own. It needs Linux."""
+    children = defaultdict[int, list[int]](list)
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):  # the process has just ended
+            _, parent, _, session = path.read_text(errors="replace").rpartition(")")[2].split()[:4]
+            children[int(parent)] += [int(path.parent.name)] if int(session) == os.getsid(0) else []
+    for pid in (family := children[os.getpid()]):
+        family += children[pid]
+        with suppress(OSError):
+            os.kill(pid, signal.SIGKILL)
+
+
 def _leave(url: str, member: int, figures: Mapping[str, Any], ends: list[End], code: int) -> int:
+    _kill_programs()
     store = open_store(url)
     with closing(store.link("worker finish")) as link:
         # The messages of these runs have returned to their queues, where they would wait for the end of the lease.

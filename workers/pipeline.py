@@ -114,13 +114,13 @@ class Pipeline:
 
     def __post_init__(self) -> None:
         self.executor = self.execute(self._judge)
-        self._held = HeldEnds(self.store, self.end_link, self.executor.works, self._pass_on)
+        self.held = HeldEnds(self.store, self.end_link, self.executor.works, self._pass_on)
         self._wake = asyncio.Event()
         repeatable = all(handler.repeatable for handler in self.handlers.values())
         self.slots = Slots(
             self.settings.concurrency,
             self.trust,
-            lambda: self.writes.spared + len(self._held.ends),
+            lambda: self.writes.spared + len(self.held.ends),
             self._wake,
             repeatable,
         )
@@ -315,7 +315,7 @@ class Pipeline:
                 end = value  # judged by the process of an isolated handler
             else:
                 end = judge(attempt, value, error, CHANCE.random(), now - attempt.began)
-            self._held.put(attempt, end, error)
+            self.held.put(attempt, end, error)
         self.stats.observe("run", [now - attempt.began for attempt, _, _ in ended])
         self.stats.trends.ran([each[0].run.handler for each in ended], [each[0].took for each in ended])
 
@@ -563,11 +563,11 @@ class Pipeline:
 
     def release(self, attempts: Iterable[Attempt]) -> None:
         """Hands back runs that have not ended. Their attempts do not count."""
-        ended = {*self._held.ends, *(attempt for attempt, _ in self._outbox)}
+        ended = {*self.held.ends, *(attempt for attempt, _ in self._outbox)}
         for attempt in attempts:
             if not attempt.completed and attempt not in ended:
                 attempt.ownership = "released"
-                self._held.put(attempt, self._handed_back(attempt))
+                self.held.put(attempt, self._handed_back(attempt))
 
     def _handed_back(self, attempt: Attempt) -> End:
         kind, why = ("WorkerBusy", "had no free thread") if self.slots.open else ("WorkerStopped", "was stopped")
@@ -580,7 +580,7 @@ class Pipeline:
         """Takes the ends that wait for their code. A success counts only with its writes, which no other process can commit."""
         return [
             self._handed_back(attempt) if end.kind == "succeeded" and attempt.pending else attempt.logged(end)
-            for attempt, end in self._held.take().items()
+            for attempt, end in self.held.take().items()
         ]
 
     def drop(self) -> None:

@@ -135,7 +135,9 @@ class Prefetch:
     async def _adapt(self, *, full: bool, keeps: bool = False) -> None:
         if self.pipeline.weighted is not None:
             await self._find_backlogs(self._competing(self.pipeline.weighted))
-        self.pipeline.messages.unpack(0.0 if full else math.inf if keeps else UNPACK_SECONDS)
+        if keeps:
+            return
+        self.pipeline.messages.unpack(0.0 if full else UNPACK_SECONDS)
         now, begun = time.monotonic(), self.pipeline.begun.copy()
         for queue, current in self._current.items():
             rate = (begun[queue] - self._begun[queue]) / max(0.001, now - self._then)
@@ -154,8 +156,7 @@ class Prefetch:
             if next_ != current:
                 self._current[queue] = next_
                 await self.consumer.resize(work_queue(queue), next_, priority=-1 if full else 0)
-            if not keeps:
-                self.pipeline.messages.return_waiting(queue, keep=0 if full else next_)
+            self.pipeline.messages.return_waiting(queue, keep=0 if full else next_)
         if full:
             self.pipeline.return_unstarted()
         self._begun, self._then = begun, now

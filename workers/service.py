@@ -66,6 +66,7 @@ from rota.workers.running.executor import PATIENCE, Executor
 from rota.workers.running.isolated import Isolated
 from rota.workers.runtime import event_loop, run_threads
 from rota.workers.runtime.forks import separate_forks
+from rota.workers.runtime.left_threads import count_threads
 from rota.workers.undo_losses import undo_losses
 
 if TYPE_CHECKING:
@@ -232,7 +233,6 @@ class Worker:
     async def run(self, stop: asyncio.Event) -> int:
         """Runs one membership after the other, until `stop` is set. Returns the exit code."""
         separate_forks()
-        run_threads.count_threads()
         log_capture.keep(self._settings.attempt_log)
         asyncio.get_running_loop().set_default_executor(run_threads.Threads())
         if self._parent is not None and (self._settings.metrics or self._settings.replaces_processes):
@@ -243,6 +243,7 @@ class Worker:
                 stack.callback(self._metrics.report)
             await enter(stack, self._app.worker_hooks)
             enable_own_loggers()
+            count_threads()
             try:
                 async with self._links.tended():
                     await self._run(stop)
@@ -520,7 +521,9 @@ class Worker:
             broker_care.problems(self._consumer, self._publisher),
             lease=not trust.valid,
             unknown_handler=pipeline.unknown,
-            stuck_threads=len(pipeline.executor.stuck) > coroutines or run_threads.stuck(PATIENCE),
+            stuck_threads=len(pipeline.executor.stuck) > coroutines
+            or run_threads.stuck(PATIENCE)
+            or pipeline.held.longer_than(PATIENCE),
             stuck_coroutines=coroutines,
         )
         self._stats.set("running", len(pipeline.running))

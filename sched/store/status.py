@@ -76,7 +76,7 @@ DEGRADED = {
         "run `rota doctor` to see which, and rename one of the handlers or separate the queues",
     ),
     "stuck_threads": (
-        "handler threads are still running after their timeout, and have lost their runs",
+        "threads are still running after their attempts have timed out or ended, and other runs may wait for them",
         "make the handler stop, or isolate it in a process",
     ),
     "stuck_coroutines": (

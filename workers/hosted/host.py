@@ -30,8 +30,10 @@ from rota.sched.store.shared_links import PerProcess
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import MOST_TRANSACTIONS, Pools
+from rota.workers.held_ends import outlast_here
 from rota.workers.hosted.line import Described, close_in_forks, decode, encode
 from rota.workers.running.context import RunContext
+from rota.workers.runtime.left_threads import count_threads
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -161,6 +163,7 @@ def execute(attempt: Attempt) -> End:
         # Also after a return: a leftover thread may submit only while the attempt holds its run.
         attempt.phase = "raised"
         here.reporting.discard(attempt)
+    outlast_here(attempt, here.pools, failed=error is not None)
     if here.pools.most:
         here.tend()
     return end_of(attempt, value, error)
@@ -188,6 +191,7 @@ class _Here:
     """
 
     def __init__(self) -> None:
+        count_threads()
         self.trust = Trust(math.inf)  # the bridge watches the lease
         self.trust.renewed(0.0)
         self.reporting: set[Attempt] = set()

@@ -23,7 +23,8 @@ from typing import TYPE_CHECKING, Any
 
 from rota.workers.running.call_handler import WAITING, StartVariables
 from rota.workers.running.failure_log import in_run, release, where_task, where_thread
-from rota.workers.runtime.run_threads import RunThread, works_for
+from rota.workers.runtime.left_threads import works_for
+from rota.workers.runtime.run_threads import RunThread
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable
@@ -108,7 +109,11 @@ class Executor:
     def works(self, attempt: Attempt) -> bool:
         """Whether any code of an attempt is running: its thread, its task, its process, or a thread that it has used."""
         task = self._tasks.get(attempt)
-        return attempt in self._called or (task is not None and not task.done()) or works_for(attempt)
+        return (
+            attempt in self._called
+            or (task is not None and not task.done())
+            or works_for(attempt, failed=attempt.phase != "returned")
+        )
 
     def abandon(self, attempt: Attempt) -> None:
         """Cancels an async or isolated attempt whose result is no longer needed. Threads cannot be stopped."""

@@ -17,11 +17,10 @@ import signal
 import struct
 import threading
 import time
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from contextvars import copy_context
 from dataclasses import fields, replace
 from functools import partial
-from itertools import count, takewhile
 from multiprocessing.connection import wait
 from typing import TYPE_CHECKING, Any
 
@@ -29,18 +28,16 @@ from rota.sched import watchdog
 from rota.sched.apps.load_app import load_app
 from rota.sched.apps.several_apps import picker
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import RotaError
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.heartbeat import Trust
 from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
 from rota.sched.store import open_store
-from rota.sched.store.common.limits.admission import keeps_others_out
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import IDLE_SECONDS, Pools
 from rota.workers.commits.group_commit import end_alone
-from rota.workers.held_ends import PROGRESS
+from rota.workers.held_ends import outlast_here
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory
 from rota.workers.processes.worker_processes import begin_as_child
@@ -52,7 +49,8 @@ from rota.workers.running.last_words import ASK, LastWords
 from rota.workers.running.printed_lines import Streams
 from rota.workers.runtime import event_loop, sentry_scopes
 from rota.workers.runtime.forks import separate_forks
-from rota.workers.runtime.run_threads import Threads, count_threads, works_for
+from rota.workers.runtime.left_threads import count_threads, works_for
+from rota.workers.runtime.run_threads import Threads
 
 if TYPE_CHECKING:
     import socket
@@ -98,7 +96,6 @@ def live(
         signal.signal(number, _leave_to_worker)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)  # the worker has blocked them for the start
     separate_forks()
-    count_threads()
     os.register_at_fork(after_in_child=partial(_forked, connection))
     with output[0] as file:
         words = LastWords(settings.attempt_log, descriptor=os.dup(file.fileno()))
@@ -167,6 +164,7 @@ class _Child:
                 self._send({"failed": f"{type(error).__name__}: {error}"})
                 return
             enable_own_loggers()
+            count_threads()
             watchdog.pass_on_problems(lambda code, cause: self._send({"problem": [code, cause]}))
             if metrics is not None:
                 self._metrics.report_to(metrics)
@@ -212,25 +210,15 @@ class _Child:
         error = attempt.handler_ended(error)
         jitter = CHANCE.random()
         end = judge(attempt, value, error, jitter, time.monotonic() - attempt.began)
-        self._outlast_threads(attempt)
+        if works_for(attempt, failed=error is not None):
+            self._send({"handler ended": True})
+            outlast_here(attempt, self._pools, failed=error is not None)
         end = end_alone(self._pools, attempt, end, jitter)
         attempt.report = None  # a thread that the handler left behind may still use the context
         release(error)
         facts = attempt.variables.copy().run(sentry_scopes.exported) if end.dies else None
         attempt.result = attempt.variables = None
         return end, facts
-
-    def _outlast_threads(self, attempt: Attempt) -> None:
-        """Holds back the attempt's end for the threads that it has left, as `HeldEnds` does in the worker."""
-        if works_for(attempt):
-            self._send({"handler ended": True})
-            attempt.progress = PROGRESS
-        for tenths in takewhile(lambda _: works_for(attempt), count()):
-            time.sleep(0.1)
-            with suppress(RotaError):
-                waited_for = keeps_others_out(self._store, attempt.run.key, attempt.run.order_key)
-                if tenths % 10 == 0 and not self._pools.run(waited_for):
-                    return
 
     def _call(self, attempt: Attempt) -> Any:
         value = RunContext(attempt, self._pools, self._trust).call()

@@ -2,7 +2,7 @@
 
 asyncio and asgiref share a few threads among all tasks, and wait for them at exit. So a run that hangs would stall the
 other runs, and Django's connection would pass from one run to another. With this module, each run has its own threads,
-and the worker knows which threads hang, and which still work for an attempt.
+and the worker knows which threads hang.
 """
 
 from __future__ import annotations
@@ -15,11 +15,12 @@ import time
 from collections import Counter, defaultdict, deque
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from functools import cache, partial, wraps
+from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
+from rota.workers.runtime.left_threads import count
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -28,8 +29,6 @@ PER_RUN = min(32, (os.cpu_count() or 1) + 4)
 """The most threads of one run at a time. asyncio has as many for a whole program."""
 _MOST_IDLE = 32
 _RUNNING: set[_Call] = set()
-_WORK: dict[Future[Any] | threading.Thread, object] = {}
-"""The unfinished calls that handlers have given to threads, and the threads that outlived their `join`, with their attempts."""
 SERVING = threading.local()
 """Its attribute `thread` is the `RunThread` that the current thread serves, if any."""
 
@@ -44,7 +43,7 @@ class _Call(Future[Any]):
         self._function = function
         attempt = getattr(CURRENT.get(), "_attempt", None)
         self.step = attempt if hasattr(attempt, "whole") else None
-        _count(self)
+        count(self, awaited=True)
 
     def cancel(self) -> bool:
         self.left = min(self.left, time.monotonic())
@@ -66,45 +65,6 @@ def stuck(seconds: float) -> int:
     """The number of calls that are still running this long after their callers were cancelled."""
     before = time.monotonic() - seconds
     return sum(call.left < before for call in _RUNNING.copy())
-
-
-def works_for(attempt: object) -> bool:
-    """Whether a thread is still working for an attempt."""
-    own = (work for work, owner in _WORK.copy().items() if owner is attempt)
-    return any(not work.done() if isinstance(work, Future) else work.is_alive() for work in own)
-
-
-def _count(work: Future[Any] | threading.Thread) -> None:
-    if (attempt := getattr(CURRENT.get(), "_whole", None)) is not None:
-        _WORK[work] = attempt
-        if isinstance(work, Future):
-            work.add_done_callback(lambda done: _WORK.pop(done, None))
-
-
-@cache
-def count_threads() -> None:
-    """Lets `works_for` also know the calls in an app's own pools, and the threads for which a handler has waited in vain.
-
-    Any other thread may be one that a library starts at its first use, and that never ends.
-    """
-    submit: Callable[..., Future[Any]] = ThreadPoolExecutor.submit
-    join = threading.Thread.join
-
-    @wraps(submit)
-    def submit_and_count(pool: ThreadPoolExecutor, /, *args: Any, **kwargs: Any) -> Future[Any]:
-        _count(future := submit(pool, *args, **kwargs))
-        return future
-
-    @wraps(join)
-    def join_or_count(thread: threading.Thread, timeout: float | None = None) -> None:
-        join(thread, timeout)
-        if thread.is_alive():
-            _count(thread)
-        for ended in [each for each in _WORK.copy() if isinstance(each, threading.Thread) and not each.is_alive()]:
-            _WORK.pop(ended, None)
-
-    ThreadPoolExecutor.submit = submit_and_count  # type: ignore[method-assign, assignment]
-    threading.Thread.join = join_or_count  # type: ignore[method-assign, assignment]
 
 
 def _start(serve: Callable[[], None]) -> None:

@@ -2,9 +2,10 @@
 
 import asyncio
 import os
+import subprocess
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from pathlib import Path
 
@@ -38,7 +39,7 @@ def work(name, seconds=None):
         time.sleep(0.02)
 
 
-async def act(ctx, way, name, blocking):
+async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912 - one for each way
     again = noted(name)
     note(name)
     match way:
@@ -48,7 +49,12 @@ async def act(ctx, way, name, blocking):
             raise Snooze(0.1)
         case "cancels":
             raise Cancel("not needed")
-        case "times-out" | "is-cancelled" | "is-drained" | "is-killed" if not again:
+        case "times-out" | "is-cancelled" | "is-killed" if not again:
+            await blocking(work, name)
+        case "is-drained" if not again:
+            program = ["sh", "-c", 'while sleep 0.02 && echo "$0" >> "$NOTES"; do :; done', name]
+            if "plain" not in name:  # nothing would end that one
+                subprocess.Popen(program)  # noqa: ASYNC220 - it does not wait
             await blocking(work, name)
         case "commits-late":
             await blocking(lambda: (work(name), commit(ctx)))
@@ -59,6 +65,10 @@ async def act(ctx, way, name, blocking):
                 await blocking(POOL.submit(work, name, 1.5).result, 0.05)
             if way.endswith("raises"):
                 raise NoRetry("too slow")
+        case "waits-for-calls":
+            await blocking(wait, [POOL.submit(work, name, 1.5)], 0.05)
+        case "starts-a-helper":
+            POOL.submit(work, f"helper of {name}")
         case "leaves-a-thread":
             (thread := threading.Thread(target=work, args=(name, 1.5))).start()
             await blocking(thread.join, 0.05)

@@ -19,6 +19,8 @@ WAYS = {
     "leaves-a-call": "succeeded",
     "leaves-a-call-and-raises": "dead",
     "leaves-a-thread": "succeeded",
+    "waits-for-calls": "succeeded",
+    "starts-a-helper": "succeeded",
     "times-out": "dead",
     "commits-late": "dead",
 }
@@ -56,8 +58,9 @@ class Jobs:
         """Ends the code of a job once the plain job has its outcome, and the ordered one would have it, too."""
         plain, ordered = self.jobs[way]
         self.outcome(plain)
-        if self.kind != "process":
-            self.fleet.until("the end to be held back", lambda: self.fleet.value(HELD, ordered))
+        if self.kind == "process":  # Rota kills it
+            return
+        self.fleet.until("the end to be held back", lambda: self.fleet.value(HELD, ordered))
         for name in (way, f"{way} plain"):
             self.notes.with_name(name).touch()
 

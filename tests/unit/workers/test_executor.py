@@ -5,11 +5,13 @@ import threading
 import traceback
 from types import SimpleNamespace
 
+import anyio.to_thread
 import pytest
 from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts import attempt as attempts_module
 from rota.workers.running import executor as module
 from rota.workers.running.executor import Executor
+from rota.workers.runtime.left_threads import count_threads
 from rota.workers.runtime.run_threads import Threads
 from rota.workers.service import Worker
 
@@ -22,7 +24,7 @@ THREADS = 4
 class Attempt:
     """The attributes of an attempt that the executor uses."""
 
-    cancelled = isolated = False
+    cancelled = isolated = over = False
     phase, ownership = "active", "owned"
     started = None
     run = SimpleNamespace(key="run", attempt=1, paced=False)
@@ -66,15 +68,18 @@ async def test_all_threads_run_handlers_at_the_same_time():
         assert [error for _, _, error in bench.ends] == [None] * THREADS
 
 
+@pytest.mark.parametrize("library", ["asyncio", "anyio"])
 @pytest.mark.parametrize("end", ["timeout", "cancel", "the handler gives up"])
-async def test_an_attempt_works_until_the_thread_that_it_has_awaited_ends(end):
+async def test_an_attempt_works_until_the_thread_that_it_has_awaited_ends(end, library):
+    count_threads()
+    to_thread = asyncio.to_thread if library == "asyncio" else anyio.to_thread.run_sync
     asyncio.get_running_loop().set_default_executor(Threads())
     working, gate = threading.Event(), threading.Event()
 
     async def handler():
         CURRENT.set(SimpleNamespace(_whole=attempt))
         async with asyncio.timeout(0.2 if end == "the handler gives up" else None):
-            await asyncio.to_thread(lambda: (working.set(), gate.wait(BOUND)))
+            await to_thread(lambda: (working.set(), gate.wait(BOUND)))
 
     attempt = Attempt(handler, is_async=True, timeout=0.2 if end == "timeout" else None)
     async with Bench() as bench:

@@ -1,0 +1,80 @@
+"""Knows which threads still work for an attempt, so that its end can wait for them (`workers/held_ends.py`).
+
+Work counts if the handler has waited for it in vain. If the attempt has failed, the other calls that it has given to a
+pool count, too. After a success they do not, because the handler has meant them to run in the background, perhaps for
+ever.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache, wraps
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.handlers.context import CURRENT
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+_WORK: dict[Future[Any] | threading.Thread, tuple[Any, bool]] = {}
+"""Each unfinished call or thread, with its attempt, and whether that has waited for it."""
+
+
+def works_for(attempt: object, *, failed: bool) -> bool:
+    own = (work for work, (owner, awaited) in _WORK.copy().items() if owner is attempt and (awaited or failed))
+    return any(not work.done() if isinstance(work, Future) else work.is_alive() for work in own)
+
+
+def count(work: Future[Any] | threading.Thread, *, awaited: bool) -> None:
+    if (attempt := getattr(CURRENT.get(), "_whole", None)) is not None and not attempt.over:
+        _WORK[work] = attempt, awaited
+        if isinstance(work, Future):
+            work.add_done_callback(lambda done: _WORK.pop(done, None))
+        else:
+            for ended in [each for each in _WORK.copy() if isinstance(each, threading.Thread) and not each.is_alive()]:
+                _WORK.pop(ended, None)
+
+
+def _awaited(*futures: Future[Any]) -> None:
+    for future in futures:
+        if (known := _WORK.get(future)) and not known[1]:
+            _WORK[future] = known[0], True
+            future.add_done_callback(lambda done: _WORK.pop(done, None))  # it may have ended just now
+
+
+def _wrap(owner: Any, name: str, after: Callable[..., object]) -> None:
+    """Makes a function also call `after`, with its result, or None if it has raised, and its first argument."""
+
+    @wraps(inner := getattr(owner, name))
+    def outer(first: Any, /, *args: Any, **kwargs: Any) -> Any:
+        result = None
+        try:
+            return (result := inner(first, *args, **kwargs))
+        finally:
+            after(result, first)
+
+    setattr(owner, name, outer)
+
+
+@cache
+def count_threads() -> None:
+    """Lets `works_for` also know an app's own pools and threads, and those of anyio, which Starlette and FastAPI use."""
+    _wrap(ThreadPoolExecutor, "submit", lambda future, _: count(future, awaited=False) if future else None)
+    _wrap(Future, "result", lambda _, future: _awaited(future))
+    _wrap(Future, "cancel", lambda _, future: _awaited(future))
+    _wrap(sys.modules[Future.__module__], "_create_and_install_waiters", lambda _, futures: _awaited(*futures))
+    _wrap(threading.Thread, "join", lambda _, thread: count(thread, awaited=True) if thread.is_alive() else None)
+    with suppress(KeyError):
+        run_sync = (to_thread := sys.modules["anyio.to_thread"]).run_sync
+
+        def counted(function: Callable[..., Any], *args: Any) -> Any:
+            count(running := Future[None](), awaited=True)
+            try:
+                return function(*args)
+            finally:
+                running.set_result(None)
+
+        to_thread.run_sync = wraps(run_sync)(lambda *args, **options: run_sync(counted, *args, **options))  # type: ignore[attr-defined]
