@@ -120,7 +120,7 @@ def _troubles(view: StatusView, width: int) -> Iterable[Text]:
         yield Text(cut(f"overdue {each['name'] or short(each['job_id'])}{paused}: {overdue_text(each)}", width), "red")
     if (more := len(view.overdue) - SHOWN) > 0:
         yield Text(f"        and {more}{'+' if len(view.overdue) == LISTED else ''} more: see `rota jobs`", "red")
-    for each in view.stuck_keys[:SHOWN]:
+    for each in sorted(view.stuck_keys, key=lambda each: each["why"] != "dead")[:SHOWN]:
         text = f" for {duration(each['stuck_s'])}: {behind_text(each['behind'])}"
         color = "red" if each["why"] == "dead" else "yellow"
         yield Text(f"stuck   {cut(each['order_key'], width - 8 - len(text))}{text}", color)

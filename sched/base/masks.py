@@ -36,19 +36,22 @@ def mask(url: str) -> str:
     return _SECRET_FIELD.sub(lambda found: found["name"] + _HIDDEN, scheme + separator + rest)
 
 
-_NAME = r"""(?:password|passwd|passphrase|pwd|(?<=[_.'"-])pass|\bpass(?==)|secret|token|credentials?|auth(?:orization)?\b|jwt
-    |session[_-]?id|(?:cookies|tokens|secrets|passwords|api_?keys)(?=['"]?[=:][ ]?[\[({])|(?-i:(?<=[A-Z])_KEY)|(?<=[?&])key
+_NAME = r"""(?:password|passwd|passphrase|pwd|(?<=[_.-])pass|secret|token|credentials?|authorization|session[_-]?id
     |(?:api|access|secret|private|signing|encryption|auth|account|subscription|license|master|client|app)[_. -]?key
+    |(?:cookies|tokens|secrets|passwords|api_?keys)(?=['"]?[=:][ ]?[\[({](?:['"][\w-]{1,40}['"]:[ ])?['"](?![\w-]{1,40}['"]:))
+    # These names are often harmless, so a short value or a plain word stays.
+    |(?:(?<=['"])pass|\bpass(?==)|auth\b|jwt|(?-i:(?<=[A-Z])_KEY)|(?<=[?&])key)
+    (?!['"]?[=:][ ]?(?:[^\s&'"\[({]{1,6}|(?-i:[a-z]{1,20}))(?:[\s&,}]|$))
     )(?:\d|[_-]?(?:confirm(?:ation)?|hash|value|base))?"""
 """Matches the end of a secret's name."""
 _PROSE = r"""(?:token|secret|credentials?|auth(?:orization)?):[ ](?:access|bad|cannot|connection|could|denied|error|expired|failed
-    |invalid|missing|no|not|permission|request|signature|the|timed|timeout|unable|unknown)(?![^\s,.:]|[,.:]\S)"""
+    |invalid|missing|no|not|ok|permission|refreshed|request|revoked|signature|the|timed|timeout|unable|unknown)(?![^\s,.:]|[,.:]\S)"""
 """Matches the start of a sentence that follows such a name, as in `cannot refresh token: connection refused`."""
 _QUOTED = r"""(?:[bru]?(?:'(?:\\.|[^'\\\n])*'?|"(?:\\.|[^"\\\n])*"?)|\\+(?P<quote>['"]).*?(?:\\(?P=quote)|(?=\n)|$))"""
 """Matches a string or bytes, also inside another string, and also if its end was cut off."""
 _BARE = r"""(?:[^\s,;&)\]}'"]|[,;&)\]}'"](?=[\w!#$%*+@^~])(?![\w.-]{1,40}[=:]))+"""
 """Matches a value without quotes. Punctuation ends it only before a space, more punctuation, or the next name."""
-_INSIDE = r"""(?:'[^'\n]*'|"[^"\n]*"|[^'"()\[\]{}])"""
+_INSIDE = r"""(?:'[^'\n]*'|"[^"\n]*"|[^'"()\[\]{}\n]|(?<=[,\[({])\n|(?<![,\[({])\n(?=[ ]{0,40}[\])}]))"""
 _NESTED = rf"[\w.]{{0,40}}[\[({{](?:{_INSIDE}|[\[({{]{_INSIDE}{{0,200}}[\])}}]){{0,200}}[\])}}]"
 """Matches a list, a dict or a call."""
 _VALUE = rf"""(?:(?:bearer|basic|token|bot|api-?key|negotiate|ntlm)[ ]+(?![\w-]+=[^=\s]))?

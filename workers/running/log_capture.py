@@ -206,13 +206,23 @@ def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handlin
     for handler in (each for each in handlers if each.level <= level):
         known = len(verdicts)
         try:
-            twin: Any = SimpleNamespace(filters=deepcopy(handler.filters)) if handler.filters else handler
+            twin: Any = SimpleNamespace(filters=[*map(_copied, handler.filters)]) if handler.filters else handler
             if verdict := type(handler).filter(twin, record):
                 handler.format(record := verdict if isinstance(verdict, logging.LogRecord) else record)
         except Exception:  # noqa: BLE001 - so the line is not stored
             verdict = False
         if not (verdict and any(each is not True for each in verdicts[known:])):
             verdicts[known:] = [verdict and record]
+
+
+def _copied(value: Any, *, parts: bool = True) -> Any:
+    """A deep copy that shares the attributes that have none, such as a lock or a context variable."""
+    with suppress(Exception):
+        return deepcopy(value)
+    if parts and hasattr(value, "filter"):
+        value = copy(value)
+        vars(value).update({name: _copied(each, parts=False) for name, each in vars(value).items()})
+    return value
 
 
 def _handlers_behind(handler: QueueHandler | MemoryHandler) -> list[logging.Handler]:
@@ -288,5 +298,6 @@ def _text(record: logging.LogRecord, extra: Collection[str], shown: str) -> str:
     with suppress(Exception):
         exception = sys.exception() if raised is True else raised[1] if isinstance(raised, tuple) else raised
         if exception is not None and (type(exception).__name__ in shown or not shown):
-            text += "\n" + _within(shown, (record.exc_text or "".join(traceback.format_exception(exception))).rstrip())
+            trace = _within(shown, (record.exc_text or "".join(traceback.format_exception(exception))).rstrip())
+            text += "\n" + (trace.rpartition("\n")[2] if '*** "' in trace else trace)  # the app shows no `File "..."`
     return text

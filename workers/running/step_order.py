@@ -16,7 +16,6 @@ import json
 import math
 import time
 from collections import Counter, OrderedDict
-from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
@@ -51,7 +50,7 @@ class Call:
     row: the stored row of this call, which has its checkpoint and its error (`sched/model/steps.py`).
     occurrence: how often the handler has called a step of this name in this attempt.
     attempts: how often its function has failed.
-    absorbs: its function has handled a cancel, so its replay ignores one, too.
+    absorbs: the number of cancels that did not end the call, and that its replay therefore ignores, too.
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     settling: it has taken a turn, and has not returned.
     first: set once the calls with earlier turns have returned.
@@ -70,7 +69,7 @@ class Call:
     attempts: int = 0
     turn: int = 0
     settling: bool = False
-    absorbs: bool = False
+    absorbs: int = 0
     inserted: bool = False
     first: asyncio.Event | None = None
     awaited: bool = False
@@ -80,9 +79,9 @@ class Call:
         self._cancels = self.task.cancelling() if self.task else 0
 
     @property
-    def cancelled(self) -> bool:
-        """Whether its task was cancelled during the call."""
-        return self.task is not None and self.task.cancelling() > self._cancels
+    def cancelled(self) -> int:
+        """How often its task was cancelled during the call."""
+        return max(0, self.task.cancelling() - self._cancels) if self.task else 0
 
     @property
     def left_its_task(self) -> bool:
@@ -174,7 +173,7 @@ class Order:
                 turn = self._loop.create_future()
                 heapq.heappush(self._line, (self._place(call), next(self._arrivals), call, turn))
                 self._tend()
-                await _absorbing(turn) if call.absorbs else await turn
+                await _absorbing(call, turn) if call.absorbs else await turn
         finally:
             if call.outcome and self._todo:
                 self._todo.pop(call.outcome.step_name, None)
@@ -262,8 +261,8 @@ class Order:
             or ((look.timed or self._held) and waited < 1 + seconds_between(stored.begun_at, str(stored.ended_at)))
         ):
             return False
-        if behind:  # a timeout that has a row must not overtake the outcomes before it
-            self._release(lambda label: _is_sleep(label) or not self._row_of(label))
+        if behind:  # but no timeout, which would overtake an outcome that it has not overtaken the first time
+            self._release(_is_sleep)
         await asyncio.sleep(LOOK_SECONDS)
         return True
 
@@ -414,10 +413,15 @@ class Order:
             first.first.set()
 
 
-async def _absorbing(turn: asyncio.Future[None]) -> None:
-    with suppress(asyncio.CancelledError):
-        await asyncio.shield(turn)
-    await turn
+async def _absorbing(call: Call, turn: asyncio.Future[None]) -> None:
+    while not turn.done():
+        try:
+            await asyncio.wait([turn])
+        except asyncio.CancelledError:
+            if call.cancelled > call.absorbs:
+                turn.cancel()
+                raise
+    turn.result()
 
 
 def _is_sleep(label: Label) -> bool:

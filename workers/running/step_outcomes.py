@@ -28,6 +28,9 @@ if TYPE_CHECKING:
     from rota.workers.running.step_order import Call
     from rota.workers.running.step_state import StepState
 
+MOST_CANCELS = 8
+"""anyio repeats its cancel in each iteration of the event loop."""
+
 
 def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     """Notes that a call was cancelled. A wait gives back the signal that it may just have taken."""
@@ -41,7 +44,8 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
         return
     call.number = call.number or (call.stored.number if call.stored else steps.new_number(call))
     row = steps.row_of(call)._replace(error=None, turn=steps.seen)
-    steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task))
+    data = {"absorbs": min(call.cancelled, MOST_CANCELS) - 1}  # several can come during a commit, or during a clean-up
+    steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task, data))
 
 
 def fired(steps: StepState, label: str) -> None:

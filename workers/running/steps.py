@@ -232,7 +232,7 @@ class Steps(StepState):
         if not stored:
             return
         call.stored, call.row = stored.get(call.name), stored.get(call_name(call.name, call.occurrence))
-        call.absorbs = bool(call.row and call.row.result and json.loads(call.row.result).get("absorbs"))
+        call.absorbs = max(0, json.loads(call.row.result).get("absorbs", 0)) if call.row and call.row.result else 0
         if call.stored and (call.signals is None) != (call.stored.until is None):
             kind = "a wait" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
@@ -310,6 +310,7 @@ class Steps(StepState):
         attempt = self.attempt
         request = stored_steps(self.store, attempt.run.key, call.name)
         if call.occurrence > 1 and (found := (yield from self.ask(call, request))):  # a cancel came during its commit
+            self.seen = max(self.seen, found[0].seen_at)
             return str(found[0].result)
         unaware = any(isinstance(each.error, Exception) for each in self.failures.pending)
         notes: dict[str, Any] = {"arguments": fingerprint(function)} if unaware else {}
@@ -331,7 +332,7 @@ class Steps(StepState):
             else:
                 self.failures.unfinished.pop(call.name, None)
                 attempt.renewed, self.bytes = time.monotonic(), self.bytes + len(text)
-                if notes := notes | ({"absorbs": True} if call.cancelled else {}):
+                if notes := notes | ({"absorbs": call.cancelled} if call.cancelled else {}):
                     yield from self.keep(call, self.keeping([self.row_of(call)._replace(result=json.dumps(notes))]))
                 return text or str((yield from self.ask(call, request))[0].result)
             self.give_up_turn(call)

@@ -8,6 +8,7 @@ import re
 import sys
 import threading
 import tracemalloc
+from contextvars import ContextVar
 from logging.handlers import MemoryHandler, QueueHandler, QueueListener
 from queue import SimpleQueue
 
@@ -154,7 +155,8 @@ def test_a_line_passes_the_filters_behind_a_queue_and_the_apps_own_log_stays_the
             return "private" not in record.msg and record.msg != before
 
     def work():
-        own = logging_to(logging.INFO, None, Once())
+        own = logging_to(logging.INFO, None, once := Once())
+        once.request_id = ContextVar("request_id")
         (listener := QueueListener(SimpleQueue(), *log.handlers)).start()
         log.handlers = [QueueHandler(listener.queue)]
         log.info("charging %s", CARD)

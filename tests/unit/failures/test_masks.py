@@ -127,6 +127,7 @@ def test_no_spelling_of_a_secret_reaches_the_store(seed):
         "the bearer of bad news",
         "risk_test_results_of_the_year and task-runner-for-the-nightly-export-of-invoices",
         "cannot refresh token: connection refused",
+        "tests: pass=12 {'pass': 12} auth: user 7, oauth: redirecting CACHE_KEY=eu-7 /items?key=blue tokens={'in': 12}",
         "InvalidToken: Signature has expired",
         "https://example.com:8080?email=ann@example.com",
         "see http://host:80/x?mail=a@b",

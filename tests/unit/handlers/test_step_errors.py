@@ -911,3 +911,35 @@ def test_a_step_after_a_hand_over_is_never_dropped_silently(then, caplog):
         ]
         assert then == "succeeds" or "has replaced itself" in reason(box, job)
     assert "begins step 'last', which comes after the job has replaced itself" in caplog.text
+
+
+@pytest.mark.parametrize("way", ["again", "nested"])
+def test_timeouts_that_fall_into_a_commit_are_replayed_as_the_handler_has_seen_them(start, monkeypatch, way):
+    store, seen = StepCommits.store, []
+
+    def slowly(commits, attempt, end):
+        until(lambda: end.reason != "pay" or attempt.call.task.cancelling() > (way == "nested"))
+        return store(commits, attempt, end)
+
+    async def flow(ctx: Context):
+        path = []
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0.6 if way == "nested" else None):
+                while len(path) < 2:
+                    try:
+                        async with asyncio.timeout(0.3):
+                            path.append(await ctx.astep("pay", pay))
+                            break
+                    except TimeoutError:
+                        path.append("late")
+        seen.append(path)
+        await ctx.astep("ship", int)
+        await ctx.asleep("rest", 60)
+
+    async def pay():
+        return "receipt"
+
+    monkeypatch.setattr(StepCommits, "store", slowly)
+    box, _ = start(flow)
+    box.advance("1h")
+    assert seen == [seen[0]] * 2
