@@ -14,7 +14,6 @@ import logging
 from collections import defaultdict
 from dataclasses import dataclass, field
 from functools import partial
-from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
@@ -215,7 +214,7 @@ class Dispatcher:
                 log.error("the store repeats dispatch numbers: was it restored from a backup? Run `rota doctor`")
         self.unconfirmed += len(runs)
         self.dispatched(runs)
-        for bundle in self.bundler.pack(sorted(runs, key=attrgetter("scheduled_for", "job_id"))):
+        for bundle in self.bundler.pack(sorted(runs)):
             self.outstanding[bundle[0].dispatch] = bundle
             self._todo.append(bundle[0].dispatch)
             self.depths.published(bundle[0].queue, len(bundle))

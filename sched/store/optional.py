@@ -573,4 +573,4 @@ def lacks(store: object, capability: type) -> bool:
     store = getattr(store, "__dict__", {}).get("wrapped", store)
     own, kind = ({}, store) if isinstance(store, type) else (getattr(store, "__dict__", {}), type(store))
     names = (name for name in vars(capability) if name[0] != "_")
-    return all(name not in own and getattr(kind, name) is getattr(capability, name) for name in names)
+    return all(own.get(name, getattr(kind, name)) is getattr(capability, name) for name in names)

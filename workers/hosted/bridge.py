@@ -16,6 +16,7 @@ import logging
 import signal
 import socket
 import time
+from collections import OrderedDict
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -63,6 +64,7 @@ LOOK_SECONDS = (5.0, 60.0)
 IDLE = "idle_worker"
 _ON_PURPOSE = {"paused", "held", "not_due", "retrying", "running", "order", "order_blocked", "replaces", "overlap"}
 """The codes of `explain` for a wait that is no problem of the worker."""
+RECENT = 200
 _CHUNK = 1 << 18
 
 
@@ -165,6 +167,8 @@ class Bridge(Worker):
         self._passed: dict[int, _Passed] = {}
         self._orphans: dict[RunKey, int] = {}
         """The attempts that went on when this worker lost its lease. If their runs come back, these get their outcomes."""
+        self._recent: OrderedDict[tuple[RunKey, int], End] = OrderedDict()
+        """The latest outcomes of attempts that must not be repeated. The store rejects them if the lease has expired."""
         self._active_at = time.monotonic()
         self._numbers = itertools.count()
         self._unsent: list[bytes] = []
@@ -210,7 +214,7 @@ class Bridge(Worker):
 
     # Attempts.
 
-    async def pass_on(self, attempt: Attempt) -> End:
+    async def pass_on(self, attempt: Attempt) -> End:  # noqa: C901, PLR0912 - each way in which it can end
         """Lets the host run an attempt, and returns its end."""
         run, attempt.started = attempt.run, None
         if (number := self._orphans.pop(run.key, None)) is not None and run.losses:  # a redrive has none
@@ -219,6 +223,8 @@ class Bridge(Worker):
         else:
             asked = self._store.has_started(run.key, run.attempt) if run.returned or run.losses else None
             started = asked is not None and await self._end_link.run(asked)
+            if started and run.losses and (end := self._recent.pop((run.key, run.attempt), None)):
+                return end._replace(fence=run.fence)
             if self._retiring.is_set():
                 return attempt.end("release")
             passed = self._passed[number := next(self._numbers)] = _Passed(attempt)
@@ -241,6 +247,10 @@ class Bridge(Worker):
             if run.key not in self._orphans:
                 del self._passed[number]
                 self._unnoted.discard(passed)
+        if passed.end and passed.end.kind not in {"snooze", "release"} and not attempt.handler.repeatable:
+            self._recent[run.key, run.attempt] = passed.end
+            if len(self._recent) > RECENT + self._settings.concurrency:
+                self._recent.popitem(last=False)
         if passed.noted:
             await self._note([passed])
         return passed.end._replace(fence=run.fence) if passed.end else attempt.end("release")

@@ -170,6 +170,7 @@ def check_remote_control(project):
     project.fleet.until(
         "the next task", lambda: listed(*inspect.reserved().values()) == [(next_.id, "shop.count", [2])]
     )
+    assert [[*found] for found in inspect.query_task(next_.id).values()] == [[next_.id]]
     (project.folder / busy.id).touch()
     running.revoke(terminate=True)
     project.ended(running)
@@ -317,13 +318,17 @@ def test_a_worker_with_one_process_runs_a_queue_in_the_order_of_sending(
         assert [int(n) for (n,) in project.notes("count")] == list(range(130))
 
 
-def test_a_task_that_nobody_else_may_run_outlives_the_lease_of_its_worker(project):
+@pytest.mark.parametrize("ends", ["before", "after"])
+def test_a_task_that_nobody_else_may_run_outlives_the_lease_of_its_worker(project, ends):
     project.start("celery")
     running, (bridge,) = project.hanging(), project.bridges()
     project.fleet.until("the note", lambda: project.fleet.value("select count(*) from rota.run_start"))
     project.fleet.freeze(SimpleNamespace(pid=bridge, send_signal=partial(os.kill, bridge)))
+    if ends == "before":  # its worker is back
+        (project.folder / running.id).touch()
+        project.ended(running)
     os.kill(bridge, signal.SIGCONT)
-    project.fleet.until("the run to return", lambda: project.fleet.value(RUNNING_AGAIN))
+    project.fleet.until("the run to return", lambda: ends == "before" or project.fleet.value(RUNNING_AGAIN))
     (project.folder / running.id).touch()
     assert (project.outcome(running), running.state, len(project.notes("began"))) == ("succeeded", "SUCCESS", 1)
 

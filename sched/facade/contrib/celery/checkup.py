@@ -61,7 +61,7 @@ def _settings(celery: Any) -> Iterator[Check]:
     conf = celery.conf
     if conf.broker_transport not in {TRANSPORT, TRANSPORT.replace(":", "."), Transport}:
         yield _warn("broker_transport", "tasks still go to Celery's broker", f'to switch, set it to "{TRANSPORT}"')
-    if "+" in str(conf.broker_url).partition("://")[0]:
+    if any("+" in str(url).partition("://")[0] for url in (conf.broker_write_url, conf.broker_read_url)):
         yield Check("broker_url", "failed", "its scheme contains a +, so kombu ignores broker_transport", _NO_URL)
     elif str(conf.broker_url).startswith(("redis", "sentinel")):
         yield _warn("broker_url", "code that reads this URL may try to call Redis through Celery's broker", _NO_URL)

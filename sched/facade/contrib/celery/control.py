@@ -1,4 +1,4 @@
-"""Makes `celery inspect scheduled` and `reserved` list the tasks that wait in the store for a worker's queues."""
+"""Makes `celery inspect scheduled`, `reserved` and `query_task` list the tasks that wait in the store for a worker's queues."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from celery.worker import control
+from kombu.utils import json as kombu_json
 from rota.contrib.celery import adoption, delivery, messages, sending
 from rota.sched.base.errors import UsageError
 from rota.sched.client import default
@@ -31,6 +32,16 @@ def install() -> None:
         """List of currently reserved tasks, not including scheduled/active."""
         own = (_info(state, row) for at, row in _waiting(state, whole=False) if not at)
         return [*control.reserved(state, **options), *filter(None, own)]
+
+    @control.inspect_command(variadic="ids", signature="[id1 [id2 [... [idN]]]]")  # type: ignore[untyped-decorator]
+    def query_task(state: Any, ids: Any, **options: Any) -> dict[str, Any]:
+        """Query for task information by id."""
+        wanted = [ids] if isinstance(ids, str) else ids
+        rows = [
+            each for each in _waiting(state, whole=True) if messages.headers_of(each[1]["args"]).get("id") in wanted
+        ]
+        own = {info["id"]: ("scheduled" if at else "reserved", info) for at, row in rows if (info := _info(state, row))}
+        return {**own, **control.query_task(state, ids, **options)}
 
 
 def _waiting(state: Any, *, whole: bool) -> Iterator[tuple[datetime | None, Mapping[str, Any]]]:
@@ -60,6 +71,10 @@ def _info(state: Any, row: Mapping[str, Any]) -> dict[str, Any] | None:
     with suppress(Exception):  # the task's attempt will report that
         message = messages.unpack(row["args"], (row["policy"] or {}).get("meta") or {}, celery.conf.accept_content)
     request = delivery.request_of(celery, task, message, f"{row.get('job_id')}@{row['scheduled_for']}", row["queue"])
+    try:
+        kombu_json.dumps([message.args, message.kwargs])
+    except (TypeError, ValueError):  # otherwise one pickle would keep the worker from answering
+        message.args, message.kwargs = request.argsrepr, request.kwargsrepr
     known = {"id": request.id, "name": name, "type": name, "args": message.args, "kwargs": message.kwargs}
     unstarted = {"time_start": None, "acknowledged": False, "worker_pid": None}
     return known | unstarted | {"hostname": state.hostname, "delivery_info": request.delivery_info}

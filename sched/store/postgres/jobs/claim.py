@@ -135,6 +135,7 @@ _HAS_ROOM = f"""cardinality(%(roomy)s::text[]) > 0 and gone.predecessor is null
 
 # The index job_due serves each lane, and no lane is read beyond its limit. A claim copies the arguments, so it also
 # stops when their total size reaches HIGHEST_LIMIT bytes. The last column says whether it has stopped for that reason.
+# The dispatch numbers follow the due times, because the scheduler publishes by those numbers.
 CLAIM = f"""
 with {LIVE_MEMBER},
 due as materialized (
@@ -158,7 +159,8 @@ live as (
   select id, scheduled_for, part, case when limits is null or room then 'waiting' else 'held' end,
     case when limits is null or room then nextval('rota.number') else 0 end, %(member)s, {JOB_TO_RUN},
     next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null and not room then {HELD} end
-  from (select *, {gates("gone", "id", "false", batch=True)} as limits, {_HAS_ROOM} as room from gone offset 0) x
+  from (select *, {gates("gone", "id", "false", batch=True)} as limits, {_HAS_ROOM} as room from gone
+    order by next_run_at, id offset 0) x
   on conflict do nothing
   returning due_at, limits, dispatch, job_id, scheduled_for, queue, handler, tenant
 )
