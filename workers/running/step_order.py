@@ -19,7 +19,7 @@ from collections import Counter, OrderedDict
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from itertools import count, islice
+from itertools import count, islice, takewhile
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import seconds_between
@@ -109,7 +109,7 @@ class Order:
         self._loop: Any = asyncio.get_running_loop()
         self._todo: OrderedDict[str, Step] | None = None
         """The stored outcomes and timers that are not replayed yet. None until they are read."""
-        self._places: dict[str, int] = {}
+        self._places: dict[str, float] = {}
         self._line: list[tuple[float, int, Call, asyncio.Future[None]]] = []
         self._arrivals, self._labels = count(), Counter[tuple[str, str]]()
         self._giver: asyncio.Task[None] | None = None
@@ -170,10 +170,12 @@ class Order:
         try:
             self._alone = call if not self._line and self._quiet() and self._is_next(call) else None
             if not self._alone:
-                turn = self._loop.create_future()
-                heapq.heappush(self._line, (self._place(call), next(self._arrivals), call, turn))
-                self._tend()
-                await _absorbing(call, turn) if call.absorbs else await turn
+                turn = self._join_line(call)
+                await _absorbing(call, turn, call.absorbs) if call.absorbs else await turn
+        except asyncio.CancelledError:
+            if call.signals is None and self._delay_cancel(call):
+                await _absorbing(call, self._join_line(call), math.inf)
+            raise
         finally:
             if call.outcome and self._todo:
                 self._todo.pop(call.outcome.step_name, None)
@@ -184,6 +186,31 @@ class Order:
             self._inserted.add(call)
         if self._live or not self._todo:
             self._release()
+
+    def _join_line(self, call: Call) -> asyncio.Future[None]:
+        turn: asyncio.Future[None] = self._loop.create_future()
+        heapq.heappush(self._line, (self._place(call), next(self._arrivals), call, turn))
+        self._tend()
+        return turn
+
+    def _delay_cancel(self, call: Call) -> bool:
+        """Gives a cancelled step the place at which it has first returned. Returns whether that lies ahead.
+
+        A step without a row was still running then, so it returns after the replay.
+        """
+        if not (self._todo and (row := call.outcome) and (after := _after(row))):
+            return bool(self._todo) and not call.outcome
+
+        def is_before(each: Step) -> bool:
+            return each.seen_at <= row.seen_at and (_after(each) or [each.number * each.is_timer]) < after
+
+        rows = list(self._todo.values())
+        if not (n := len(list(takewhile(is_before, rows)))):
+            return False
+        low, *high = (self._places[each.step_name] for each in rows[n - 1 : n + 1])
+        self._places[row.step_name] = (low + min(high, default=low + 1)) / 2
+        self._todo = OrderedDict((each.step_name, each) for each in (*rows[:n], row, *rows[n:]))
+        return True
 
     def _tend(self) -> None:
         if self._giver is None and (self._line or self._awaits_timer()):
@@ -413,15 +440,20 @@ class Order:
             first.first.set()
 
 
-async def _absorbing(call: Call, turn: asyncio.Future[None]) -> None:
+async def _absorbing(call: Call, turn: asyncio.Future[None], most: float) -> None:
     while not turn.done():
         try:
             await asyncio.wait([turn])
         except asyncio.CancelledError:
-            if call.cancelled > call.absorbs:
+            if call.cancelled > most:
                 turn.cancel()
                 raise
     turn.result()
+
+
+def _after(row: Step) -> list[int] | None:
+    """For a cancelled call, the latest number of a row when it returned, and a count that orders such returns."""
+    return json.loads(str(row.result)).get("after") if row.call_of and row.error is None else None
 
 
 def _is_sleep(label: Label) -> bool:

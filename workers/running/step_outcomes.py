@@ -28,9 +28,6 @@ if TYPE_CHECKING:
     from rota.workers.running.step_order import Call
     from rota.workers.running.step_state import StepState
 
-MOST_CANCELS = 8
-"""anyio repeats its cancel in each iteration of the event loop."""
-
 
 def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     """Notes that a call was cancelled. A wait gives back the signal that it may just have taken."""
@@ -44,7 +41,9 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
         return
     call.number = call.number or (call.stored.number if call.stored else steps.new_number(call))
     row = steps.row_of(call)._replace(error=None, turn=steps.seen)
-    data = {"absorbs": min(call.cancelled, MOST_CANCELS) - 1}  # several can come during a commit, or during a clean-up
+    data = {
+        "after": [steps.number, steps.changes]
+    }  # a commit or a clean-up may have delayed it (`Order._delay_cancel`)
     steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task, data))
 
 

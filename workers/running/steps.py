@@ -232,7 +232,7 @@ class Steps(StepState):
         if not stored:
             return
         call.stored, call.row = stored.get(call.name), stored.get(call_name(call.name, call.occurrence))
-        call.absorbs = max(0, json.loads(call.row.result).get("absorbs", 0)) if call.row and call.row.result else 0
+        call.absorbs = json.loads(call.row.result).get("absorbs", 0) if call.row and call.row.result else 0
         if call.stored and (call.signals is None) != (call.stored.until is None):
             kind = "a wait" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")

@@ -943,3 +943,41 @@ def test_timeouts_that_fall_into_a_commit_are_replayed_as_the_handler_has_seen_t
     box, _ = start(flow)
     box.advance("1h")
     assert seen == [seen[0]] * 2
+
+
+@pytest.mark.parametrize("then", ["an outer timeout", "a sibling", "its timeout"])
+def test_a_cancelled_step_returns_after_all_that_happened_during_its_clean_up(start, then):
+    seen = []
+
+    async def flow(ctx: Context):
+        path, cleaning, clean = [], asyncio.Event(), asyncio.Event()
+
+        async def slow():
+            try:
+                await asyncio.sleep(BOUND)
+            finally:
+                cleaning.set()
+                await clean.wait()
+
+        async def quick():
+            await cleaning.wait()
+            await asyncio.sleep(BOUND * (then != "a sibling"))
+
+        async def note(function, seconds):
+            try:
+                path.append(await asyncio.wait_for(ctx.astep(function.__name__, function), seconds))
+            except TimeoutError:
+                path.append(function.__name__)
+            finally:
+                clean.set()
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0.6 if then == "an outer timeout" else None):
+                await asyncio.gather(note(slow, 0.2), note(quick, 0.6 if then == "its timeout" else None))
+        seen.append([*path])
+        await ctx.astep("book", int)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert seen == [seen[0]] * 2
