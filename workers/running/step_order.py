@@ -119,6 +119,7 @@ class Order:
         self._alone: Call | None = None
         """The latest call, if it has followed a return at once, and nothing else has happened in the run since."""
         self._scheduled = 0
+        """The number of the loop's timers when that callback was scheduled. It can only grow until the task yields."""
         self._timers: dict[Label, tuple[Any, Callable[..., None], float]] = {}
         self._held: list[partial[None]] = []
         self._event = ""
@@ -318,7 +319,7 @@ class Order:
         if self._timers and self._todo:
             self._tend()
         if not self._quiet():
-            self._marker = asyncio.current_task()
+            self._marker, self._scheduled = asyncio.current_task(), len(getattr(self._loop, "_scheduled", ()))
             self._mark = self._loop.call_soon(self._note_timers_since_event, HOPS, context=Context())
 
     def _note_timers_since_event(self, later: int = 0) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import json
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
@@ -981,3 +982,21 @@ def test_a_cancelled_step_returns_after_all_that_happened_during_its_clean_up(st
     box, _ = start(flow)
     box.advance("1h")
     assert seen == [seen[0]] * 2
+
+
+def test_the_timeout_that_follows_a_fired_one_belongs_to_its_own_step(start):
+    """Otherwise a resume may take the timeout of a sibling for it, whose step has succeeded."""
+
+    async def flow(ctx: Context):
+        for name in "AB":
+            with suppress(TimeoutError):
+                async with asyncio.timeout(0.1):
+                    await ctx.astep(name, asyncio.Event().wait)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    with box.transaction() as connection:
+        timers = connection.scalars(
+            sa.text("select result from rota_step where step_name like ' timer%' order by number")
+        )
+        assert [json.loads(each)[0] for each in timers] == ["A", "B"]
