@@ -72,6 +72,8 @@ class Branches:
         """The pending timers that the handler has started outside steps."""
         if (scheduled := _timers(asyncio.get_running_loop())) is None:
             return list(self.noted)
+        # A timeout whose deadline has passed, as it may have by the time of a resume, goes straight to the callbacks.
+        scheduled = [*scheduled, *filter(_is_timeout, tuple(getattr(asyncio.get_running_loop(), "_ready", ())))]
         return [each for each in scheduled if each._context.get(BRANCHES) is self and not each.cancelled()]  # noqa: SLF001
 
     async def settle(self) -> None:
@@ -214,6 +216,11 @@ class _Timer:
 
 def _timers(loop: Any) -> list[Any] | None:
     return getattr(loop, "_scheduled", None)
+
+
+def _is_timeout(handle: Any) -> bool:
+    owner = getattr(handle._callback, "__self__", None)  # noqa: SLF001
+    return type(owner) is asyncio.Timeout and not hasattr(handle, "when")
 
 
 def _note_timers(loop: Any) -> None:

@@ -334,12 +334,16 @@ class Order:
 
     def _label_timers(self, name: str) -> None:
         self._scheduled, now = len(getattr(self._loop, "_scheduled", ())), self._loop.time()
-        for timer in sorted(self._branches.timers(), key=lambda timer: timer.when()):
+
+        def when(timer: Any) -> float:
+            return float(timer.when()) if hasattr(timer, "when") else now
+
+        for timer in sorted(self._branches.timers(), key=when):
             if getattr(callback := timer._callback, "func", None) != self._on_timer:  # noqa: SLF001
                 kind = (name, getattr(callback, "__name__", ""))
                 self._labels[kind] += 1
                 label = (*kind, self._labels[kind])
-                self._timers[label] = (timer, callback, timer.when() - now)
+                self._timers[label] = (timer, callback, when(timer) - now)
                 timer._callback = partial(self._on_timer, label)  # noqa: SLF001
 
     def _on_timer(self, label: Label, *args: Any) -> None:

@@ -39,6 +39,8 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     if call.outcome and call.outcome.call_of:
         steps.failures.add(_stored_failure(error, call.outcome))
         return
+    if call.outcome and not call.settling:
+        steps.cancelled_results.append(call.name)
     call.number = call.number or (call.stored.number if call.stored else steps.new_number(call))
     row = steps.row_of(call)._replace(error=None, turn=steps.seen)
     data = {

@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from contextvars import ContextVar
 from functools import cached_property, partial
+from inspect import CORO_CLOSED, getcoroutinestate
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.chance import CHANCE
@@ -74,6 +75,8 @@ class StepState:
         """The jobs that steps have just submitted with on_conflict="replace". One of them may have replaced this job."""
         self.after_hand_over: str | None = None
         """The first step or wait that has begun after the job has replaced itself."""
+        self.cancelled_results: list[str] = []
+        """The steps with a stored result whose calls were cancelled in this attempt."""
         self.to_await: list[tuple[object, Any]] = []
         """The names and coroutines of the steps and waits that the handler has to await."""
         self.occurrences: Counter[str] = Counter()
@@ -96,9 +99,9 @@ class StepState:
 
     def end(self, error: BaseException | None) -> FailedStep | None:
         """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
+        if self.attempt.halt is None and error is None and (strayed := self.strayed() or self.overtaken()):
+            self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
         self.stored, self.to_await = {}, []
-        if self.expected and self.attempt.halt is None and error is None:
-            self.attempt.halt = Halt(judge(self.attempt, None, strayed := self.strayed(), 0.5), strayed)
         attempt, step = self.attempt, self.failures.blame(error)
         if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:
             lost = NoRetry(f"the run has ended in or after {self.late(self.after_hand_over)}")
@@ -113,7 +116,23 @@ class StepState:
             "submit the successor in the last step, or after it"
         )
 
-    def strayed(self) -> NoRetry:
+    def overtaken(self) -> NoRetry | None:
+        """The error for a replay that has cancelled a step, although the handler had got its result and gone on."""
+        stored = self.stored or {}
+        closed = (str(name) for name, each in self.to_await if stored and getcoroutinestate(each) == CORO_CLOSED)
+        for name in (*self.cancelled_results, *(name for name in closed if name not in self.occurrences)):
+            if (turn := name in stored and stored[name].turn) and any(
+                (row.after_turn or 0) >= turn for row in stored.values() if row.number != stored[name].number
+            ):
+                return NoRetry(
+                    f"the handler has got the result of step {name!r} before, but cancels that step now, probably because a "
+                    "deadline has passed meanwhile: use asyncio.timeout, or give the step a timeout of a fixed length"
+                )
+        return None
+
+    def strayed(self) -> NoRetry | None:
+        if not self.expected:
+            return None
         then, name = next(iter(self.expected.items()))
         return NoRetry(
             f"the handler has not gone on to step {then!r} again, probably because the class of the stored error of step {name!r} "

@@ -61,6 +61,8 @@ class Steps(StepState):
         self._retried = attempt.run.attempt > 1
         """False in the first attempt after a redrive or a sleep, in which steps get all their attempts again."""
         self._checkpoints: dict[str, str | None] = {}
+        self._replays = attempt.run.returned
+        """True until the first call without a stored outcome."""
         self._order: Order | None = None
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
@@ -137,8 +139,9 @@ class Steps(StepState):
                     self._follow_threads(call.outcome)
                 self.refuse_if_late(call)
                 self.expected.pop(call.name, None)
-                if self.expected and not call.outcome:
-                    raise self.strayed()
+                if not call.outcome and (strayed := self.strayed() or (self._replays and self.overtaken())):
+                    raise strayed
+                self._replays &= bool(call.outcome)
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
                 if self.successors:

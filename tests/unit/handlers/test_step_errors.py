@@ -1000,3 +1000,29 @@ def test_the_timeout_that_follows_a_fired_one_belongs_to_its_own_step(start):
             sa.text("select result from rota_step where step_name like ' timer%' order by number")
         )
         assert [json.loads(each)[0] for each in timers] == ["A", "B"]
+
+
+@pytest.mark.parametrize("way", ["timeout", "wait_for", "anyio"])
+def test_a_deadline_that_has_passed_by_the_resume_never_takes_a_result_away(start, way):
+    left, refunds = [BOUND, -1], []
+
+    async def flow(ctx: Context):
+        seconds = left.pop(0)
+        try:
+            if way == "wait_for":
+                await asyncio.wait_for(ctx.astep("pay", int), seconds)
+            elif way == "anyio":
+                with anyio.fail_after(seconds):
+                    await ctx.astep("pay", int)
+            else:
+                async with asyncio.timeout(seconds):
+                    await ctx.astep("pay", int)
+            await ctx.astep("ship", int)
+        except TimeoutError:
+            await ctx.astep("refund", refunds.append, 1)
+        await ctx.asleep("rest", 60)
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), refunds) == (["sleep", "succeeded" if way == "timeout" else "dead"], [])
+    assert way == "timeout" or "a deadline has passed" in reason(box, job)
