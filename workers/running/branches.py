@@ -21,7 +21,7 @@ from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import run_awaited
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterator
+    from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
     from types import FrameType
 
     from rota.sched.store.transaction import Work
@@ -72,9 +72,14 @@ class Branches:
         """The pending timers that the handler has started outside steps."""
         if (scheduled := _timers(asyncio.get_running_loop())) is None:
             return list(self.noted)
-        # A timeout whose deadline has passed, as it may have by the time of a resume, goes straight to the callbacks.
-        scheduled = [*scheduled, *filter(_is_timeout, tuple(getattr(asyncio.get_running_loop(), "_ready", ())))]
-        return [each for each in scheduled if each._context.get(BRANCHES) is self and not each.cancelled()]  # noqa: SLF001
+        return self._own(scheduled) + self.expired()
+
+    def expired(self) -> list[Any]:
+        """The timeouts that began after their deadline, as they may in a resume. asyncio makes no timers of those."""
+        return self._own(filter(_is_timeout, tuple(getattr(asyncio.get_running_loop(), "_ready", ()))))
+
+    def _own(self, handles: Iterable[Any]) -> list[Any]:
+        return [each for each in handles if each._context.get(BRANCHES) is self and not each.cancelled()]  # noqa: SLF001
 
     async def settle(self) -> None:
         """Yields until the run's tasks have reacted to the latest event, but not for ever."""

@@ -323,22 +323,23 @@ class Order:
             self._mark = self._loop.call_soon(self._note_timers_since_event, HOPS, context=Context())
 
     def _note_timers_since_event(self, later: int = 0) -> None:
+        if self._todo and (expired := self._branches.expired()):  # they would fire before any step has seen them
+            self._label_timers(self._event, expired)
         if self._timers and not self._branches.calls:
             self._timers = {label: each for label, each in self._timers.items() if not each[0].cancelled()}
-        if self._alone or not (self._branches.calls or self._timers):  # there is no new timer, or it races with nothing
-            return
-        if later:
+        races = not self._alone and (self._branches.calls or self._timers)  # otherwise no new timer matters
+        if later and (races or (self._todo and not self._alone)):
             self._loop.call_soon(self._note_timers_since_event, later - 1, context=Context())
-        else:
+        elif races:
             self._label_timers(self._event)
 
-    def _label_timers(self, name: str) -> None:
+    def _label_timers(self, name: str, only: Sequence[Any] = ()) -> None:
         self._scheduled, now = len(getattr(self._loop, "_scheduled", ())), self._loop.time()
 
         def when(timer: Any) -> float:
             return float(timer.when()) if hasattr(timer, "when") else now
 
-        for timer in sorted(self._branches.timers(), key=when):
+        for timer in only or sorted(self._branches.timers(), key=when):
             if getattr(callback := timer._callback, "func", None) != self._on_timer:  # noqa: SLF001
                 kind = (name, getattr(callback, "__name__", ""))
                 self._labels[kind] += 1

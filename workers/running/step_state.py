@@ -116,17 +116,26 @@ class StepState:
             "submit the successor in the last step, or after it"
         )
 
-    def overtaken(self) -> NoRetry | None:
-        """The error for a replay that has cancelled a step, although the handler had got its result and gone on."""
+    def overtaken(self, handled: BaseException | None = None) -> NoRetry | None:
+        """The error for a replay that has cancelled a step, although the handler had got its result and gone on.
+
+        handled: the exception that the handler is handling. A timeout without a stored timer may have skipped any step.
+        """
         stored = self.stored or {}
+        late = isinstance(handled, TimeoutError) and not (
+            self.failures.behind(handled) or any(row.is_timer for row in stored.values())
+        )
         closed = (str(name) for name, each in self.to_await if stored and getcoroutinestate(each) == CORO_CLOSED)
-        for name in (*self.cancelled_results, *(name for name in closed if name not in self.occurrences)):
-            if (turn := name in stored and stored[name].turn) and any(
+        for name in (
+            *self.cancelled_results,
+            *(name for name in (stored if late else closed) if name not in self.occurrences),
+        ):
+            if (turn := name in stored and not stored[name].call_of and stored[name].turn) and any(
                 (row.after_turn or 0) >= turn for row in stored.values() if row.number != stored[name].number
             ):
                 return NoRetry(
-                    f"the handler has got the result of step {name!r} before, but cancels that step now, probably because a "
-                    "deadline has passed meanwhile: use asyncio.timeout, or give the step a timeout of a fixed length"
+                    f"the handler has got the result of step {name!r} before, but cancels or skips that step now, probably because a "
+                    "deadline has passed meanwhile: compute the length of the timeout in a step"
                 )
         return None
 

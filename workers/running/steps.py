@@ -90,7 +90,7 @@ class Steps(StepState):
             text = str(call.stored.result) if call.stored else (yield from self._perform(call, whole))
             return whole.loaded(name, text)
 
-        return self.visit(name, None, outcome, awaited=awaited, retry=retry_of(function))
+        return self.visit(name, None, outcome, awaited=awaited, retry=retry_of(function), handled=handled)
 
     def is_last_attempt(self, own: Any) -> bool | None:
         """Answers for a step with its own retries, and for a handler that is handling a step's error. Otherwise None."""
@@ -123,6 +123,7 @@ class Steps(StepState):
         awaited: bool,
         rename: Callable[[Call], str] | None = None,
         retry: Retry | None = None,
+        handled: BaseException | None = None,
     ) -> Work[Any]:
         """Replays the stored error of a call, or else returns its `outcome`. `rename` finds the former name of a wait."""
         call, tasks = Call(name, _current_task(), signals, retry, awaited=awaited), BRANCHES.get() if awaited else None
@@ -139,7 +140,7 @@ class Steps(StepState):
                     self._follow_threads(call.outcome)
                 self.refuse_if_late(call)
                 self.expected.pop(call.name, None)
-                if not call.outcome and (strayed := self.strayed() or (self._replays and self.overtaken())):
+                if not call.outcome and (strayed := self.strayed() or (self._replays and self.overtaken(handled))):
                     raise strayed
                 self._replays &= bool(call.outcome)
                 if self._unsettled:

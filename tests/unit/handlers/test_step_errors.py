@@ -1003,20 +1003,26 @@ def test_the_timeout_that_follows_a_fired_one_belongs_to_its_own_step(start):
 
 
 @pytest.mark.parametrize("way", ["timeout", "wait_for", "anyio"])
-def test_a_deadline_that_has_passed_by_the_resume_never_takes_a_result_away(start, way):
+@pytest.mark.parametrize("directly", [True, False])
+def test_a_deadline_that_has_passed_by_the_resume_never_takes_a_result_away(start, way, directly):
     left, refunds = [BOUND, -1], []
 
     async def flow(ctx: Context):
-        seconds = left.pop(0)
+        async def helper():
+            await asyncio.sleep(0.001)
+            await ctx.astep("pay", int)
+
+        pay, seconds = partial(ctx.astep, "pay", int) if directly else helper, left.pop(0)
+        await ctx.astep("deadline", int)
         try:
             if way == "wait_for":
-                await asyncio.wait_for(ctx.astep("pay", int), seconds)
+                await asyncio.wait_for(pay(), seconds)
             elif way == "anyio":
                 with anyio.fail_after(seconds):
-                    await ctx.astep("pay", int)
+                    await pay()
             else:
                 async with asyncio.timeout(seconds):
-                    await ctx.astep("pay", int)
+                    await pay()
             await ctx.astep("ship", int)
         except TimeoutError:
             await ctx.astep("refund", refunds.append, 1)
