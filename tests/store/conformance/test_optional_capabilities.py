@@ -122,7 +122,7 @@ def test_an_older_testbed_passes_with_a_warning_for_each_lack_even_if_warnings_a
     command = [sys.executable, "-m", "pytest", "-q", "-W", "error", "-p", "no:django", *tests]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout
-    assert done.stdout.splitlines()[-1].startswith("3 passed")
+    assert done.stdout.splitlines()[-1].lstrip("= ").startswith("3 passed")
     for name in ("OrderKeys", "KeptSteps", "Mailboxes"):
         assert f"UserWarning: the store lacks {name}" in done.stdout
 
