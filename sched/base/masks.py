@@ -55,7 +55,7 @@ _INSIDE = r"""(?:'[^'\n]*'|"[^"\n]*"|[^'"()\[\]{}\n]|(?<=[,\[({])\n|(?<![,\[({])
 _NESTED = rf"[\w.]{{0,40}}[\[({{](?:{_INSIDE}|[\[({{]{_INSIDE}{{0,200}}[\])}}]){{0,200}}[\])}}]"
 """Matches a list, a dict or a call."""
 _VALUE = rf"""(?:(?:bearer|basic|token|bot|api-?key|negotiate|ntlm)[ ]+(?![\w-]+=[^=\s]))?
-    (?:{_NESTED}[\w!#$%*+@^~]*|(?:\w{{0,20}}[\[(])?{_QUOTED}|{_BARE})"""
+    (?:{_NESTED}[\w!#$%*+@^~]*|(?:\w{{0,20}}[\[(])?{_QUOTED}(?:\n[ ]+b?'[^'\n]*'(?!:))*|{_BARE})"""
 _SECRETS = [
     re.compile(pattern, re.IGNORECASE | re.VERBOSE)
     for pattern in (

@@ -8,13 +8,13 @@ record after the project's log handlers have run, because their filters and form
 from __future__ import annotations
 
 import io
-import json
 import logging
 import re
 import reprlib
 import sys
 import threading
 import traceback
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import ContextVar
@@ -53,7 +53,8 @@ _NO_FIELDS = frozenset({"event", "level", "logger", "timestamp", "exc_info", "me
 _FORWARDING = (QueueHandler, MemoryHandler)
 _PLAIN = frozenset({"builtins", "logging", "rota", "rich", "_pytest"})
 """The packages whose log handlers and formatters hide nothing."""
-_WORD = re.compile(r"\w+")
+_WORD, _COLOUR = re.compile(r"\w+"), re.compile(r"\x1b\[[0-9;]*m")
+_ESCAPE = re.compile(r"\\(?:u([0-9a-f]{4})|[nrt])")
 
 
 def keep(log_size: int, *, printed: bool = True) -> None:
@@ -198,17 +199,21 @@ def _prepared(handler: logging.Handler, record: logging.LogRecord) -> logging.Lo
 def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handling: Handling) -> None:
     """Notes what log handlers would make of a record that they get later, or that is below their levels.
 
-    Only those count that would show it first. It uses copies of the filters, because one that counts lines or drops
+    Only those count that would show it first, and for a silenced logger those of the root. It uses copies of the filters, because one that counts lines or drops
     repeated ones would change the app's own log.
     """
-    handlers = [each for each in handlers if not isinstance(each, logging.NullHandler)]
+    handlers = [each for each in handlers if not isinstance(each, logging.NullHandler)] or logging.root.handlers
     level, verdicts = max(record.levelno, min((each.level for each in handlers), default=0)), handling[0]
     for handler in (each for each in handlers if each.level <= level):
         known = len(verdicts)
         try:
             twin: Any = SimpleNamespace(filters=[*map(_copied, handler.filters)]) if handler.filters else handler
-            if verdict := type(handler).filter(twin, record):
-                handler.format(record := verdict if isinstance(verdict, logging.LogRecord) else record)
+            verdict = type(handler).filter(twin, record)
+            record = verdict if isinstance(verdict, logging.LogRecord) else record
+            if verdict and (handler.filters or not _hides_nothing(type(handler), type(handler.formatter))):  # type: ignore[arg-type]
+                handler.format(record)
+            elif verdict:
+                handling[1].append(None)
         except Exception:  # noqa: BLE001 - so the line is not stored
             verdict = False
         if not (verdict and any(each is not True for each in verdicts[known:])):
@@ -263,13 +268,20 @@ def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str], ha
     _log_of(attempt).add(record.created, record.levelname, record.name, message)
 
 
-def _within(shown: str, text: str) -> str:
-    """Hides the words of a text that the app's own line lacks, because its formatter has hidden them."""
-    if not shown or text in shown:
-        return text
-    words, start = {"None", "True", "False", *_WORD.findall(shown)}, shown[:20_000]
-    # A word can also touch a colour code or an escape, or contain escapes.
-    return _WORD.sub(lambda word: word[0] if word[0] in words or json.dumps(word[0])[1:-1] in start else "***", text)
+def _within(shown: str) -> Callable[[str], str]:
+    """Returns a function that hides the words that the app's own line lacks, because its formatter has hidden them.
+
+    Each word of that line vouches only for one, because a secret can repeat a harmless word.
+    """
+    plain = _COLOUR.sub("", shown)
+    unescaped = _ESCAPE.sub(lambda found: chr(int(found[1], 16)) if found[1] else " ", plain)
+    left = Counter(_WORD.findall(plain)) | Counter(_WORD.findall(unescaped))
+
+    def checked(word: re.Match[str]) -> str:
+        left[word[0]] -= 1
+        return word[0] if left[word[0]] >= 0 or word[0] in {"None", "True", "False"} else "***"
+
+    return lambda text: _WORD.sub(checked, _COLOUR.sub("", text)) if shown else text
 
 
 def _text(record: logging.LogRecord, extra: Collection[str], shown: str) -> str:
@@ -277,7 +289,7 @@ def _text(record: logging.LogRecord, extra: Collection[str], shown: str) -> str:
 
     shown: the line in the app's own log, if a formatter may have hidden something.
     """
-    values = vars(record)
+    values, within = vars(record), _within(shown)
     fields = {name: values[name] for name in sorted(extra) if isinstance(values.get(name), str | int | float)}
     fields = {name: value for name, value in fields.items() if not shown or name in shown or str(value) in shown}
     raised: Any = record.exc_info
@@ -287,8 +299,8 @@ def _text(record: logging.LogRecord, extra: Collection[str], shown: str) -> str:
             fields |= {name: value for name, value in event.items() if name in shown or not shown}
         else:
             text = values.get("message") or record.getMessage()
-        text = _within(shown, text) + "".join(
-            f" {name}={_within(shown, repr(value))}"
+        text = within(text) + "".join(
+            f" {name}={within(repr(value))}"
             for name, value in fields.items()
             if name not in _NO_FIELDS and name[0] != "_"
         )
@@ -298,6 +310,6 @@ def _text(record: logging.LogRecord, extra: Collection[str], shown: str) -> str:
     with suppress(Exception):
         exception = sys.exception() if raised is True else raised[1] if isinstance(raised, tuple) else raised
         if exception is not None and (type(exception).__name__ in shown or not shown):
-            trace = _within(shown, (record.exc_text or "".join(traceback.format_exception(exception))).rstrip())
+            trace = within((record.exc_text or "".join(traceback.format_exception(exception))).rstrip())
             text += "\n" + (trace.rpartition("\n")[2] if '*** "' in trace else trace)  # the app shows no `File "..."`
     return text

@@ -15,7 +15,6 @@ import time
 from collections import Counter, defaultdict, deque
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from contextvars import Context
 from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
@@ -39,12 +38,12 @@ class _Call(Future[Any]):
 
     left = math.inf
 
-    def __init__(self, function: Callable[[], Any], *, awaited: bool = True) -> None:
+    def __init__(self, function: Callable[[], Any]) -> None:
         super().__init__()
         self._function = function
         attempt = getattr(CURRENT.get(), "_attempt", None)
         self.step = attempt if hasattr(attempt, "whole") else None
-        count(self, awaited=awaited)
+        count(self, awaited=True)  # asyncio does not show whether anything waits for it
 
     def cancel(self) -> bool:
         self.left = min(self.left, time.monotonic())
@@ -103,9 +102,7 @@ class Threads(ThreadPoolExecutor):
         self._orders: SimpleQueue[tuple[object, _Call]] = SimpleQueue()
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
-        # `to_thread` passes a context's `run`, and always waits. A plain `run_in_executor` may be meant for the background.
-        awaited = isinstance(getattr(getattr(function, "func", None), "__self__", None), Context)
-        run, call = CURRENT.get(), _Call(partial(function, *args, **kwargs), awaited=awaited)
+        run, call = CURRENT.get(), _Call(partial(function, *args, **kwargs))
         with self._lock:
             if self._busy[id(run)] >= PER_RUN:
                 self._waiting[id(run)].append(call)

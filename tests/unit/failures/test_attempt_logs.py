@@ -167,6 +167,27 @@ def test_a_line_passes_the_filters_behind_a_queue_and_the_apps_own_log_stays_the
     assert messages(work) == ["charging [card]"]
 
 
+def test_a_word_that_the_app_shows_once_does_not_reveal_a_secret_that_repeats_it():
+    class Hiding(logging.Formatter):
+        def format(self, record):
+            return re.sub(r"pin \d+", "pin ***", super().format(record))
+
+    def work():
+        logging_to(logging.INFO, Hiding())
+        log.info("order 4711 has pin 4711, and 991234 has pin 123")
+
+    assert messages(work) == ["order 4711 has pin ***, and 991234 has pin ***"]
+
+
+def test_a_line_of_a_silenced_logger_passes_the_filters_of_the_root(monkeypatch):
+    def work():
+        log.handlers = [logging.NullHandler()]
+        monkeypatch.setattr(logging.root, "handlers", [HidingHandler(io.StringIO())])
+        log.info("charging %s", CARD)
+
+    assert messages(work) == ["charging ***"]
+
+
 class HidingFormatter(logging.Formatter):
     def format(self, record):
         return hide_cards(super().format(record))

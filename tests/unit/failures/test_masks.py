@@ -75,6 +75,7 @@ UNNAMED = [
     "https://hooks.slack.com/services/T0/B0/{}",
     "{{'user': 'me', 'pass': '{0}'}} pass={0}",
     "     └ '{}'",
+    "{{'password': 'wrapped by '\n             'pprint {}'}}",
     "cookies={{'sid': '{}'}}",
     "['sshpass', '-p', '{}', 'ssh']",
     "redis-cli -p 6379 -a {} ping",
