@@ -13,6 +13,7 @@ import math
 import sys
 import threading
 import time
+from bisect import bisect_left
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -64,6 +65,8 @@ class Steps(StepState):
         self._replays = attempt.run.returned
         """True until the first call without a stored outcome."""
         self._order: Order | None = None
+        self._turns: list[tuple[int, str]] = []
+        """The turn and the end of each stored outcome, in order."""
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
         self.parking = Parking(self)
@@ -261,6 +264,7 @@ class Steps(StepState):
             for step in sorted(rows, key=lambda step: step.number):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
+            self._turns = sorted((step.turn, str(step.ended_at)) for step in rows if step.turn and not step.is_timer)
             self.stored = {step.step_name: step for step in rows}
             self._unsettled = Unsettled.of(self.stored, self.number)
             if self._order:
@@ -294,14 +298,15 @@ class Steps(StepState):
         self.seen = max(self.seen, call.turn or (call.outcome.seen_at if call.outcome else 0))
 
     def _follow_threads(self, stored: Step) -> None:
-        """Lets a thread that the handler has started replay an outcome only after those with earlier turns.
+        """Lets a thread replay an outcome only after those with earlier turns.
 
-        Threads do not show what they wait for, so it gives up once the replay has stood still for a second.
+        The handler's own thread waits only for those that ended during this step, because a deploy may have removed
+        others. Threads do not show what they wait for, so it gives up once the replay has stood still for a second.
         """
-        if threading.get_ident() != self.thread:
+        before, ended = self._turns[place - 1] if (place := bisect_left(self._turns, (stored.seen_at, ""))) else (0, "")
+        meanwhile = stored.after_turn is not None and before > stored.after_turn and ended >= stored.begun_at
+        if meanwhile or threading.get_ident() != self.thread:
             seen, since = self.seen, time.monotonic()
-            turns = (each.turn for each in (self.stored or {}).values() if each.turn and not each.is_timer)
-            before = max((turn for turn in turns if turn < stored.seen_at), default=0)
             while self.seen < before and time.monotonic() - since < 1:
                 seen, since = self.seen, since if seen == self.seen else time.monotonic()
                 time.sleep(LOOK_SECONDS / 5)

@@ -4,8 +4,10 @@ import asyncio
 import errno
 import json
 import sqlite3
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
+from contextvars import copy_context
 from dataclasses import dataclass
 from datetime import date, datetime
 from decimal import Decimal
@@ -1032,3 +1034,22 @@ def test_a_deadline_that_has_passed_by_the_resume_never_takes_a_result_away(star
     box.advance("1h")
     assert (outcomes(box), refunds) == (["sleep", "succeeded" if way == "timeout" else "dead"], [])
     assert way == "timeout" or "a deadline has passed" in reason(box, job)
+
+
+def test_a_step_in_a_thread_that_ended_during_the_handlers_own_step_has_ended_at_the_resume_too(start):
+    seen = []
+
+    def flow(ctx: Context):
+        def quote():
+            time.sleep(0.05)
+            ctx.step("quote", int)
+
+        with ThreadPoolExecutor() as pool:
+            future = pool.submit(copy_context().run, quote)
+            ctx.step("pack", future.result)
+            seen.append(ctx._own_steps.occurrences["quote"])
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert seen == [1, 1]
