@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rota.workers.commits.connection_pools import Pools
 
 PROGRESS = json.dumps({"fraction": 1, "note": WORKS_ON})
-"""What a run shows while its end is held back."""
+"""The progress report of a run whose end waits for its code."""
 
 
 @dataclass(eq=False)

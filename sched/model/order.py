@@ -39,7 +39,7 @@ LISTED = 20
 SEARCHED = 2000
 """The status searches for stuck keys among this many lines, this many of the oldest jobs, and this many dead ones."""
 SLOW_SECONDS = 10.0
-"""A first job that needs nobody's help makes its key stuck after this time."""
+"""A key counts as stuck once its first job has been running, retrying or queued for this long."""
 STUCK = {
     "dead": "is dead",
     "paused": "is paused",

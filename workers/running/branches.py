@@ -75,7 +75,7 @@ class Branches:
         return self._own(scheduled) + self.expired()
 
     def expired(self) -> list[Any]:
-        """The timeouts that began after their deadline, as they may in a resume. asyncio makes no timers of those."""
+        """The timeouts whose deadline had passed at their start. asyncio queues each as a callback, and not as a timer."""
         return self._own(filter(_is_timeout, tuple(getattr(asyncio.get_running_loop(), "_ready", ()))))
 
     def _own(self, handles: Iterable[Any]) -> list[Any]:

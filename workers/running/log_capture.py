@@ -271,7 +271,7 @@ def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str], ha
 def _within(shown: str) -> Callable[[str], str]:
     """Returns a function that hides the words that the app's own line lacks, because its formatter has hidden them.
 
-    Each word of that line vouches only for one, because a secret can repeat a harmless word.
+    It keeps a word only as often as that line has it, because a secret can equal a harmless word.
     """
     plain = _COLOUR.sub("", shown)
     unescaped = _ESCAPE.sub(lambda found: chr(int(found[1], 16)) if found[1] else " ", plain)

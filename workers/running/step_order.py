@@ -80,7 +80,7 @@ class Call:
 
     @property
     def cancelled(self) -> int:
-        """How often its task was cancelled during the call."""
+        """The number of cancels that the task has received during the call."""
         return max(0, self.task.cancelling() - self._cancels) if self.task else 0
 
     @property
