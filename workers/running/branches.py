@@ -17,6 +17,7 @@ from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
+from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import run_awaited
 
@@ -52,42 +53,48 @@ class Look(NamedTuple):
 
 
 class Branches:
-    """The main task of an attempt, and the tasks that its handler starts outside steps."""
+    """The main task of an attempt, and the tasks that its handler starts outside steps.
+
+    ctx: given for a loop that a sync handler runs itself. Rota learns of that loop only at its first step, and so finds
+        the earlier tasks and timers by the run's `ctx`. None of them is the main one.
+    """
 
     ended = woken = False
     """Whether the handler has ended, and whether `wake` has cancelled its main task."""
     changed: asyncio.Future[None] | None = None
     """Done once the attempt has to end. The waits that stay in the worker watch it."""
 
-    def __init__(self) -> None:
-        self.main = asyncio.current_task()
+    def __init__(self, ctx: object = None) -> None:
+        self.main, self._ctx, self.loop = None if ctx else asyncio.current_task(), ctx, asyncio.get_running_loop()
         self.calls: set[asyncio.Task[Any] | None] = set()
         """The tasks that are inside a step or a wait."""
         self.noted: set[_Timer] = set()
-        if _timers(loop := asyncio.get_running_loop()) is None and type(loop.call_at) is not partial:
-            _note_timers(loop)
+        if _timers(self.loop) is None and type(self.loop.call_at) is not partial:
+            _note_timers(self.loop)
         BRANCHES.set(self)
+
+    def _has(self, variables: Any) -> bool:
+        return variables.get(BRANCHES, self._ctx and variables.get(CURRENT) is self._ctx and self) is self
 
     def timers(self) -> list[Any]:
         """The pending timers that the handler has started outside steps."""
-        if (scheduled := _timers(asyncio.get_running_loop())) is None:
+        if (scheduled := _timers(self.loop)) is None:
             return list(self.noted)
         return self._own(scheduled) + self.expired()
 
     def expired(self) -> list[Any]:
         """The timeouts whose deadline had passed at their start. asyncio queues each as a callback, and not as a timer."""
-        return self._own(filter(_is_timeout, tuple(getattr(asyncio.get_running_loop(), "_ready", ()))))
+        return self._own(filter(_is_timeout, tuple(getattr(self.loop, "_ready", ()))))
 
     def _own(self, handles: Iterable[Any]) -> list[Any]:
-        return [each for each in handles if each._context.get(BRANCHES) is self and not each.cancelled()]  # noqa: SLF001
+        return [each for each in handles if self._has(each._context) and not each.cancelled()]  # noqa: SLF001
 
     async def settle(self) -> None:
         """Yields until the run's tasks have reacted to the latest event, but not for ever."""
-        loop = asyncio.get_running_loop()
-        ready = getattr(loop, "_ready", None)
+        ready = getattr(self.loop, "_ready", None)
         for _ in range(4 if ready is None else 30):
             await hops()
-            if ready is not None and not any(each._context.get(BRANCHES) is self for each in tuple(ready)):  # noqa: SLF001
+            if ready is not None and not any(self._has(each._context) for each in tuple(ready)):  # noqa: SLF001
                 return
 
     async def look_from_outside(self) -> Look:
@@ -97,7 +104,7 @@ class Branches:
             await self.settle()
             return self.look()
 
-        return await asyncio.get_running_loop().create_task(look(), context=Context())
+        return await self.loop.create_task(look(), context=Context())
 
     async def held_by_caller(self) -> list[Any]:
         """`held_by` for the current task, if it is not the main one."""
@@ -107,10 +114,10 @@ class Branches:
             await asyncio.sleep(0)  # an eager task begins while its parent still runs
             return held_by(task)
 
-        return await asyncio.get_running_loop().create_task(held(), context=Context()) if task is not self.main else []
+        return await self.loop.create_task(held(), context=Context()) if task is not self.main else []
 
     def look(self) -> Look:
-        found = (task for task in asyncio.all_tasks() if _variables(task).get(BRANCHES) is self)
+        found = (task for task in asyncio.all_tasks() if self._has(_variables(task)))
         tasks = frozenset(
             task for task in (*found, *self.calls) if task and (task in self.calls or not _is_of_client(task))
         )

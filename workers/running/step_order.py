@@ -103,7 +103,7 @@ class Order:
     """
 
     def __init__(
-        self, tasks: Branches, fired: Callable[[str], None], arrange: Callable[[list[Call]], Awaitable[list[Call]]]
+        self, tasks: Branches, fired: Callable[[str], object], arrange: Callable[[list[Call]], Awaitable[list[Call]]]
     ) -> None:
         self._branches, self._fired, self._arrange = tasks, fired, arrange
         self._loop: Any = asyncio.get_running_loop()
@@ -245,7 +245,12 @@ class Order:
             for *_, turn in (each for each in self._line if not each[-1].done()):
                 turn.set_exception(error)
         finally:
-            self._giver = None
+            self._free_giver()
+
+    def _free_giver(self) -> None:
+        self._giver = None
+        if self._loop.is_running() and any(not turn.done() for *_, turn in self._line):
+            self._tend()  # a sync handler's `asyncio.run` has cancelled all tasks, and waits for them
 
     async def _settle(self) -> None:
         """Waits until the handler has got the outcomes whose turn has come, and has reacted to them."""

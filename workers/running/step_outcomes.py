@@ -49,11 +49,12 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task, data))
 
 
-def fired(steps: StepState, label: str) -> None:
+def fired(steps: StepState, label: str) -> Failure:
     with TURN:
         steps.number += 1
         row = Step(timer_name(steps.number), steps.number, "", None, label, turn=steps.seen, after_turn=steps.seen)
-    steps.failures.add(Failure(None, FailedStep(), row))
+    steps.failures.add(failure := Failure(None, FailedStep(), row))
+    return failure
 
 
 def go_on(steps: StepState, call: Call) -> Work[bool]:

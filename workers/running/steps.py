@@ -11,10 +11,9 @@ import asyncio
 import json
 import math
 import sys
-import threading
 import time
-from bisect import bisect_left
 from contextlib import suppress
+from contextvars import copy_context
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -22,6 +21,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageError
+from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend
 from rota.sched.handlers.steps import retry_of
 from rota.sched.model.steps import (
@@ -36,13 +36,14 @@ from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, summary_of, unsure
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import step_outcomes
-from rota.workers.running.branches import BRANCHES, LOOK_SECONDS
+from rota.workers.running.branches import BRANCHES, Branches
 from rota.workers.running.step_failures import Failure, reads_errors
 from rota.workers.running.step_functions import Function, StepAttempt, conversion_of
 from rota.workers.running.step_order import Call, Order
 from rota.workers.running.step_parking import ACTED, Parking, log
 from rota.workers.running.step_retries import Unsettled, begin_retry, fingerprint, is_only_holder
 from rota.workers.running.step_state import IN_STEP, StepState
+from rota.workers.running.step_threads import Threads
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -51,7 +52,6 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Work
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
-    from rota.workers.running.branches import Branches
 
 
 class Steps(StepState):
@@ -65,8 +65,7 @@ class Steps(StepState):
         self._replays = attempt.run.returned
         """True until the first call without a stored outcome."""
         self._order: Order | None = None
-        self._turns: list[tuple[int, str]] = []
-        """The turn and the end of each stored outcome, in order."""
+        self.threads = Threads(self)
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
         self.parking = Parking(self)
@@ -117,7 +116,7 @@ class Steps(StepState):
 
     # The way of each call.
 
-    def visit(  # noqa: C901, PLR0912, PLR0913 - the one way
+    def visit(  # noqa: C901, PLR0912, PLR0913, PLR0915 - the one way
         self,
         name: str,
         signals: Sequence[str] | None,
@@ -129,7 +128,8 @@ class Steps(StepState):
         handled: BaseException | None = None,
     ) -> Work[Any]:
         """Replays the stored error of a call, or else returns its `outcome`. `rename` finds the former name of a wait."""
-        call, tasks = Call(name, _current_task(), signals, retry, awaited=awaited), BRANCHES.get() if awaited else None
+        call = Call(name, _current_task(), signals, retry, awaited=awaited)
+        tasks = (BRANCHES.get() or self._own_loop()) if awaited else None
         outside = BRANCHES.get() and BRANCHES.set(None)
         try:
             self._enter(call, tasks)
@@ -139,8 +139,8 @@ class Steps(StepState):
                     yield from begin_retry(self, call, call.order)
                 elif call.order:
                     yield call.order.begin(call)
-                elif call.outcome and not call.task:
-                    self._follow_threads(call.outcome)
+                elif not call.task:
+                    self.threads.begin(call)
                 self.refuse_if_late(call)
                 self.expected.pop(call.name, None)
                 if not call.outcome and (strayed := self.strayed() or (self._replays and self.overtaken(handled))):
@@ -179,6 +179,16 @@ class Steps(StepState):
                     BRANCHES.reset(outside)
         return value
 
+    def _own_loop(self) -> Branches | None:
+        """Returns the branches of an event loop that a sync handler runs. None while another of its loops is running."""
+        if BRANCHES in copy_context() or IN_STEP.get() or _current_task() is None or (ctx := CURRENT.get()) is None:
+            return None
+        with TURN:
+            if self.branches is None or not (self.branches.loop.is_running() or self.branches.calls):
+                self.branches, self._order, self._lock = Branches(ctx), None, asyncio.Lock()
+            BRANCHES.set(self.branches if self.branches.loop is asyncio.get_running_loop() else None)
+        return BRANCHES.get()
+
     def _enter(self, call: Call, tasks: Branches | None) -> None:
         """Raises an error if a step cannot begin here."""
         attempt, outer, why = self.attempt, IN_STEP.get(), None
@@ -205,7 +215,8 @@ class Steps(StepState):
             if self._order is None:
                 self.branches, self._order = tasks, Order(tasks, partial(step_outcomes.fired, self), self._arranged)
                 if self.stored is not None:
-                    self._order.replay(in_turns(self.stored.values()))
+                    rows = in_turns(self.stored.values())
+                    self._order.replay([row for row in rows if not self.seen or row.seen_at + row.is_timer > self.seen])
             call.order = self._order
             tasks.calls.add(call.task)
             self.parking.note(call.task)
@@ -264,7 +275,7 @@ class Steps(StepState):
             for step in sorted(rows, key=lambda step: step.number):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
-            self._turns = sorted((step.turn, str(step.ended_at)) for step in rows if step.turn and not step.is_timer)
+            self.threads.replay(rows)
             self.stored = {step.step_name: step for step in rows}
             self._unsettled = Unsettled.of(self.stored, self.number)
             if self._order:
@@ -291,26 +302,9 @@ class Steps(StepState):
             yield call.order.deliver(call)
             if call.signals and self.branches and self.branches.ended:  # nothing would read the signal
                 raise asyncio.CancelledError
-        elif call.settling and not call.task and len(self.calls) > 1:  # threads
-            while any(each.settling and each.turn < call.turn for each in self.calls.copy()):
-                time.sleep(LOOK_SECONDS / 5)
-            time.sleep(LOOK_SECONDS / 5)
+        elif call.settling and not call.task:
+            self.threads.deliver(call)
         self.seen = max(self.seen, call.turn or (call.outcome.seen_at if call.outcome else 0))
-
-    def _follow_threads(self, stored: Step) -> None:
-        """Lets a thread replay an outcome only after those with earlier turns.
-
-        The handler's own thread waits only for those that ended during this step, because a deploy may have removed
-        others. Threads do not show what they wait for, so it gives up once the replay has stood still for a second.
-        """
-        before, ended = self._turns[place - 1] if (place := bisect_left(self._turns, (stored.seen_at, ""))) else (0, "")
-        meanwhile = stored.after_turn is not None and before > stored.after_turn and ended >= stored.begun_at
-        if meanwhile or threading.get_ident() != self.thread:
-            seen, since = self.seen, time.monotonic()
-            while self.seen < before and time.monotonic() - since < 1:
-                seen, since = self.seen, since if seen == self.seen else time.monotonic()
-                time.sleep(LOOK_SECONDS / 5)
-            time.sleep(LOOK_SECONDS * bool(before))
 
     # Steps with a function.
 

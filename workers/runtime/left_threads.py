@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.handlers.context import CURRENT
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
 _WORK: dict[Future[Any] | threading.Thread, tuple[Any, bool]] = {}
 """Each unfinished call or thread, with its attempt, and whether that has waited for it."""
@@ -45,6 +45,32 @@ def _awaited(*futures: Future[Any]) -> None:
             future.add_done_callback(lambda done: _WORK.pop(done, None))  # it may have ended just now
 
 
+def _gave_up() -> None:
+    """Tells the caller's steps that a wait for a thread has timed out."""
+    if steps := getattr(CURRENT.get(), "_own_steps", None):
+        steps.threads.note_timeout()
+
+
+def _after_result(_: object, future: Future[Any]) -> None:
+    _awaited(future)
+    if not future.done():
+        _gave_up()
+
+
+def _after_join(_: object, thread: threading.Thread) -> None:
+    if thread.is_alive():
+        count(thread, awaited=True)
+        _gave_up()
+
+
+def _before_wait(waiter: Any, futures: Iterable[Future[Any]]) -> None:
+    """Follows the set-up of `wait` and `as_completed`."""
+    _awaited(*futures)
+    if waiter and CURRENT.get():
+        wait = waiter.event.wait
+        waiter.event.wait = lambda timeout=None: wait(timeout) or bool(_gave_up())  # type: ignore[func-returns-value]
+
+
 def _wrap(owner: Any, name: str, after: Callable[..., object]) -> None:
     """Makes a function also call `after`, with its result, or None if it has raised, and its first argument."""
 
@@ -63,10 +89,11 @@ def _wrap(owner: Any, name: str, after: Callable[..., object]) -> None:
 def count_threads() -> None:
     """Lets `works_for` also know an app's own pools and threads, and those of anyio, which Starlette and FastAPI use."""
     _wrap(ThreadPoolExecutor, "submit", lambda future, _: count(future, awaited=False) if future else None)
-    _wrap(Future, "result", lambda _, future: _awaited(future))
+    _wrap(Future, "result", _after_result)
+    _wrap(Future, "exception", _after_result)
     _wrap(Future, "cancel", lambda _, future: _awaited(future))
-    _wrap(sys.modules[Future.__module__], "_create_and_install_waiters", lambda _, futures: _awaited(*futures))
-    _wrap(threading.Thread, "join", lambda _, thread: count(thread, awaited=True) if thread.is_alive() else None)
+    _wrap(sys.modules[Future.__module__], "_create_and_install_waiters", _before_wait)
+    _wrap(threading.Thread, "join", _after_join)
     with suppress(KeyError):
         run_sync = (to_thread := sys.modules["anyio.to_thread"]).run_sync
 

@@ -4,8 +4,9 @@ import asyncio
 import errno
 import json
 import sqlite3
+import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager, nullcontext, suppress
 from contextvars import copy_context
 from dataclasses import dataclass
@@ -1053,3 +1054,61 @@ def test_a_step_in_a_thread_that_ended_during_the_handlers_own_step_has_ended_at
     box, _ = start(flow)
     box.advance("1h")
     assert seen == [1, 1]
+
+
+@pytest.mark.parametrize("way", ["result", "wait", "join"])
+def test_a_wait_for_a_thread_that_has_timed_out_times_out_at_each_resume(start, way):
+    timed_out, seen = threading.Event(), []
+
+    def flow(ctx: Context):
+        with ThreadPoolExecutor() as pool:
+            future = pool.submit(ctx.step, "quote", timed_out.wait, BOUND)
+            (thread := threading.Thread(target=future.result)).start()
+            until(lambda: ctx._own_steps and ctx._own_steps.occurrences["quote"])
+            with suppress(TimeoutError):
+                thread.join(0.2) if way == "join" else future.result(0.2) if way == "result" else wait([future], 0.2)
+            seen.append(future.done())
+            timed_out.set()
+        ctx.step("accept" if seen[-1] else "fall back", int)
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), seen) == (["sleep", "succeeded"], [False, False])
+
+
+@pytest.mark.parametrize("way", ["race", "race whose loser is left", "timeout", "wait_for"])
+def test_the_loops_of_a_sync_handler_replay_races_and_timeouts(start, way):
+    seen, calls = [], []
+
+    async def slow():
+        calls.append(1)
+        await asyncio.sleep(BOUND if len(calls) <= 2 else 0)
+
+    async def choose(ctx, n):
+        if way == "timeout":
+            with suppress(TimeoutError):
+                async with asyncio.timeout(0.1):
+                    return await ctx.astep(f"slow {n}", slow) or "slow"
+        elif way == "wait_for":
+            with suppress(TimeoutError):
+                return await asyncio.wait_for(ctx.astep(f"slow {n}", slow), 0.1) or "slow"
+        else:
+            tasks = [ctx.astep(f"slow {n}", slow), ctx.astep(f"quick {n}", asyncio.sleep, 0.05)]
+            await asyncio.wait(tasks := [*map(asyncio.create_task, tasks)], return_when=asyncio.FIRST_COMPLETED)
+            if tasks[0].done():
+                return "slow"
+            if way == "race":
+                tasks[0].cancel()
+        return "other"
+
+    def flow(ctx: Context):
+        for n in range(2):
+            ctx.step(f"before {n}", int)
+            seen.append(asyncio.run(choose(ctx, n)))
+        ctx.step("after", int)
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), seen, len(calls)) == (["sleep", "succeeded"], ["other"] * 4, 2)
