@@ -51,8 +51,10 @@ _REPEATS_THE_ERROR = frozenset({"celery.app.trace", "django.tasks", "django_task
 """These loggers report a task's failure, whose traceback the store has anyway."""
 _NO_FIELDS = frozenset({"event", "level", "logger", "timestamp", "exc_info", "message", "asctime"})
 _FORWARDING = (QueueHandler, MemoryHandler)
-_PLAIN = frozenset({"builtins", "logging", "rota", "rich", "_pytest"})
+_NO_APP = frozenset({"rota", "_pytest"})
+_PLAIN = _NO_APP | {"builtins", "logging", "rich"}
 """The packages whose log handlers and formatters hide nothing."""
+_WHOLE_MESSAGE = re.compile(r"%\(message\)-?\d*s|\{message(:[^.}]*)?\}|\$message")
 _WORD, _COLOUR = re.compile(r"\w+"), re.compile(r"\x1b\[[0-9;]*m")
 _ESCAPE = re.compile(r"\\(?:u([0-9a-f]{4})|[nrt])")
 
@@ -64,9 +66,13 @@ def keep(log_size: int, *, printed: bool = True) -> None:
     if size:
         _wrap_logging()
     for name in ("stdout", "stderr") if size and printed else ():
-        # The stream stays the same object, because libraries such as loguru keep a reference to it.
-        if isinstance(stream := getattr(sys, name), io.TextIOWrapper) and "write" not in vars(stream):
-            vars(stream)["write"] = partial(_write_and_keep, name, stream.write)
+        _watch(getattr(sys, name), name)
+
+
+def _watch(stream: object, name: str) -> None:
+    """Passes a stream's text to `keep_printed`. It stays the same object, because libraries such as loguru keep a reference."""
+    if isinstance(stream, io.TextIOWrapper) and "write" not in vars(stream):
+        vars(stream)["write"] = partial(_write_and_keep, name, stream.write)
 
 
 def own_threads(attempt: Attempt) -> None:
@@ -113,21 +119,24 @@ def _log_of(attempt: Any) -> LogBuffer:
 
 def _write_and_keep(name: str, write: Callable[[str], int], text: str) -> int:
     written = write(text)
-    keep_printed(name, text)
+    if handling := HANDLING.get():  # as for most lines
+        handling[2].append(text)
+    else:
+        keep_printed(name, text)
     return written
 
 
 def keep_printed(stream: str, text: str | bytes) -> None:
-    """Adds printed text to the caller's attempt, unless a log handler prints it for a record."""
+    """Adds printed text to the caller's attempt, unless a log handler prints it for a record. A log file has no name."""
     if handling := HANDLING.get():
         handling[2].append(text if isinstance(text, str) else text.decode(errors="replace"))
-    elif attempt := _attempt():
+    elif stream and (attempt := _attempt()):
         _log_of(attempt).write(stream, text.encode(errors="replace") if isinstance(text, str) else text)
 
 
 @cache
-def _wrap_logging() -> None:  # noqa: C901 - three wrappers
-    call_handlers, ask_filters, format_ = logging.Logger.callHandlers, logging.Handler.filter, logging.Handler.format
+def _wrap_logging() -> None:
+    call_handlers = logging.Logger.callHandlers
 
     @wraps(call_handlers)
     def call_and_keep(logger: logging.Logger, record: logging.LogRecord) -> None:
@@ -135,23 +144,51 @@ def _wrap_logging() -> None:  # noqa: C901 - three wrappers
             return call_handlers(logger, record)
         values = record.__dict__
         extra = values.keys() - _USUAL if len(values) > len(_USUAL) else ()
+        usual = not (extra or record.exc_info) and type(record.msg) is str and _all_plain(logger)
+        if not usual:
+            _wrap_handlers()
         handling: Handling = ([], [], [])
         before = HANDLING.set(handling)
         try:
             return call_handlers(logger, record)
         finally:
             try:
-                if not handling[0]:
-                    _try_out(list(_handlers(logger)), copy(record), handling)
-                _add(attempt, record, extra, handling)
+                if usual and "message" in values and record.name not in _REPEATS_THE_ERROR:
+                    (attempt.log or _log_of(attempt)).add(record.created, record.levelname, record.name, record.message)
+                else:
+                    if not (handling[0] or usual):
+                        _try_out(list(_handlers(logger)), copy(record), handling)
+                    _add(attempt, record, extra, handling)
             except Exception:  # noqa: BLE001, S110 - a record can contain anything, and must not fail a run
                 pass
             HANDLING.reset(before)
+
+    logging.Logger.callHandlers = call_and_keep  # type: ignore[method-assign, assignment]
+
+
+def _all_plain(logger: logging.Logger | None) -> bool:
+    """Whether a logger has log handlers, and all of them show each message as it is."""
+    found = False
+    while logger is not None:
+        for handler in logger.handlers:
+            if handler.filters or not _hides_nothing(handler):
+                return False
+            found = found or type(handler) is not logging.NullHandler
+        logger = logger.parent if logger.propagate else None
+    return found
+
+
+@cache
+def _wrap_handlers() -> None:
+    """Makes log handlers report to `HANDLING`. That costs time for each line, so it waits for the first that needs it."""
+    ask_filters, format_ = logging.Handler.filter, logging.Handler.format
 
     @wraps(ask_filters)
     def filter_and_note(handler: logging.Handler, record: logging.LogRecord) -> Any:
         verdict = ask_filters(handler, record) if handler.filters else True
         if handling := HANDLING.get():
+            if isinstance(handler, logging.StreamHandler) and not _hides_nothing(handler):
+                _watch(handler.stream, "")  # its own `emit` may hide something
             if verdict and isinstance(handler, _FORWARDING) and (behind := _handlers_behind(handler)):
                 _try_out(behind, _prepared(handler, record), handling)
             else:
@@ -162,21 +199,34 @@ def _wrap_logging() -> None:  # noqa: C901 - three wrappers
     def format_and_note(handler: logging.Handler, record: logging.LogRecord) -> str:
         text = format_(handler, record)
         if handling := HANDLING.get():
-            if _hides_nothing(type(handler), type(handler.formatter)) and not handler.filters:  # type: ignore[arg-type]
+            if _shows_all(handler, record):
                 handling[1].append(None)
             elif not (isinstance(handler, _FORWARDING) and _handlers_behind(handler)):
                 handling[1].append(text if type(handler).format is format_and_note else _formatted(handler, record))
         return text
 
-    logging.Logger.callHandlers = call_and_keep  # type: ignore[method-assign, assignment]
     logging.Handler.filter = filter_and_note  # type: ignore[method-assign, assignment]
     logging.Handler.format = format_and_note  # type: ignore[method-assign, assignment]
 
 
+def _shows_all(handler: logging.Handler, record: logging.LogRecord) -> bool:
+    """Whether a log handler shows a whole record. Rota's own counts as showing all fields, because the app has no log then."""
+    fields = not _USUAL.issuperset(vars(record).keys() - _NO_FIELDS)
+    return not handler.filters and _hides_nothing(handler) and not (fields and _package(type(handler)) not in _NO_APP)
+
+
+def _hides_nothing(handler: logging.Handler) -> bool:
+    return _is_plain(type(handler), type(handler.formatter), getattr(handler.formatter, "_fmt", None))  # type: ignore[arg-type]
+
+
 @cache
-def _hides_nothing(handler: type, formatter: type) -> bool:
-    plain = (kind.__module__.partition(".")[0] in _PLAIN for kind in (handler, formatter))
-    return all(plain) and not issubclass(handler, _FORWARDING)
+def _is_plain(handler: type, formatter: type, pattern: str | None) -> bool:
+    whole = pattern is None or _WHOLE_MESSAGE.search(pattern)
+    return bool(whole) and {_package(handler), _package(formatter)} <= _PLAIN and not issubclass(handler, _FORWARDING)
+
+
+def _package(kind: type) -> str:
+    return kind.__module__.partition(".")[0]
 
 
 def _formatted(handler: logging.Handler, record: logging.LogRecord) -> str:
@@ -210,7 +260,7 @@ def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handlin
             twin: Any = SimpleNamespace(filters=[*map(_copied, handler.filters)]) if handler.filters else handler
             verdict = type(handler).filter(twin, record)
             record = verdict if isinstance(verdict, logging.LogRecord) else record
-            if verdict and (handler.filters or not _hides_nothing(type(handler), type(handler.formatter))):  # type: ignore[arg-type]
+            if verdict and not _shows_all(handler, record):
                 handler.format(record)
             elif verdict:
                 handling[1].append(None)

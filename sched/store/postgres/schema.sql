@@ -339,6 +339,13 @@ create table rota.limits (
   state jsonb not null default '{}'         -- its pause, its circuit breaker, and which key is served next
 ) with (fillfactor = 50);
 
+create table rota.going_on (                -- runs with limits that a block has completed; each counts as running until its handler ends
+  fence bigint primary key,
+  owner bigint not null,
+  limits text collate "C" not null,
+  claimed_at timestamptz not null
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0, vacuum_truncate = false);
+
 create table rota.latest_start (            -- when a run last began under each rate limit; sched/model/limits/pace.py has the rule
   scope text primary key,                   -- a hash of the limit's name, with or without a key
   began timestamptz not null,
@@ -1162,7 +1169,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0602');
+insert into rota.migration values ('0603');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -40,7 +40,7 @@ FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALI
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
 _SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
-_SLOTS = _SLOTS.where(_r.limits.is_not(None), _PUBLISHED)
+_SLOTS = sa.union_all(*(_SLOTS.where(_r.limits.is_not(None), each) for each in (_PUBLISHED, t.GOES_ON)))
 _GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
 _GROUPS_IN = _GROUPS.where(_r.limits.in_(KEYS))
 _ANY_HELD = sa.select(_r.state).where(_r.state == "held").limit(1)
@@ -52,7 +52,7 @@ _PROBES = _HELD.order_by(None).order_by(sa.func.coalesce(_r.begun_at, ""), _r.du
 
 
 def occupied() -> Steps[list[Slot]]:
-    return [Slot(limits, state == "running", *rest) for limits, state, *rest in (yield Query(_SLOTS))]
+    return [Slot(limits, state != "waiting", *rest) for limits, state, *rest in (yield Query(_SLOTS))]
 
 
 def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
@@ -61,7 +61,7 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
         job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
     }
     under_way = _r.state.in_(states_that(is_under_way))
-    busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way))
+    busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way, t.GOES_ON))
     taken = {job_id for (job_id,) in (yield Query(busy))}
     # The attempt of a replaced job may have ended before the replacement was committed.
     if replaced := (yield from replacements(taken)):

@@ -37,7 +37,6 @@ _LOCK_BEHIND = locking(_BEHIND, t.job, skip_locked=True)
 _MAKE_DUE = sa.update(t.job).where(_j.id == sa.bindparam("its_id"))
 _CALLED_OFF = _r.cancel_reason.is_not(None) | sa.exists().where(t.replaced_job.c.job_id == _r.job_id)
 """Whether a run was cancelled during an attempt, or its job was replaced. Such a job never blocks its line."""
-_GOES_ON = _r.goes_on & (sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery() == "live")
 
 
 def _first_jobs() -> sa.Select[Any]:
@@ -48,7 +47,7 @@ def _first_jobs() -> sa.Select[Any]:
     state = sa.case(
         (sa.or_(_j.next_run_at == BEHIND, _r.ready_at == BEHIND), "behind"),
         (_r.state == "dead", "dead"),
-        (sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None), _GOES_ON), "busy"),
+        (sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None), t.GOES_ON), "busy"),
         else_="ended",
     )
     rows = first.outerjoin(t.order_place, _p.job_id == first.c.id).outerjoin(t.job, _j.id == first.c.id)
@@ -72,7 +71,7 @@ def _heads() -> sa.Executable:
         (sa.or_(_j.next_run_at == BEHIND, _r.ready_at == BEHIND), "behind"),
         (_j.id.is_not(None), "scheduled"),
         (_r.ended_at.is_(None) | (_r.state == "dead"), t.shown_state(_r)),
-        (_GOES_ON, "running"),
+        (t.GOES_ON, "running"),
     )
     due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, BEHIND), _j.scheduled_for, _r.due_at)
     since = sa.case((_r.state == "dead", _r.ended_at), else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at))

@@ -168,6 +168,7 @@ run = _table(
     sa.Index("rota_run_state", "state", "ended_at"),
     sa.Index("rota_run_ended", "ended_at"),
     sa.Index("rota_run_held", "state", "limits", "due_at"),
+    sa.Index("rota_run_goes_on", "goes_on"),
 )
 """Live, dead and ended runs.
 
@@ -312,6 +313,8 @@ It has a table of its own, because each transaction that publishes or begins run
 RUN = [run.c[name] for name in Run._fields]
 """The columns of a `Run`, in order."""
 BACKFILLED = run.c.backfill.is_not(None)
+GOES_ON = (run.c.goes_on == sa.true()) & sa.exists().where(member.c.id == run.c.owner, member.c.state == "live")
+"""Whether a handler is still running, although its `ctx.transaction()` has completed its run."""
 
 
 def asleep(columns: Any) -> sa.ColumnElement[bool]:

@@ -382,3 +382,28 @@ def test_a_long_traceback_begins_at_the_handler_and_ends_with_the_error():
     text = error_after(lambda: ping(200))["traceback"]
     assert text.splitlines()[1].endswith("in fails")
     assert (text.endswith("KeyError: 7\n"), len(text)) == (True, 4000)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "style", "kept"),
+    [
+        ("%(message)s", "%", "charged the card 4111"),
+        ("%(order)s %(message)s", "%", "charged the card 4111 order=7"),
+        ("%(message).16s", "%", "charged the card ***"),
+        ("{message:.16}", "{", "charged the card ***"),
+    ],
+)
+@pytest.mark.parametrize("level", [logging.INFO, logging.ERROR])
+def test_a_plain_formatter_decides_about_fields_and_about_the_end_of_a_message(pattern, style, kept, level):
+    logging_to(level, logging.Formatter(pattern, style=style))
+    assert messages(lambda: log.info("charged the card 4111", extra={"order": 7, "iban": "DE44"})) == [kept]
+
+
+def test_a_line_lacks_what_the_own_emit_of_a_log_handler_hides_in_its_file(tmp_path):
+    class Redacting(logging.FileHandler):
+        def emit(self, record):
+            self.stream.write(hide_cards(self.format(record)) + "\n")
+
+    log.handlers = [handler := Redacting(tmp_path / "app.log")]
+    assert messages(lambda: (log.info("charging %s", CARD), handler.stream.write("other\n"))) == ["charging ***"]
+    handler.close()

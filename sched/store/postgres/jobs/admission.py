@@ -30,6 +30,7 @@ from rota.sched.store.postgres.fragments import (
     IS_HELD,
     LIVE_MEMBER,
     NO_OWN_RUN,
+    RESULT_MAY_COME,
     SAME_RUN,
     array,
     gates,
@@ -51,8 +52,10 @@ if TYPE_CHECKING:
 # Counts the slots in use. `ready_at` is the time at which a scheduler is to publish a run. A run that has one takes no
 # slot: it is held, or waits to be published again.
 SLOTS = f"""
-select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
-where limits is not null and ready_at is distinct from {HELD} and ready_at is null and {state_that(takes_slot)}
+select limits, running, count(*)::int, {tick("max(claimed_at)")} from (
+  select limits, state = 'running' as running, claimed_at from rota.run
+  where limits is not null and ready_at is distinct from {HELD} and ready_at is null and {state_that(takes_slot)}
+  union all select limits, true, claimed_at from rota.going_on where {RESULT_MAY_COME}) r
 group by 1, 2
 """
 
@@ -127,6 +130,8 @@ where x.id in (select id from locked) or not exists (select from rota.job j wher
 BUSY_JOBS = f"""
 select distinct job_id::text from rota.run
 where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = 'waiting' and ready_at is null)
+union select x.id::text from unnest(%(ids)s::uuid[]) x(id)
+where (select goes_on and {RESULT_MAY_COME} from rota.history h where h.job_id = x.id order by ended_at desc limit 1)
 """
 
 

@@ -266,7 +266,10 @@ with gone as (
 ),
 past as (
   insert into rota.history ({PAST}, errors, ended_at, outcome, reason, result, goes_on)
-  select {PAST}, errors, clock_timestamp(), 'succeeded', %s, %s::jsonb, %s from gone
+  select {PAST}, errors, clock_timestamp(), 'succeeded', %s, %s::jsonb, %s from gone returning goes_on
+),
+kept as (
+  insert into rota.going_on select fence, owner, limits, claimed_at from gone, past where limits is not null and goes_on
 )
 select 1, limits from gone where {DURABLE}
 """
@@ -282,6 +285,8 @@ where {SAME_RUN} and r.losses > 0 and r.fence is distinct from x.xfence
 """
 
 _ITS_ROW = "h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick and h.fence = x.xfence"
+_STOPS = f"delete from rota.going_on g using x where g.fence = x.xfence returning pg_notify('{WAKE_CHANNEL}', case when strpos(g.limits, '{JOB}') = 0 then '{SLOT_NOTE}' end)"
+"""Frees the slots of the runs `x`, whose handlers have ended after their `ctx.transaction()`."""
 
 
 def _append_to(table: str) -> str:
@@ -295,7 +300,7 @@ def _append_to(table: str) -> str:
 with x as (
   select * from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
     %(errors)s::jsonb[]) with ordinality x(id, tick, xfence, reason, result, error, n)
-), done as (
+), freed as ({_STOPS}), done as (
 update {table} h set goes_on = false, reason = coalesce(h.reason, x.reason),
   result = coalesce(nullif(h.result, '{NO_RESULT}'), nullif(x.result, '{NO_RESULT}')),
   errors = {with_error("h.errors", "x.error")}
@@ -308,14 +313,15 @@ select n from x where n not in (select n from done) and (select true from {table
 
 
 FAIL_AFTER_COMMIT = f"""
-with gone as (
+with x as (select %(error)s::jsonb as error, %(fence)s::bigint as xfence), freed as ({_STOPS}),
+gone as (
   delete from rota.history where job_id = %(id)s and scheduled_for = %(tick)s
     and fence = %(fence)s and outcome = 'succeeded' returning *
 )
 insert into rota.dead ({PAST}, policy, app, predecessor, reported_death, reported_handler, part, died_at, reason, errors)
 select {PAST}, %(policy)s::jsonb, %(app)s, %(predecessor)s::uuid, %(reported_death)s, %(reported_handler)s,
   %(part)s, clock_timestamp(), %(reason)s, {with_error("gone.errors", "x.error")}
-from gone, (select %(error)s::jsonb as error) x
+from gone, x
 {DIED_AGAIN}
 """
 """Moves a run from history to `dead`, because its handler failed after its transaction had committed.

@@ -16,7 +16,7 @@ from rota.sched.base.errors import RotaError
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.postgres.create_history_days import AHEAD, ATTACHED, DAY, TABLES, make_days, older_than
-from rota.sched.store.postgres.fragments import tick
+from rota.sched.store.postgres.fragments import RESULT_MAY_COME, tick
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -55,6 +55,7 @@ where not exists (select from rota.run where {_SAME_TICK}) and not exists (selec
     or exists (select from rota.history where {_SAME_TICK} and outcome = 'succeeded' and ended_at > now() - interval '1 hour'))
 """
 FORGET_PROGRESS = "delete from rota.run_progress k where not exists (select from rota.run r where r.job_id = k.job_id and r.fence = k.fence)"
+FORGET_GOING_ON = f"delete from rota.going_on where ({RESULT_MAY_COME}) is not true"
 FORGET_WITH_JOBS = [
     f"delete from rota.{table} where ctid = any(array(select ctid from rota.{table} k where {old}not {_NEEDED} for update skip locked))"
     for table, old in (
@@ -128,7 +129,7 @@ def _forget() -> Steps[int]:
 
     Returns the number of keys that it has checked.
     """
-    for statement in (FORGET_CHECKPOINTS, FORGET_PROGRESS, *FORGET_WITH_JOBS, FORGET_MEMBERS):
+    for statement in (FORGET_CHECKPOINTS, FORGET_PROGRESS, FORGET_GOING_ON, *FORGET_WITH_JOBS, FORGET_MEMBERS):
         yield Query(statement)
     return len((yield Query(FORGET_KEYS, [KEYS_AT_ONCE])))
 
