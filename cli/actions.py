@@ -58,7 +58,7 @@ ACTIONS: dict[str, Action] = {
         "pause",
         "Pause",
         "Nothing new starts until you resume it. Runs that have started continue.",
-        [Input("members", "Also pause the jobs that it needs, at all depths", kind="checkbox"), REASON],
+        [Input("members", "Also pause the jobs that it needs or has called, at all depths", kind="checkbox"), REASON],
         ["queue"],
     ),
     "resume": Action(
@@ -67,7 +67,11 @@ ACTIONS: dict[str, Action] = {
         "One-off jobs that are late start now. Each schedule's misfire policy decides which missed ticks run. "
         "A job that was paused with its members is always resumed with them.",
         [
-            Input("members", "Also resume the jobs that it needs, even if paused separately", kind="checkbox"),
+            Input(
+                "members",
+                "Also resume the jobs that it needs or has called, even if paused separately",
+                kind="checkbox",
+            ),
             REASON,
         ],
         ["queue"],
@@ -81,7 +85,7 @@ ACTIONS: dict[str, Action] = {
         "Cancelling a schedule ends it, but cancelling one of its runs does not.",
         [
             Input("running", "Also stop running attempts", kind="checkbox"),
-            Input("members", "Also cancel the jobs that it needs, at all depths", kind="checkbox"),
+            Input("members", "Also cancel the jobs that it needs or has called, at all depths", kind="checkbox"),
             REASON,
         ],
     ),

@@ -24,6 +24,7 @@ _RENAMED = {
     "sched.client.explain_past": "sched.client.explain.ended",
     "sched.client.targets": "sched.client.show",
     "sched.client.waiting": "sched.client.wait",
+    "sched.handlers.plain_json": "sched.base.plain_json",
     "sched.handlers.unannotated_args": "sched.handlers.signature",
     "sched.model.causes": "sched.model.dead",
     "sched.model.family": "sched.model.job_graph",

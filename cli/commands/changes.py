@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON}
 PAUSE = {
     **IDS,
-    "members": flag("--members", "Include the jobs that the named jobs need, at all depths."),
+    "members": flag("--members", "Include the jobs that the named jobs need or have called, at all depths."),
     "queue": text("A whole queue, including jobs that are submitted later.", "QUEUE"),
     "handler": text("All current jobs of a handler.", "HANDLER"),
     "tenant": text("All current jobs of a tenant. With --handler, those that have both.", "TENANT"),
@@ -61,7 +61,7 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
         "ids": several("ID", "Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
         **REASON,
         "running": flag("--running", "Also stop running attempts."),
-        "members": flag("--members", "Also cancel the jobs that the named jobs need, at all depths."),
+        "members": flag("--members", "Also cancel the jobs that the named jobs need or have called, at all depths."),
         **OF_LIVE_RUNS,
         "state": text(
             "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying, sleeping or held.",

@@ -69,7 +69,7 @@ def members(
     *,
     deep: bool,
 ) -> None:
-    """List the jobs that a job needs.
+    """List the jobs that a job needs, or has called.
 
     Each line shows a member's id, its state, and its result or the reason why it has none. `rota show` prints totals.
     """

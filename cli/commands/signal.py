@@ -37,14 +37,14 @@ def signal(
     The handler's `ctx.wait_for` returns the value, or None if you give none. The store keeps a signal that comes before the wait.
     Write `--` before a name or a value that begins with a dash.
     """
-    sent = client.signal(job, name, _parsed(value), key=key)
-    words = f"sent signal {name!r} with the value {output.brief(_parsed(value))}"
+    sent = client.signal(job, name, signal_value(value), key=key)
+    words = f"sent signal {name!r} with the value {output.brief(signal_value(value))}"
     if sent.duplicate:
         words = f"already has signal {name!r} with key {key!r}"
     output.report(sent._asdict(), f"{job}: {words}")
 
 
-def _parsed(value: str | None) -> Any:
+def signal_value(value: str | None) -> Any:
     if value is None:
         return None
     try:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 from rota.cli import common
+from rota.cli.commands.signal import signal_value
 from rota.cli.common import command
 from rota.cli.options import (
     DEFINITION,
@@ -72,6 +73,8 @@ NEEDS = {
     "rota submit send_invoice --args '{\"invoice_id\": 7}' --key invoice-7",
     "rota submit send_invoice --args '{\"invoice_id\": 8}' --order-key customer-3",
     "rota submit refresh --in 5m",
+    "rota submit refresh --in 5s --key refresh --on-conflict replace --max-delay 1m",
+    "rota submit refresh --key refresher --on-conflict keep --signal page --signal-value 7",
     "rota submit refresh --wait 30s",
     "rota submit refresh --at 2026-12-01T09:00:00+01:00",
     "rota submit refresh --at 2026-12-01T09:00 --tz Europe/Paris",
@@ -91,6 +94,10 @@ NEEDS = {
         "on_conflict": text(
             "If another job has this key: refuse (the default), keep that job, or replace it.", "ACTION"
         ),
+        "max_delay": text("With replace, run at most this long after the first submit that the job has replaced.", "D"),
+        "signal": text("With keep or replace, send this signal to the job that has the key afterwards.", "NAME"),
+        "signal_value": text("The value of --signal. Default: null.", "JSON"),
+        "signal_key": text("An idempotency key for --signal.", "KEY"),
         "queue": text("The queue. Default: the handler's.", "QUEUE"),
         "tenant": text("The tenant that the job belongs to.", "TENANT"),
         "order_key": text("Run after the earlier jobs with this order key, one at a time.", "KEY"),
@@ -116,7 +123,11 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
     """
     reading = {option: definition.pop(option) for option in FILE}
     needs = {option: definition.pop(option) for option in NEEDS}
-    single = {option: definition.pop(option) for option in ("name", "on_conflict")}
+    single = {option: definition.pop(option) for option in ("name", "on_conflict", "max_delay", "signal", "signal_key")}
+    if (value := definition.pop("signal_value")) is not None:
+        if single["signal"] is None:
+            raise UsageError("--signal-value is the value of a signal: give --signal, too")
+        single["signal"] = single["signal"], signal_value(value)
     key = definition.pop("key")
     _check_options(reading, needs, {"wait": wait, **single})
     if reading["file"] is not None:
@@ -160,7 +171,7 @@ def advise(when: object, prefix: str = "") -> None:
         output.complain(prefix + sentence)
 
 
-def _how_to_check(handler: str, key: str | None, name: str | None, on_conflict: str | None) -> str:
+def _how_to_check(handler: str, key: str | None, name: str | None, on_conflict: str | None, **_: object) -> str:
     """The remedy for a submit without an answer."""
     if name or (key and on_conflict in {None, "refuse"}):
         return f"run the same command again, because its {'name' if name else 'key'} prevents a second job"

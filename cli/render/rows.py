@@ -198,6 +198,8 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
     failed = next((run for run in runs if any(error.get("traceback") for error in run["errors"] or [])), None)
     if order := order_text(view):
         yield f"  order key {order}"
+    for parent in view.parents:
+        yield f"  called by step {parent['step_name']!r} of run {parent['job_id']}@{parent['scheduled_for']}"
     if view.job:
         yield from _future(view, view.job)
     for run in view.runs:

@@ -50,13 +50,18 @@ def step_took(step: Row) -> str:
     return duration(max(0.0, seconds_between(step["begun_at"], step["ended_at"]))) if ended else ""
 
 
-def step_text(step: Row, most: int = 200) -> str:
+def step_text(step: Row, most: int = 200) -> str:  # noqa: PLR0911 - one for each kind
     """Says what a step has returned or raised, what a wait waits for, or how it has ended."""
     if step["error"]:
         times = f" {count_text(step['attempts'], 'time')}" if step["attempts"] else ""
         acted = "; its handler has acted on that, so each resume raises it again" if step["ended_at"] else ""
         failed = f"failed{times}, with {step['error'][:most]}{acted}"
         return "was cancelled by its handler" if step["error"] == CANCELLED else failed
+    if children := step.get("children"):
+        states = ", ".join(f"{number:,} {state}" for state, number in children["states"].items())
+        until = f" until {when(step['until'])} UTC" if step["until"] and not step["ended_at"] else ""
+        verb = "called" if step["ended_at"] else "was waiting for" if step["over"] else "waits for"
+        return f"{verb} {count_text(children['members'], 'child', 'children')}{until}{f' ({states})' * bool(states)}"
     if step["signals"] is None:
         return f"returned {_value(step, 'result', most)}"
     if step["signal_name"]:
@@ -97,6 +102,9 @@ def step_lines(steps: Sequence[Row]) -> Iterator[str]:
     for step in steps:
         took = f", took {step_took(step)}" if step_took(step) else ""
         yield f"  step {step['step_name']!r} began at {when(step['begun_at'])} UTC{took}: {step_text(step)}"
+        yield from (
+            f"    child {each['job_id']}: {each['state']}" for each in step.get("children", {}).get("listed", ())
+        )
 
 
 def signal_lines(view: JobView) -> Iterator[str]:

@@ -60,7 +60,7 @@ async def ask(desk: Desk, query: Query) -> Context:
         view = await desk.client.get(query["id"])
         rows: list[Any] = [view.job] if view.job else [*view.runs, *view.dead, *view.history][:1]
         fields |= await _named(desk, action, await described(desk.client, rows))
-        names |= {"members"} if view.needs else set()
+        names |= {"members"} if view.needs or any("children" in step for step in view.steps) else set()
     elif "cause" in fields and (limit := fields.get("limit", "")) in map(str, range(1, NAMED + 1)):
         found = desk.client.dead(recent=True, limit=int(limit), **keywords(filled(fields, RUN_FILTERS)))
         fields |= await _named(desk, action, await described(desk.client, [run async for run in found]))

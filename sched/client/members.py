@@ -1,7 +1,7 @@
 """Lists, cancels and pauses the members of a job, as plans (`plans.py`).
 
 The *members* of a job are the jobs that it waits for (`needs`), and that job is their *waiter*. A member can have
-members, too.
+members, too. The children that a job has called with `ctx.call` count as its members.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.arguments import check_flags
@@ -49,19 +50,20 @@ class Members(Listing[BatchMember]):
         self._todo, self._state, self._deep = [named(target)], state, deep
         self._after: waiters.Place | None = None
         self._seen: set[str] | None = None
+        self._found = False
         check_target(self._todo[0])
         check_state(state, MEMBER_STATES)
         check_flags(deep=deep)
 
     def next_page(self, store: Store) -> Plan[Sequence[BatchMember]]:
         able, results = keeping_needs(store), self._state in {None, "succeeded"}
-        if self._deep and self._seen is None:
+        if not self._found:
             job = yield _find(able, self._todo[0], None)
-            branches = yield transaction(reads=True)(able.branches)(job)
-            self._todo, self._seen = waiters.Tally(able, job, branches).waiters()[::-1], set()
+            self._todo, self._found = (yield _waiters_below(able, job, deep=self._deep))[::-1], True
+            self._seen = set() if self._deep else None
         # Start at an explicit position in the waiter's list of members, so that the store does not look up the waiter
         # itself. A nested waiter's history may already be deleted while that list still exists.
-        after = self._after or ((self._todo[-1], *waiters.START[1:]) if self._deep else None)
+        after = self._after or (self._todo[-1], *waiters.START[1:])
         page, self._after = yield waiters.members(able, self._todo[-1], after, results=results)
         if self._after is None:
             self._todo.pop()
@@ -70,6 +72,23 @@ class Members(Listing[BatchMember]):
             page = [member for member in page if member.job_id not in self._seen]
             self._seen.update(member.job_id for member in page)
         return [member for member in page if self._state in {None, member.state}]
+
+
+@transaction(reads=True)
+def _waiters_below(store: waiters.Waiting, job: str, *, deep: bool) -> Steps[list[str]]:
+    """The job and its calls. With `deep`, also the waiters and the calls below these."""
+    found, level = dict[str, None](), [job]
+    while level:
+        jobs = [*level]
+        for each in level:
+            for waiter in waiters.Tally(store, each, (yield from store.branches(each)) if deep else ()).waiters():
+                if deep and waiter not in found:
+                    jobs += (
+                        one for _, ids in (yield from store.member_states(waiter, 2**31 - 1)).values() for one in ids
+                    )
+                found[waiter] = None
+        level = [call.id for call in (yield from store.calls_of(jobs)) if call.id not in found]
+    return [*found]
 
 
 def cancelling_members(  # noqa: PLR0913 - the fields of the request
@@ -142,22 +161,24 @@ def _changing_below(  # noqa: PLR0913 - keywords
     """Changes the members in these states at all depths, after the job itself has changed. Returns the results by id.
 
     Each waiter is changed before its members: a waiter with the option `regardless` would start once they are
-    cancelled. A member that is added after its waiter was changed is stored as cancelled or paused. A second round
-    finds the members that were added just before.
+    cancelled. A member that is added after its waiter was changed is stored as cancelled or paused. Further rounds
+    find the members that were added just before.
 
-    waits: before the second round, wait for open transactions that are completing a running member, because they may
-        add members. Do not set it in a caller's transaction, whose locks would then block later completions.
+    waits: before each further round, wait for the open transactions of running members, because they may add members or
+        children. Do not set it in a caller's transaction, whose locks would then block later completions.
     """
-    done, seen = dict[str, T](), {target}
-    for first in (True, False):
+    done, seen, running = dict[str, T](), {target}, {target}
+    for first in chain([True], repeat(False)):
+        for job_id in running if waits else ():
+            yield transaction()(keeping_needs(store).await_end)(job_id)
         pairs = yield from _below(store, target)
-        chosen = {member.job_id for _, member in pairs if member.state in states} - seen
+        if not ((chosen := {member.job_id for _, member in pairs if member.state in states} - seen) or first):
+            break
         ids = [each for each in top_down((waiter, member.job_id) for waiter, member in pairs) if each in chosen]
         for n in range(0, len(ids), TOGETHER):
             done |= yield replace(_change_all(ids[n : n + TOGETHER], change), dry=dry_run)
         seen |= chosen
-        for job_id in {member.job_id for _, member in pairs if member.state == "running"} if first and waits else ():
-            yield transaction()(keeping_needs(store).await_end)(job_id)
+        running = {member.job_id for _, member in pairs if member.state in {"running", "waiting"}} & chosen
     return done
 
 
@@ -177,18 +198,25 @@ def dead_below(store: Store, target: str) -> Plan[list[str]]:
 
 def _below(store: Store, job: str) -> Plan[list[tuple[str, BatchMember]]]:
     """The members at all depths that have not succeeded, each with its waiter."""
-    able, found, todo, seen = keeping_needs(store), [], [job], {job}
+    able, found, seen = keeping_needs(store), [], {job}
+    todo = yield _with_members(able, [job])
     while todo:
-        waiter, after = todo.pop(), None
-        while True:
+        waiter, owner = todo.pop()
+        after: waiters.Place | None = (waiter, *waiters.START[1:])
+        while after is not None:
             page, after = yield waiters.members(able, waiter, after, results=False)
-            found += (left := [(waiter, each) for each in page if not each.succeeded])
+            found += (left := [(owner, each) for each in page if not each.succeeded])
             new = {each.job_id for _, each in left} - seen
             seen |= new
-            todo += yield transaction(reads=True)(able.with_edges)(sorted(new))
-            if after is None:
-                break
+            todo += yield _with_members(able, sorted(new))
     return found
+
+
+@transaction(reads=True)
+def _with_members(store: waiters.Waiting, jobs: Sequence[str]) -> Steps[list[tuple[str, str]]]:
+    """Those of these jobs that have members, and their calls. Each comes with the id of its job."""
+    calls = [(call.id, call.run.job_id) for call in (yield from store.calls_of(jobs))]
+    return [*((each, each) for each in (yield from store.with_edges(jobs))), *calls]
 
 
 @transaction(reads=True)

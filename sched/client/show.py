@@ -18,9 +18,10 @@ from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.job import JobRef
 from rota.sched.model.steps import SLEEPING
+from rota.sched.store.common.children import family
 from rota.sched.store.common.order import keeping_order, place_in_line
 from rota.sched.store.common.steps import keeping_steps, shown
-from rota.sched.store.optional import KeptSteps, lacks
+from rota.sched.store.optional import Children, KeptSteps, lacks
 from rota.sched.store.views import Filter, JobView
 from rota.sched.timing.edit import RULES
 from rota.sched.timing.plan import SERIES, series_end
@@ -63,7 +64,8 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
         return view
     ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
     stored, signals = yield shown(keeping_steps(store), view.id, ticks)
-    return replace(view, runs=[*map(_with_progress, view.runs)], steps=stored, signals=signals)
+    stored, parents = (stored, []) if lacks(store, Children) else (yield family(store, view.id, stored))
+    return replace(view, runs=[*map(_with_progress, view.runs)], steps=stored, signals=signals, parents=parents)
 
 
 def _with_progress(run: Any) -> Any:

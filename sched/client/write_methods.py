@@ -64,6 +64,11 @@ class WriteMethods(Base):
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
                 same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job
                 and stores this one. If that job is running, it gets no further attempt, and this one waits for it.
+            max_delay: with "replace", the job runs at most this long after the first submit that it has replaced. From then on, a
+                submit gives its arguments to the job that waits, and returns that job.
+            signal: with "keep" or "replace", a name and a value, such as `("message", text)`. The job that has the key afterwards gets
+                this signal. If that job ends without taking it, Rota starts another for it.
+            signal_key: an idempotency key for the signal. For 7 days, a repeated submit sends nothing, and starts no job.
             meta: JSON values by name, such as a request id, which the run finds in `ctx.meta`. For jobs that run once.
             needs: the job's members, at most 100,000: new jobs as for `submit_many`, and stored jobs by reference, id or key. The job
                 runs once all have succeeded. It waits while one is dead, and is cancelled if one is cancelled, expires or is discarded.
@@ -133,7 +138,7 @@ class WriteMethods(Base):
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` cancels a single run.
-            members: also cancel the jobs that it needs, at all depths, even if other jobs need them, too. Dead ones stay dead.
+            members: also cancel the jobs that it needs or has called, at all depths, even if other jobs need them, too. Dead ones stay dead.
             running: also stop runs that are running. Async handlers are cancelled, and sync handlers see `ctx.cancelled`.
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
@@ -226,7 +231,7 @@ class WriteMethods(Base):
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
-            members: also pause the jobs that it needs, at all depths, even if other jobs need them, too. Members that are added later are
+            members: also pause the jobs that it needs or has called, at all depths, even if other jobs need them, too. Members that are added later are
                 stored as paused. If the call is interrupted, the same call continues with the rest.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
@@ -403,7 +408,7 @@ class WriteMethods(Base):
             Conflict: the key belongs to another signal of the job.
         """
         from rota.sched.client.show import named, naming
-        from rota.sched.handlers.steps import new_signal
+        from rota.sched.model.steps import new_signal
         from rota.sched.store.common.steps import keeping_steps, send_signal
 
         signal = new_signal(name, value, key, self.name)

@@ -44,7 +44,9 @@ if TYPE_CHECKING:
     from rota.sched.handlers.context import Context as Context
     from rota.sched.handlers.context import RunFilter as RunFilter
     from rota.sched.handlers.context import current_run as current_run
+    from rota.sched.handlers.exceptions import CallTimedOut as CallTimedOut
     from rota.sched.handlers.exceptions import Cancel as Cancel
+    from rota.sched.handlers.exceptions import ChildFailed as ChildFailed
     from rota.sched.handlers.exceptions import NoRetry as NoRetry
     from rota.sched.handlers.exceptions import NoSignal as NoSignal
     from rota.sched.handlers.exceptions import RetryAfter as RetryAfter
@@ -93,7 +95,7 @@ _HOMES = {
     "gateway.client.events": "Event",
     "apps.app": "App",
     "handlers.context": "Context RunFilter current_run",
-    "handlers.exceptions": "Cancel NoRetry NoSignal RetryAfter Snooze Suspend",
+    "handlers.exceptions": "CallTimedOut Cancel ChildFailed NoRetry NoSignal RetryAfter Snooze Suspend",
     "handlers.steps": "step",
     "model.backfill": "Backfilled",
     "model.dead": "DeadResult",

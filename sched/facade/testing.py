@@ -359,7 +359,7 @@ class Sandbox:
             variables.run(variable.set, value)
         attempt.variables = variables = StartVariables(variables, lambda _, coroutine: self._await(coroutine)).copy()
         ctx = RunContext(attempt, self._pools, Trusted())  # type: ignore[arg-type]
-        call: Any = partial(variables.run, ctx.call)
+        call: Any = partial(variables.run, ctx.invoke)
         try:
             with _marking_ctrl_c():
                 if attempt.in_loop:

@@ -31,7 +31,6 @@ from rota.sched.client.redrive import check_supported, dead_filter, how_to_redri
 from rota.sched.gateway import schemas
 from rota.sched.gateway.schemas import BODY_LIMIT
 from rota.sched.handlers.signature import check_args
-from rota.sched.handlers.steps import new_signal
 from rota.sched.model.access import Sender
 from rota.sched.model.dead import SPARED
 from rota.sched.model.edits import (
@@ -52,7 +51,7 @@ from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
 from rota.sched.model.needs import check_size
 from rota.sched.model.request import Options, Submission, new_job
-from rota.sched.model.steps import NAME_LIMIT, check_name
+from rota.sched.model.steps import NAME_LIMIT, check_name, new_signal
 from rota.sched.store.common.steps import keeping_steps, send_signal
 from rota.sched.timing.schedule import when_from_json
 
@@ -182,6 +181,8 @@ def _submission(body: dict[str, Any], user: str, depth: int = 0) -> Submission:
         raise Refused(
             "on_conflict=replace cancels a job, so it needs the user_id property: set it to your RabbitMQ user"
         )
+    if body.get("signal") is not None:
+        options["signal"] = body["signal"]["name"], body["signal"].get("value")
     if "needs" in body:
         check_size(len(body["needs"]), depth)
         options["needs"] = [_member(n, item, user, depth) for n, item in enumerate(body["needs"])]

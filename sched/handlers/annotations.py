@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import types
 import typing
 from collections import abc
 from typing import TYPE_CHECKING, Any, Literal, Union
 
+from rota.sched.base import plain_json
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import as_json, check_json
-from rota.sched.base.least_size import least_size
-from rota.sched.handlers import plain_json
 
 if TYPE_CHECKING:
     from rota.sched.handlers.conversion import Converter
@@ -34,7 +32,6 @@ SIMPLE: dict[Any, dict[str, Any]] = {
     **{kind: {"type": "object"} for kind in _OBJECTS},
     **{kind: {} for kind in (Any, object, Unknown)},
 }
-_as_text = json.JSONEncoder(ensure_ascii=False).encode
 
 
 class Conversion:
@@ -80,13 +77,7 @@ class Conversion:
 
     def dump(self, value: Any, path: str, limit: int) -> str:
         """Returns a value as JSON text. Raises UsageError if it would change, or has more than `limit` bytes."""
-        if (size := least_size(value, 2 * limit)) <= 2 * limit:
-            text = _as_text(self.checked(value, self.as_json(value, path), path))
-            if (size := len(text.encode())) <= limit:
-                return text
-        raise UsageError(
-            f"{path} has {size} bytes or more, the limit is {limit}: store the data elsewhere, and pass a reference"
-        )
+        return plain_json.as_text(value, path, limit, lambda: self.checked(value, self.as_json(value, path), path))
 
     def load(self, value: Any, path: str) -> Any:
         """Returns JSON with the annotated type. Raises UsageError if it does not fit."""

@@ -206,6 +206,64 @@ class Context(Protocol):
     ) -> Any:
         """Waits for a signal in an async handler, as `wait_for` does."""
 
+    def call(
+        self,
+        name: str,
+        /,
+        call: Submittable,
+        when: When | None = None,
+        *,
+        return_exceptions: bool = False,
+        **options: Unpack[Options],
+    ) -> Any:
+        """Submits a job, its *child*, exactly once, and returns its result. Meanwhile the run sleeps, as with `sleep`.
+
+        Args:
+            name: the name of this call among the steps of the run.
+            call: `handler.call(...)`, whose result gets the type of the return annotation. `Call("app.handler", args)`
+                names a handler that a worker has announced.
+            when: the time of the child. Default: now.
+            return_exceptions: return the error instead of raising it.
+            options: those of `Client.submit`. But `timeout` limits the wait for the child, after which Rota cancels it. To
+                limit each attempt of the child instead, pass `Submission(call, timeout=...)`.
+
+        Raises:
+            ChildFailed: the child is dead, or was cancelled, discarded or has expired. CallTimedOut after the timeout.
+            ResultLost: the child has succeeded, but its result was not stored.
+            NoRetry: the call is invalid, or would wait for itself. Catching it does not keep the run alive.
+        """
+
+    async def acall(
+        self,
+        name: str,
+        /,
+        call: Submittable,
+        when: When | None = None,
+        *,
+        return_exceptions: bool = False,
+        **options: Unpack[Options],
+    ) -> Any:
+        """Calls a child in an async handler, as `call` does. If you cancel the task, the child runs on."""
+
+    def call_all(
+        self, name: str, /, calls: Iterable[Submittable], *, return_exceptions: bool = False, **options: Unpack[Options]
+    ) -> list[Any]:
+        """Calls up to 10,000 children at once, as `call` does, and returns their results in the order of the calls.
+
+        It waits until all have ended, and then raises the error of the first that has failed.
+
+        Args:
+            name: the name of this call among the steps of the run.
+            calls: the items of `Client.submit_many`.
+            return_exceptions: return each error in the place of its child's result.
+            options: as for `call`. They apply to each child whose `Submission` does not set them.
+        """
+
+    async def acall_all(
+        self, name: str, /, calls: Iterable[Submittable], *, return_exceptions: bool = False, **options: Unpack[Options]
+    ) -> list[Any]:
+        """Calls children in an async handler, as `call_all` does."""
+
     def members(self) -> Iterator[BatchMember]:
         """Lists the jobs that this one has needed, with their outcomes and results, in a sync handler. It reads them page by page.
 

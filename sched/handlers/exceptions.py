@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Literal
 
 from rota.sched.base import durations
 from rota.sched.base.arguments import quoted
-from rota.sched.base.errors import UsageError
+from rota.sched.base.errors import RunFailed, TimedOut, UsageError
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -29,6 +29,24 @@ class NoRetry(Exception):  # noqa: N818 - a signal to the worker
 
 class NoSignal(NoRetry):
     """`ctx.wait_for` raises this if its timeout passes, and it has no `default`. Unless you catch it, the run is dead at once."""
+
+
+class ChildFailed(RunFailed, NoRetry):
+    """`ctx.call` raises this if a child has not succeeded. Unless you catch it, the run is dead at once.
+
+    job_id: the id of the child.
+    outcome: `dead`, `cancelled`, `expired` or `discarded`. `unknown` if its history was deleted before a scheduler had read it.
+    reason: why the child has ended. For a dead one, this is its last error.
+    """
+
+    job_id: str
+    reason: str | None  # type: ignore[assignment]
+
+
+class CallTimedOut(ChildFailed, TimedOut):
+    """`ctx.call` raises this ChildFailed if its timeout has passed. Rota has then cancelled the child. `outcome` is `timed_out`."""
+
+    code = "timed_out"
 
 
 class Suspend(BaseException):

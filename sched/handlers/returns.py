@@ -7,10 +7,10 @@ from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base import plain_json
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import loads
-from rota.sched.handlers import plain_json
 from rota.sched.handlers.annotations import plain_schema
 from rota.sched.handlers.callables import innermost
 from rota.sched.handlers.round_trip import loses

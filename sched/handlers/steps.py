@@ -1,21 +1,16 @@
-"""The parts of steps and signals that programs use outside a run: the decorator `step`, and the values of signals."""
+"""The decorator `step`, which gives the function of a step its own retries."""
 
 from __future__ import annotations
 
 import inspect
-import json
 from functools import partial, update_wrapper
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.ids import new_job_id
-from rota.sched.base.storable import for_jsonb
-from rota.sched.handlers.annotations import Conversion
 from rota.sched.handlers.callables import called
 from rota.sched.model.policy import Retry
-from rota.sched.model.steps import VALUE_LIMIT, NewSignal, check_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -63,10 +58,3 @@ def retry_of(function: Any) -> Retry | None:
             return None
         function = inner
     return retry
-
-
-def new_signal(name: str, value: object, key: str | None, by: str) -> NewSignal:
-    """Raises UsageError for an invalid name or key, and for a value that an argument without an annotation could not have."""
-    what = f"the value of signal {check_name(name, 'the name of the signal')!r}"
-    text = json.dumps(json.loads(Conversion().dump(value, what, VALUE_LIMIT)), ensure_ascii=False, sort_keys=True)
-    return NewSignal(name, for_jsonb(text), new_job_id() if key is None else check_name(key, "key"), by)

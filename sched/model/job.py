@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from typing import Unpack
 
     from rota.sched.model.policy import Duration, Retry
+    from rota.sched.model.steps import NewSignal
 
 KEY_SECONDS = 7 * 86_400
 """The lifetime of an idempotency key, in seconds."""
@@ -68,6 +69,9 @@ class Options(TypedDict, total=False):
     regardless: bool | None
     order_key: str | None
     release_on_dead: bool | None
+    signal: str | tuple[str, Any] | None
+    signal_key: str | None
+    max_delay: Duration | None
 
 
 class ResultType(Protocol):
@@ -198,6 +202,7 @@ class NewJob(NamedTuple):
     order_key, release_on_dead: as for `Client.submit`. Jobs with the same order key form a *line*, and run one at a
         time. `submit_jobs` puts the job in its line.
     continues: a running job. This job goes right behind it in the line (`rota.sched.model.order.Continuing`).
+    signal, max_delay: as for `Client.submit`. The signal's key is empty unless the submit has given one.
     """
 
     id: str
@@ -219,6 +224,8 @@ class NewJob(NamedTuple):
     order_key: str | None = None
     release_on_dead: bool = False
     continues: str | None = None
+    signal: NewSignal | None = None
+    max_delay: float | None = None
 
     @property
     def family(self) -> list[NewJob]:

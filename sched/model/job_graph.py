@@ -63,6 +63,8 @@ class JobGraph:
             raise UsageError(
                 "needs is for jobs that run once: let the schedule's handler submit the job with its needs"
             )
+        if job.signal or job.max_delay:
+            raise UsageError("a job with needs can have neither a signal nor a max_delay: leave one of them out")
         items = listed(needs)
         self.size += len(items)
         check_size(self.size, depth)
@@ -90,6 +92,8 @@ class JobGraph:
             call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, _NOW)
             job = self.new_job(call, when)
         check_once(job)
+        if job.signal:
+            raise UsageError("a member cannot have a signal: submit it first, and give its reference in needs")
         return job
 
     def job_of(self, item: Submission, depth: int = 0) -> NewJob:

@@ -35,7 +35,7 @@ TIES = {
 In requests, and in the rows that users see, these fields are part of the policy. `to_columns` and `from_columns`
 convert between the two forms.
 """
-_NOTES = (*TIES, "meta", "outcomes")
+_NOTES = (*TIES, "meta", "outcomes", "first_submit", "unread")
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +119,9 @@ class Policy:
         Only a job that is still waiting has this (`rota.sched.model.needs`).
     outcomes: the run has stored an error, a cancellation, a timer or a step's checkpoint (`rota.sched.model.steps`). A worker of version 0.5
         would ignore those and take another path. It cannot read this field, and so leaves the run to a newer worker.
+    first_submit: with `max_delay`, the time of the first submit that this job has replaced (`rota.sched.store.common.debounce`).
+    unread: a signal that the job before was started for, and has ended without taking. This job would do the same, so its
+        run dies instead (`rota.sched.store.common.start_signals`).
     """
 
     retry: Mapping[str, Any] | None = None
@@ -133,6 +136,8 @@ class Policy:
     needs: str | None = None
     dead_handler: str | None = None
     outcomes: bool | None = None
+    first_submit: str | None = None
+    unread: str | None = None
 
     def __bool__(self) -> bool:
         return self is not NO_POLICY and self != NO_POLICY

@@ -28,7 +28,9 @@ from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
 from rota.sched.model.job_graph import JobGraph, Known
 from rota.sched.model.order import order_fields
-from rota.sched.model.policy import NO_POLICY, OWN, Policy, given, policy
+from rota.sched.model.policy import NO_POLICY, OWN, Policy, given, policy, positive
+from rota.sched.model.steps import check_name as check_signal_name
+from rota.sched.model.steps import new_signal
 from rota.sched.model.submission import Submission as Submission  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import check_known
@@ -51,7 +53,7 @@ REASON_LIMIT = 500
 """The longest reason or note, in characters."""
 
 
-_dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), sort_keys=True, allow_nan=False).encode
+canonical = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), sort_keys=True, allow_nan=False).encode
 
 
 class Parts(TypedDict, total=False):
@@ -122,11 +124,36 @@ def new_job(
     if isinstance(when, Schedule) and when.exclude:
         warn_of_exclusions(name or f"of {call.handler}", when, datetime.now(UTC))
     order = order_fields(options.get("order_key"), options.get("release_on_dead"), when)
+    order |= _of_key(options, on_conflict)
     whole, identity = _with_context(own, call, when, options.get("meta")), ("", tenant, name, key, scope)
     job = NewJob(
         new_job_id(), queue, call.handler, args, when, *identity, whole, submitter, on_conflict, call.returns, **order
     )
     return job._replace(request=request_of(job, own)) if key or name else job
+
+
+def _of_key(options: Options, on_conflict: OnConflict) -> dict[str, Any]:
+    """The fields of a `NewJob` for the options `signal`, `signal_key` and `max_delay`."""
+    signal, key, delay = (
+        options.get("signal"),
+        options.get("signal_key"),
+        positive(options.get("max_delay"), "max_delay"),
+    )
+    if delay is not None and (on_conflict != "replace" or options.get("order_key") is not None):
+        raise UsageError(
+            'max_delay limits how long submits can postpone a job: give on_conflict="replace", and no order_key'
+        )
+    if signal is None:
+        if key is not None:
+            raise UsageError(f"signal_key {quoted(key)} identifies a signal: give signal, too, or leave it out")
+        return {"max_delay": delay}
+    if on_conflict == "refuse":
+        raise UsageError('a signal goes to the job that has the key of the submit: give a key and on_conflict="keep"')
+    if not (isinstance(signal, str) or (isinstance(signal, tuple | list) and len(signal) == 2)):
+        raise UsageError(f"signal is {quoted(signal)}: give its name and its value, as in signal=('message', text)")
+    name, value = (signal, None) if isinstance(signal, str) else signal
+    own = "" if key is None else check_signal_name(key, "signal_key")
+    return {"max_delay": delay, "signal": new_signal(name, value, None, "")._replace(key=own)}
 
 
 def request_of(job: NewJob, own: Policy) -> str:
@@ -254,7 +281,7 @@ def args_text(args: Mapping[str, Any], allowed: int = ARGS_LIMIT) -> str:
         return text
     refuse_far_too_large(args, allowed)
     try:
-        text = _dumps(args)
+        text = canonical(args)
     except (TypeError, ValueError, RecursionError):
         text = ""  # check_json finds the invalid value
     size = len(text.encode(errors="surrogatepass"))
@@ -301,7 +328,7 @@ def request_hash(  # noqa: PLR0913, PLR0917 - the whole request
     It is the SHA-256 of the handler, its canonical args, queue, tenant and time, and of the job's own policy and order key if it has any.
     """
     request = [handler, queue, tenant, when.to_json(), *([own.to_json()] if own else []), *([order] if order else [])]
-    text = f"[{_dumps(request)},{args}]"
+    text = f"[{canonical(request)},{args}]"
     return hashlib.sha256(text.encode()).hexdigest()
 
 

@@ -18,11 +18,15 @@ sleeping runs.
 from __future__ import annotations
 
 import hashlib
+import json
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from rota.sched.base import plain_json
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import Conflict, NotFound, Refused, UsageError
-from rota.sched.base.ids import short
+from rota.sched.base.ids import new_job_id, short
+from rota.sched.base.json_schema import check_json
+from rota.sched.base.storable import for_jsonb
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -57,6 +61,7 @@ class Step(NamedTuple):
     error, attempts: the latest error of a call, as masked text, and how often the function has failed. A stored error
         has its data in `result`. A call that has ended without an error was cancelled.
     checkpoint: the checkpoint of a call.
+    call_id, fingerprints: for `ctx.call`, its id on the edges to its children, and their checksums (`children.py`).
     """
 
     step_name: str
@@ -73,6 +78,8 @@ class Step(NamedTuple):
     error: str | None = None
     attempts: int | None = None
     checkpoint: str | None = None
+    call_id: str | None = None
+    fingerprints: str | None = None
 
     @property
     def is_timer(self) -> bool:
@@ -135,12 +142,31 @@ class Wait(NamedTuple):
 
 
 class NewSignal(NamedTuple):
-    """A signal to be stored. `value` is JSON text. A repeated request has the same `key`."""
+    """A signal to be stored. `value` is JSON text. A repeated request has the same `key`.
+
+    start: the request of the submit that has sent it, as JSON text (`sched/store/common/start_signals.py`).
+    founder: that submit has started the job that gets it.
+    """
 
     name: str
     value: str
     key: str
     by: str
+    start: str | None = None
+    founder: bool = False
+
+
+class Unread(NamedTuple):
+    """The start signals that a job has not taken.
+
+    name, start: the name and the request of the latest, which was sent at `sent_at`.
+    ignored: the job was started for one of them, and has taken no signal at all. So another job would not take them either.
+    """
+
+    name: str
+    start: str
+    sent_at: str
+    ignored: bool
 
 
 class Signalled(NamedTuple):
@@ -166,6 +192,20 @@ def check_name(name: object, what: str) -> str:
     if not name or name != str(name).strip():
         raise UsageError(f"{what} is {quoted(name)}: give text that is not empty, and has no spaces at its ends")
     return str(name)
+
+
+def new_signal(name: str, value: object, key: str | None, by: str) -> NewSignal:
+    """Raises UsageError for an invalid name or key, and for a value that an argument without an annotation could not have."""
+    what = f"the value of signal {check_name(name, 'the name of the signal')!r}"
+
+    def checked() -> object:
+        check_json(value, what)
+        return plain_json.dump({}, value, what)
+
+    text = json.dumps(
+        json.loads(plain_json.as_text(value, what, VALUE_LIMIT, checked)), ensure_ascii=False, sort_keys=True
+    )
+    return NewSignal(name, for_jsonb(text), new_job_id() if key is None else check_name(key, "key"), by)
 
 
 def signalled(verdict: Verdict, job_id: str, tick: str | None, signal: NewSignal) -> Signalled:

@@ -29,6 +29,9 @@ class KeywordOptions(TypedDict, total=False):
     regardless: bool | None
     order_key: str | None
     release_on_dead: bool | None
+    signal: str | tuple[str, Any] | None
+    signal_key: str | None
+    max_delay: Duration | None
 
 
 _NOT_GIVEN: Any = object()
@@ -59,7 +62,7 @@ class Submission:
     Args:
         call: the handler and its arguments, from `handler.call(...)`.
         when: the time or schedule. Default: now.
-        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta, needs, regardless, order_key, release_on_dead: as for `Client.submit`.
+        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta, needs, regardless, order_key, release_on_dead, signal, signal_key, max_delay: as for `Client.submit`.
     """
 
     call: Call
@@ -78,6 +81,9 @@ class Submission:
     regardless: _Option[bool] = _Option()
     order_key: _Option[str] = _Option()
     release_on_dead: _Option[bool] = _Option()
+    signal: _Option[str | tuple[str, Any]] = _Option()
+    signal_key: _Option[str] = _Option()
+    max_delay: _Option[Duration] = _Option()
 
     __hash__ = object.__hash__  # two equal submissions are two jobs, so a set has to keep both
 

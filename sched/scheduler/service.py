@@ -31,13 +31,14 @@ from rota.sched.member.lifecycle import every, rejoining, stop_on_signals, toler
 from rota.sched.member.same_server import SameServer
 from rota.sched.member.stats import Stats
 from rota.sched.model.metrics import run_seconds
+from rota.sched.scheduler import left_signals
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
 from rota.sched.store.member_links import MemberLinks
-from rota.sched.store.optional import Needs, lacks
+from rota.sched.store.optional import Needs, StartSignals, lacks
 from rota.sched.store.values import OtherBroker, Swept
 
 if TYPE_CHECKING:
@@ -190,6 +191,11 @@ class Scheduler:
                 self._server.watch(settings.beat),
                 broker_care.keep_declared(self._consumer, settings, lambda _: self._consumer.declare()),
                 *([self._waiters.run(dispatcher.pause)] if self._waiters else []),
+                *(
+                    []
+                    if lacks(store, StartSignals)
+                    else [left_signals.scan(store, self._command_link, dispatcher.pause)]
+                ),
             )
             if stop.is_set():
                 await dispatcher.drain(settings.drain_timeout / 2)

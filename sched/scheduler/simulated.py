@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.member.settings import Settings
+from rota.sched.scheduler import left_signals
 from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.common.needs.waiters import settle_all
 from rota.sched.store.values import NewMember
@@ -63,7 +64,7 @@ class SimulatedScheduler:
             found = list(claimed.dispatches)
             if claimed.firing:
                 found += self._run(self._store.fire(self.member, BATCH)).dispatches
-            if found or (claimed.wait and not self._settle_waiters()):
+            if found or (claimed.wait and not (self._settle_waiters() or self._pass_signals_on())):
                 return found
 
     def _settle_waiters(self) -> bool:
@@ -74,6 +75,13 @@ class SimulatedScheduler:
         """
         done = _finish(settle_all(keeping_needs(self._store), self._link))
         return bool(done.released or done.cancelled or done.noted)
+
+    def _pass_signals_on(self) -> bool:
+        """Starts jobs for the signals that ended jobs have left. Returns whether it has passed on any."""
+        step = _finish(left_signals.step(self._store, self._link, None))
+        while step.after and not step.passed:
+            step = _finish(left_signals.step(self._store, self._link, step.after))
+        return step.passed
 
     def beat(self) -> None:
         self._run(self._store.beat(self.member, {}))

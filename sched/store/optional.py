@@ -25,11 +25,12 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.backfill import Fill, Recorded
+    from rota.sched.model.children import ChildCall
     from rota.sched.model.job import NewJob
     from rota.sched.model.limits.held import HeldRun
     from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.model.order import Place
-    from rota.sched.model.steps import Step
+    from rota.sched.model.steps import Step, Unread
     from rota.sched.store.user_writes import Patience, Write
     from rota.sched.store.values import Event, EventView
     from rota.sched.store.views import Check, RowKind
@@ -397,6 +398,37 @@ class KeptSteps(Protocol):
         return []
 
 
+class Children(Protocol):
+    """A store that keeps `ctx.call` also has the statements of `rota.sched.store.common.children.Calling`."""
+
+    def calls_of(self, parents: Sequence[str]) -> Steps[list[ChildCall]]:
+        """The stored calls of these jobs."""
+        yield from ()
+        return []
+
+    def callers(self, ids: Sequence[str]) -> Steps[list[ChildCall]]:
+        """The stored calls that have these ids."""
+        yield from ()
+        return []
+
+    def wake_callers(self, ids: Sequence[str] | None) -> Steps[None]:
+        """Wakes the sleeping runs that wait for these calls, or for any call, if it has no open edge."""
+        yield from ()
+
+
+class StartSignals(Protocol):
+    """A store that supports `signal` and `max_delay` in a submit also has the statements of `common.start_signals.Starting`."""
+
+    def unread_signals(self, job_id: str) -> Steps[Unread | None]:
+        """The start signals that a job has not taken, and that follow its key. None if it has none."""
+        yield from ()
+        return None
+
+    def revive_signals(self, ids: Sequence[str]) -> Steps[None]:
+        """Lets the unread start signals of these redriven jobs follow their keys again."""
+        yield from ()
+
+
 class OrderKeys(Protocol):
     """A store that keeps jobs in order also has the statements of `rota.sched.store.common.order.Lines`."""
 
@@ -561,7 +593,9 @@ class Capabilities(
     LockWaits,
     SideEffects,
     Events,
+    Children,
     FormerKeys,
+    StartSignals,
     SqlConnections,
     Protocol,
 ):

@@ -61,9 +61,7 @@ all other cases it is None.
 """
 
 
-STEP_COLUMNS = (
-    "scheduled_for step_name number begun_at ended_at result bytes until signals signal_name call_of error attempts"
-)
+STEP_COLUMNS = "scheduled_for step_name number begun_at ended_at result bytes until signals signal_name call_of error attempts call_id"
 SIGNAL_COLUMNS = "scheduled_for signal_name value bytes key sent_at sent_by taken_by"
 """The keys of a job's steps and signals."""
 
@@ -263,9 +261,11 @@ class JobView:
     steps: the latest 100 steps of these runs, with the keys scheduled_for, step_name, number, begun_at, ended_at, result and bytes. A
         wait also has `signals`, `until` if it has an end, and the `signal_name` that has ended it. A result over 2,000 bytes is None.
         A step that has failed has its latest `error` and its `attempts`. It has an `ended_at` once the handler has acted on the error.
+        A `ctx.call` has `children`: their number in `members`, their numbers by state in `states`, and a few in `listed`.
     signals: the latest 100 signals, with signal_name, value, bytes, key, sent_at, sent_by, and the wait that it was `taken_by`.
     order: None unless the job is in the line of an order key. It then has the `order_key`, the id of the `first` job of the line, the
         numbers of jobs `ahead` of it and `behind` it, and its `release_on_dead`. Numbers above 1,000 are estimates.
+    parents: the runs that have called the job, each with its job_id and scheduled_for, and the step_name of its call.
     """
 
     id: str
@@ -277,6 +277,7 @@ class JobView:
     steps: list[Row] = field(default_factory=list)
     signals: list[Row] = field(default_factory=list)
     order: Row | None = None
+    parents: list[Row] = field(default_factory=list)
 
     @property
     def state(self) -> str:
@@ -292,6 +293,6 @@ class JobView:
         return str(self.history[0]["outcome"]) if self.history else "unknown"
 
     def to_json(self) -> Row:
-        """The keys are id, state, job, runs, dead and history, and needs, steps, signals and order if the job has any."""
-        rare = {"needs", "steps", "signals", "order"}
+        """The keys are id, state, job, runs, dead and history, and needs, steps, signals, order and parents if it has any."""
+        rare = {"needs", "steps", "signals", "order", "parents"}
         return {"id": self.id, "state": self.state} | {k: v for k, v in asdict(self).items() if k not in rare or v}

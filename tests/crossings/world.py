@@ -233,7 +233,7 @@ class World:
         ctx = RunContext(attempt, self.place.pools, Trusted())
         self.attempts.append(Open(worker, attempt, message, ctx, script(worker.app)))
         try:
-            copy_context().run(ctx.call)
+            copy_context().run(ctx.invoke)
         except Exception as error:  # noqa: BLE001 - `judge` decides
             run.refused.append(self.now)
             self.end(self.attempts[-1], error, wanted=False)

@@ -201,6 +201,11 @@ class Attempt:
         """Returns the arguments by name. Raises NoRetry if the run cannot start with them, and UnknownArgument if the run needs a newer worker."""
         if self.unreadable:
             raise UnknownArgument(self.unreadable)
+        if self.policy.unread and not self.run.returned:
+            raise NoRetry(
+                f"the job before it with the same key was started for signal {self.policy.unread!r}, but has ended without taking any: "
+                "let the handler wait for that signal, and then redrive this run, which has the signal now. Or discard it"
+            )
         if self.run.losses and not (self.handler.repeatable or self.handler.hosted):
             raise NoRetry(f"its worker was lost, {NOT_REPEATED}")
         try:

@@ -106,7 +106,8 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
 def sleep(attempt: Attempt, waits: Sequence[Step], most: float, progress: str | None) -> End:
     """The end of an attempt whose run sleeps until one of its waits ends, and at most `most` seconds unless that is 0."""
     signals = " or ".join(map(repr, waits[0].signals or ()))
-    what = f"waits for signal {signals}" if signals else f"sleeps in step {waits[0].call_of or waits[0].step_name!r}"
+    what = f"{'waits for the children of' if waits[0].call_id else 'sleeps in'} step {waits[0].call_of or waits[0].step_name!r}"
+    what = f"waits for signal {signals}" if signals else what
     more = {"progress": progress} if progress else {}
     note = entry(attempt.run.attempt, "Sleep", f"its handler {what}"[:_MESSAGE_LIMIT], **more)
     names = json.dumps([each.step_name for each in waits])
@@ -132,7 +133,11 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
             f"path. Move the code that has failed into a step. Check what {then} has done before you redrive the run"
         )
     summary = summary.removesuffix(wait_again(str(step.name)))
-    retries = "" if step.retry else " To retry the step before its handler sees the error, use @step(retry=...)."
+    retries = (
+        ""
+        if step.retry or isinstance(error, NoRetry)
+        else " To retry the step before its handler sees the error, use @step(retry=...)."
+    )
     return (
         f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {then}, so each resume "
         f"raises it again.{retries} A redrive undoes nothing, so check what the handler has done since. If it has undone "

@@ -15,7 +15,7 @@ from rota.sched import watchdog
 from rota.sched.base.stalls import CONNECTION_LIMIT
 from rota.sched.store.shared_links import SharedAsyncLink, SharedLink
 from rota.workers.commits.connection_line import Line
-from rota.workers.runtime import forks
+from rota.workers.runtime import event_loop, forks
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -112,6 +112,8 @@ class Pools:
 
     async def arun(self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
+        if not event_loop.is_own():
+            return await asyncio.get_running_loop().run_in_executor(None, self.run, txn)
         # A timer keeps the context variables of its task alive even after it is cancelled. So the request runs in an
         # empty context, and not in that of the run.
         try:

@@ -155,7 +155,7 @@ def execute(attempt: Attempt) -> End:
     """Calls the handler in this thread, with the context variables that the host has set."""
     here, before = _here.get(), INHERITANCE.set(None)
     try:
-        value, error = _Context(attempt, here.pools, here.trust).call(), None
+        value, error = _Context(attempt, here.pools, here.trust).invoke(), None
     except Exception as raised:  # noqa: BLE001 - as any handler's
         value, error = None, raised
     finally:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
+from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.model.job_graph import check_once
@@ -34,7 +35,7 @@ from rota.workers.attempts import results
 from rota.workers.attempts.handover import MOST_WRITES
 from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
-from rota.workers.running import call_handler, step_waits
+from rota.workers.running import call_handler, step_calls, step_waits
 from rota.workers.running.branches import in_branch
 from rota.workers.running.step_failures import StepStoppedError
 from rota.workers.running.step_state import IN_STEP
@@ -67,6 +68,7 @@ class RunContext:
 
     _own_steps: RunSteps | None = None
     _progress: str | None = None
+    _gave_up: tuple[bool, ...] = ()
 
     def __init__(self, attempt: Attempt, pools: Pools, trust: Trust) -> None:
         run, timeout = attempt.run, attempt.timeout
@@ -94,7 +96,22 @@ class RunContext:
             if self._own_steps is None:
                 self._own_steps = RunSteps(self._whole, self._pools, self._limit, self._thread)
                 self._own_steps.progress = self._progress
+                early, self._gave_up = self._gave_up, ()
+            else:
+                return self._own_steps
+        for race in early:
+            self._own_steps.threads.give_up(race=race)
         return self._own_steps
+
+    def _gives_up(self, *, race: bool = False, may_wait: bool = False) -> bool:
+        """Notes that the handler stops waiting for a thread (`step_threads.py`). Returns False if it has to wait again instead."""
+        if IN_STEP.get() is None and self._own_steps is None:
+            self._gave_up = (*self._gave_up[-100:], race)
+        elif IN_STEP.get() is None and self._own_steps is not None:
+            if may_wait and self._own_steps.threads.is_replaying():
+                return False
+            self._own_steps.threads.give_up(race=race)
+        return True
 
     @property
     def scheduled_for(self) -> datetime:
@@ -122,7 +139,7 @@ class RunContext:
     def app(self) -> Owner | None:
         return self._attempt.handler.app
 
-    def call(self) -> Any:
+    def invoke(self) -> Any:
         """Calls the handler inside its app's hooks. Returns a coroutine for an async handler that needs no thread."""
         return call_handler.call(self, self._whole)
 
@@ -154,10 +171,13 @@ class RunContext:
         self._record(writes.of_jobs([job._replace(joins=self.job_id) for job in jobs], shared.known))
 
     def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        before = CURRENT.set(self)  # a thread of a pool lacks it
         try:
             return run_now(self._steps.step(name, function, args, kwargs, sys.exception(), awaited=False))
         except StepStoppedError as error:
             stop = self._steps.failures.unwrapped(error)
+        finally:
+            CURRENT.reset(before)
         raise stop
 
     def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
@@ -194,6 +214,33 @@ class RunContext:
     ) -> Coroutine[Any, Any, Any]:
         waiting = step_waits.wait_for(self._steps, signal, timeout, default, name, awaited=True)
         return self._to_await(name or signal, waiting)
+
+    def call(
+        self, name: str, /, call: Any, when: When | None = None, *, return_exceptions: bool = False, **options: Any
+    ) -> Any:
+        return run_now(
+            step_calls.call_one(
+                self._steps, name, call, when, options, **self._calling(return_exceptions, awaited=False)
+            )
+        )
+
+    def acall(
+        self, name: str, /, call: Any, when: When | None = None, *, return_exceptions: bool = False, **options: Any
+    ) -> Any:
+        how = self._calling(return_exceptions, awaited=True)
+        return self._to_await(name, step_calls.call_one(self._steps, name, call, when, options, **how))
+
+    def call_all(self, name: str, /, calls: Any, *, return_exceptions: bool = False, **options: Any) -> list[Any]:
+        return run_now(
+            step_calls.call_all(self._steps, name, calls, options, **self._calling(return_exceptions, awaited=False))
+        )
+
+    def acall_all(self, name: str, /, calls: Any, *, return_exceptions: bool = False, **options: Any) -> Any:
+        how = self._calling(return_exceptions, awaited=True)
+        return self._to_await(name, step_calls.call_all(self._steps, name, calls, options, **how))
+
+    def _calling(self, every: object, *, awaited: bool) -> dict[str, Any]:
+        return {"every": every, "inheriting": self._inheriting, "handled": sys.exception(), "awaited": awaited}
 
     def members(self) -> Iterator[BatchMember]:
         after = None

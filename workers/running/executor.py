@@ -199,7 +199,7 @@ class Executor:
             if attempt.cancelled:
                 return attempt, None, asyncio.CancelledError()
             attempt.variables = self._start_variables.copy()
-            return attempt, attempt.variables.run(self.context(attempt).call), None
+            return attempt, attempt.variables.run(self.context(attempt).invoke), None
         except BaseException as error:  # noqa: BLE001 - a handler may raise anything, and the thread must survive it
             return attempt, None, error
         finally:
@@ -229,7 +229,7 @@ class Executor:
         self._report(await self._in_time(attempt, self._start))
 
     def _start(self, attempt: Attempt) -> Awaitable[Any]:
-        return self.isolated.run(attempt) if attempt.isolated else self.context(attempt).call()
+        return self.isolated.run(attempt) if attempt.isolated else self.context(attempt).invoke()
 
     def _wait(self, attempt: Attempt, coroutine: Coroutine[Any, Any, Any]) -> Any:
         """Runs the coroutine of a handler that has a thread. The thread waits for it, and serves its `sync_to_async` meanwhile."""

@@ -221,7 +221,7 @@ class _Child:
         return end, facts
 
     def _call(self, attempt: Attempt) -> Any:
-        value = RunContext(attempt, self._pools, self._trust).call()
+        value = RunContext(attempt, self._pools, self._trust).invoke()
         return self._await(value) if attempt.in_loop else value
 
     def _await(self, coroutine: Coroutine[Any, Any, Any]) -> Any:

@@ -18,6 +18,7 @@ from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.running.branches import held_by, in_branch
 
@@ -190,6 +191,11 @@ class Failures:
         """The errors of waits that have timed out, after which no step has begun yet."""
         self._acted_on: dict[int, FailedStep] = {}
         """Those after which one has begun. They need no row, because each resume raises them again anyway."""
+
+    def note_missed(self, error: BaseException, wait: str) -> None:
+        """Notes an error that follows from the stored outcome of a wait."""
+        self.add(Failure(error, FailedStep()))
+        self.missed.append((error, FailedStep(wait, Retry(), stored=True)))
 
     def note_step(self, name: str) -> None:
         while self.missed:

@@ -201,9 +201,9 @@ class StepState:
 
     def row_of(self, call: Call) -> Step:
         """The row of a call that has no result."""
-        row = call.row if call.row and call.attempts else Step("", 0, "", None)
-        place = {"step_name": call_name(call.name, call.occurrence), "number": call.number}
-        return row._replace(**place, after_turn=call.after_turn, call_of=call.name, checkpoint=None, until=None)  # type: ignore[arg-type]
+        row = call.row if call.row and (call.attempts or call.row.call_id) else Step("", 0, "", None)
+        row = row._replace(step_name=call_name(call.name, call.occurrence), number=call.number, call_of=call.name)
+        return row._replace(after_turn=call.after_turn, checkpoint=None, until=None, signals=None)
 
     # Requests.
 

@@ -1,19 +1,26 @@
 """Gives the threads of a handler the outcomes of their steps in the same order at each resume, as `step_order.py` does for tasks.
 
 Threads do not show what they wait for. So each wait here has a bound, which it reaches after a deploy has removed a step.
+
+A handler *gives up* on a thread if its wait for it times out or ends with another thread, or if it cancels a future. Rota
+stores that like a fired timer. A resume holds back the later steps of other threads until the handler has given up again.
+That is a guess, so the resume is refused if it leaves out a stored step.
 """
 
 from __future__ import annotations
 
 import json
+import math
 import threading
 import time
-from bisect import bisect_left
+from bisect import bisect_left, insort
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.steps import in_turns
 from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_outcomes import fired
-from rota.workers.running.step_state import IN_STEP
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -23,8 +30,8 @@ if TYPE_CHECKING:
     from rota.workers.running.step_order import Call
     from rota.workers.running.step_state import StepState
 
-_THREAD = "thread"
-"""The kind of a stored timer that stands for the timeout of a wait for a thread."""
+_RACE, _TIMEOUT = "race of threads", "timeout of a thread"
+"""The kinds of the stored timers that stand for giving up."""
 
 
 class Threads:
@@ -34,35 +41,70 @@ class Threads:
         self._steps = steps
         self._turns: list[tuple[int, str]] = []
         """The turn and the end of each stored outcome, in order."""
-        self._stored: dict[tuple[str, int], tuple[int, float]] = {}
-        """For a call's name and occurrence, how many timeouts it has outlasted before, and the attempt's age at the last."""
-        self._outlasted: dict[Call, tuple[int, Failure | None]] = {}
-        """How many timeouts each call has outlasted in this attempt, and the row that is to store that."""
+        self._stored: list[tuple[int, int, float]] = []
+        """For each time that the handler has given up before: its turn, its count in the attempt, and the attempt's age."""
+        self._count, self._at = 0, 0.0
+        """How often this attempt has given up, and when it last did."""
+        self._kinds: set[str] = set()
+        self._latest: Failure | None = None
+        self._held: set[Call] = set()
 
     def replay(self, rows: Sequence[Step]) -> None:
         self._turns = sorted((row.turn, str(row.ended_at)) for row in rows if row.turn and not row.is_timer)
-        timers = sorted(json.loads(str(row.result)) for row in rows if row.is_timer)
-        self._stored = {(name, n): (count, age) for name, kind, n, count, age in timers if kind == _THREAD}
+        for row in (row for row in rows if row.is_timer):
+            _, kind, count, _, age = json.loads(str(row.result))
+            if kind in {_RACE, _TIMEOUT}:
+                self._kinds.add(kind)
+                insort(self._stored, (row.seen_at, count, age))
 
-    def note_timeout(self) -> None:
-        """Notes that the handler has stopped waiting for a thread. The steps that run now must be as late at each resume."""
-        steps = self._steps
-        for call in (each for each in steps.calls.copy() if not (each.task or IN_STEP.get())):
-            count, row = self._outlasted.get(call, (0, None))
-            if count >= self._stored.get((call.name, call.occurrence or 1), (0, 0))[0]:
-                steps.failures.pending = [each for each in steps.failures.pending if each is not row]
-                age = time.monotonic() - steps.attempt.began
-                row = fired(steps, json.dumps([call.name, _THREAD, call.occurrence or 1, count + 1, age]))
-            self._outlasted[call] = count + 1, row
+    def is_replaying(self) -> bool:
+        """Whether a thread is about to get a stored outcome, which a timeout must not overtake."""
+        return any(
+            self._steps.stored is None or call.outcome for call in self._steps.calls - self._held if not call.order
+        )
+
+    def give_up(self, *, race: bool) -> None:
+        steps, kind = self._steps, _RACE if race else _TIMEOUT
+        self._count, self._at = self._count + 1, time.monotonic()
+        self._kinds.add(kind)
+        if not (self._stored and self._count <= self._stored[-1][1]):
+            if (latest := self._latest) and latest.row and latest.row.turn == steps.seen:
+                steps.failures.pending = [each for each in steps.failures.pending if each is not latest]
+            self._latest = fired(steps, json.dumps(["", kind, self._count, 0, self._at - steps.attempt.began]))
 
     def begin(self, call: Call) -> None:
-        """Waits until the timeouts and the outcomes that came before this call's outcome have come again."""
-        if late := self._stored.get((call.name, call.occurrence)):
-            limit = time.monotonic() + late[1] + 1
-            while self._outlasted.get(call, (0,))[0] < late[0] and time.monotonic() < limit:
-                time.sleep(LOOK_SECONDS)
-        if call.outcome:
+        """Waits until all that came before this call's outcome has come again."""
+        steps = self._steps
+        own = threading.get_ident() == steps.thread
+        if not own and not (call.order and steps.branches and steps.branches.main):
+            self._hold(call)
+        if call.outcome and not call.task:
             self._follow(call.outcome)
+        elif own and not (call.outcome or call.task) and _TIMEOUT in self._kinds and (error := self.left_out(1.0)):
+            raise error
+
+    def _hold(self, call: Call) -> None:
+        turn = call.outcome.seen_at if call.outcome else math.inf
+        if place := bisect_left(self._stored, turn, key=itemgetter(0)):
+            _, count, age = self._stored[place - 1]
+            self._held.add(call)
+            while time.monotonic() < (self._at + 0.1 if self._count >= count else self._steps.attempt.began + age + 2):
+                time.sleep(LOOK_SECONDS)
+            self._held.discard(call)
+
+    def left_out(self, seconds: float = 0.0) -> NoRetry | None:
+        """The error for a run that has given up on a thread, if it does not come to a stored step within `seconds`."""
+        steps, limit = self._steps, time.monotonic() + seconds
+        for row in in_turns((steps.stored or {}).values()) if self._kinds else ():
+            while not row.is_timer and (name := row.call_of or row.step_name) not in steps.occurrences:
+                if time.monotonic() >= limit:
+                    return NoRetry(
+                        f"the handler has run step {name!r} before, but leaves it out now, probably because a wait for a thread has "
+                        "ended in another way: run races and timeouts in an async handler, or inside one step. Check what both paths "
+                        "have done, and then redrive the run with --from-step and that step"
+                    )
+                time.sleep(LOOK_SECONDS)
+        return None
 
     def _follow(self, stored: Step) -> None:
         """The handler's own thread waits only for outcomes that ended during its step. Each gives up after a still second."""

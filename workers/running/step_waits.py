@@ -12,7 +12,6 @@ from rota.sched.base.durations import seconds, seconds_between
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import loads
 from rota.sched.handlers.exceptions import NoRetry, NoSignal
-from rota.sched.model.policy import Retry
 from rota.sched.model.steps import (
     MOST_AWAITED,
     Step,
@@ -20,10 +19,8 @@ from rota.sched.model.steps import (
     check_name,
 )
 from rota.sched.store.common.steps import decide
-from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import DETAILS, wait_again
 from rota.workers.commits.transaction import TURN
-from rota.workers.running.step_failures import Failure
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -76,18 +73,18 @@ def wait_for(  # noqa: PLR0913 - as `ctx.wait_for`
         remedy = wait_again(step.step_name)
         missing = NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}{remedy}")
         vars(missing)[DETAILS] = {"step": step.step_name}
-        steps.failures.add(Failure(missing, FailedStep()))
-        steps.failures.missed.append((missing, FailedStep(step.step_name, Retry(), stored=True)))
+        steps.failures.note_missed(missing, step.step_name)
         raise missing
     return default
 
 
 def _wait(steps: Steps, length: Any, what: str, call: Call) -> Work[Step]:
     """Returns a wait once it has ended. Raises Suspend if the run goes to sleep before."""
+    if call.stored and call.stored.call_id:
+        raise NoRetry(f"step {call.name!r} is stored as a call of children: give the wait another name")
     if call.stored and call.stored.ended_at:
         return call.stored
-    past = isinstance(length, timedelta) and length < timedelta() or type(length) in {int, float} and length < 0  # noqa: RUF021
-    duration = None if length is ... else 0.0 if past else seconds(length, what)
+    duration = None if length is ... else length_of(length, what)
     call.number = call.stored.number if call.stored else steps.new_number(call)
     wait = Wait(call.name, call.number, list(call.signals or ()), duration, steps.renews, after_turn=steps.seen)
     attempt, pause, ends = steps.attempt, POLL_SECONDS[0], None
@@ -100,9 +97,20 @@ def _wait(steps: Steps, length: Any, what: str, call: Call) -> Work[Step]:
             attempt.renewed, steps.bytes = time.monotonic(), steps.bytes + len(step.result or "")
             return step
         steps.give_up_turn(call)
-        ends = ends or time.monotonic() + seconds_between(step.begun_at, str(step.until))
+        ends = ends or deadline(step)
         yield from steps.parking.park(call, step, min(pause, ends - time.monotonic()), steps.tasks_of(call))
         pause = min(2 * pause, POLL_SECONDS[1])
+
+
+def length_of(length: Any, what: str) -> float:
+    """The seconds of a wait. A negative length counts as zero."""
+    past = isinstance(length, timedelta) and length < timedelta() or type(length) in {int, float} and length < 0  # noqa: RUF021
+    return 0.0 if past else seconds(length, what)
+
+
+def deadline(wait: Step) -> float:
+    """When a wait that stays in the worker has timed out at the latest, on the monotonic clock."""
+    return time.monotonic() + seconds_between(wait.begun_at, str(wait.until))
 
 
 def _former_name(steps: Steps, call: Call) -> str:

@@ -15,7 +15,7 @@ import time
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.chance import CHANCE
@@ -94,6 +94,11 @@ class Steps(StepState):
 
         return self.visit(name, None, outcome, awaited=awaited, retry=retry_of(function), handled=handled)
 
+    def end(self, error: BaseException | None) -> FailedStep | None:
+        if error is None and (left_out := self.threads.left_out()):
+            self.attempt.halt = self.attempt.halt or Halt(judge(self.attempt, None, left_out, 0.5), left_out)
+        return super().end(error)
+
     def is_last_attempt(self, own: Any) -> bool | None:
         """Answers for a step with its own retries, and for a handler that is handling a step's error. Otherwise None."""
         if own.step is not None:
@@ -116,7 +121,7 @@ class Steps(StepState):
 
     # The way of each call.
 
-    def visit(  # noqa: C901, PLR0912, PLR0913, PLR0915 - the one way
+    def visit(  # noqa: C901, PLR0912, PLR0913 - the one way
         self,
         name: str,
         signals: Sequence[str] | None,
@@ -135,12 +140,11 @@ class Steps(StepState):
             self._enter(call, tasks)
             try:
                 yield from self._find(call, rename)
+                self.threads.begin(call)
                 if call.order and call.left_its_task:
                     yield from begin_retry(self, call, call.order)
                 elif call.order:
                     yield call.order.begin(call)
-                elif not call.task:
-                    self.threads.begin(call)
                 self.refuse_if_late(call)
                 self.expected.pop(call.name, None)
                 if not call.outcome and (strayed := self.strayed() or (self._replays and self.overtaken(handled))):
@@ -252,7 +256,7 @@ class Steps(StepState):
         call.stored, call.row = stored.get(call.name), stored.get(call_name(call.name, call.occurrence))
         call.absorbs = json.loads(call.row.result).get("absorbs", 0) if call.row and call.row.result else 0
         if call.stored and (call.signals is None) != (call.stored.until is None):
-            kind = "a wait" if call.signals is None else "the result of a function"
+            kind = "a wait or a call" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
 
     def _notice_hand_over(self, call: Call) -> Work[None]:
@@ -374,14 +378,18 @@ class Steps(StepState):
         again = end.kind in {"retry", "snooze"}
         if call.retry and again and isinstance(error, Exception):
             return Halt(end, error)
+        last = not again if call.retry or isinstance(error, RetryAfter | NoRetry) else attempt.is_last
+        return (yield from self.raise_in_turn(call, error, step._replace(last=last), row))
+
+    def raise_in_turn(self, call: Call, error: BaseException, step: FailedStep, row: Step) -> Work[NoReturn]:
+        """Raises the error of a call once it is the handler's turn to see it. `row` stores it if the handler acts on it."""
         held = (yield tasks.held_by_caller()) if (tasks := self.tasks_of(call)) else []
         seen = tasks and (any(map(reads_errors, held)) or is_only_holder(tasks, held))
         with TURN:
             self.take_turn(call)
         yield from self._deliver(call)
-        last = not again if call.retry or isinstance(error, RetryAfter | NoRetry) else attempt.is_last
         row, data = row._replace(turn=call.turn), step_outcomes.packed(call, error)
-        failure = Failure(error, step._replace(last=last), row, task=None if seen else call.task, data=data)
+        failure = Failure(error, step, row, task=None if seen else call.task, data=data)
         self.failures.add(failure)
         for way in failure.ways:
             self.parking.note(way.task)

@@ -13,6 +13,7 @@ import traceback
 from collections import defaultdict
 from contextvars import ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
+from weakref import WeakSet
 
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.lifecycle import Interrupted
@@ -35,6 +36,12 @@ _OF_WORKER = ContextVar("of_worker", default=False)
 
 It helps to distinguish an exit that is meant for the worker from one that a handler's thread has caused.
 """
+_OWN: WeakSet[asyncio.AbstractEventLoop] = WeakSet()
+
+
+def is_own() -> bool:
+    """Whether Rota runs the current event loop. A sync handler may run one of its own, in which Rota's connections do not work."""
+    return asyncio.get_running_loop() in _OWN
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -51,6 +58,7 @@ def run_in(runner: asyncio.Runner, coroutine: Coroutine[Any, Any, T], variables:
     loop, pid = runner.get_loop(), os.getpid()
     variables = copy_context() if variables is None else variables
     variables.run(_OF_WORKER.set, True)
+    _OWN.add(loop)
     task = loop.create_task(coroutine, context=variables)
     while True:
         try:

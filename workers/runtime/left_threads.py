@@ -45,30 +45,60 @@ def _awaited(*futures: Future[Any]) -> None:
             future.add_done_callback(lambda done: _WORK.pop(done, None))  # it may have ended just now
 
 
-def _gave_up() -> None:
-    """Tells the caller's steps that a wait for a thread has timed out."""
-    if steps := getattr(CURRENT.get(), "_own_steps", None):
-        steps.threads.note_timeout()
+def _gives_up(**how: bool) -> bool:
+    """Tells the caller's run that it stops waiting for a thread. Returns False if it has to wait again instead."""
+    note = getattr(type(run := CURRENT.get()), "_gives_up", None)
+    return note is None or note(run, **how)
 
 
-def _after_result(_: object, future: Future[Any]) -> None:
+def _wrap_timed(owner: Any, name: str, works: Callable[[Any], bool]) -> None:
+    """Wraps a method that waits for a future or thread. `works` notes the wait, and says whether it was in vain."""
+
+    @wraps(inner := getattr(owner, name))
+    def outer(work: Any, timeout: float | None = None) -> Any:
+        while True:
+            try:
+                result = inner(work, timeout)
+            except TimeoutError:
+                if not works(work) or _gives_up(may_wait=True):
+                    raise
+            else:
+                if not works(work) or _gives_up(may_wait=True):
+                    return result
+
+    setattr(owner, name, outer)
+
+
+def _future_works(future: Future[Any]) -> bool:
     _awaited(future)
-    if not future.done():
-        _gave_up()
+    return not future.done()
 
 
-def _after_join(_: object, thread: threading.Thread) -> None:
-    if thread.is_alive():
+def _thread_works(thread: threading.Thread) -> bool:
+    if alive := thread.is_alive():
         count(thread, awaited=True)
-        _gave_up()
+    return alive
+
+
+def _after_cancel(_: object, future: Future[Any]) -> None:
+    if _future_works(future) or future.cancelled():
+        _gives_up()
 
 
 def _before_wait(waiter: Any, futures: Iterable[Future[Any]]) -> None:
     """Follows the set-up of `wait` and `as_completed`."""
     _awaited(*futures)
     if waiter and CURRENT.get():
-        wait = waiter.event.wait
-        waiter.event.wait = lambda timeout=None: wait(timeout) or bool(_gave_up())  # type: ignore[func-returns-value]
+        inner = waiter.event.wait
+
+        def wait(timeout: float | None = None) -> bool:
+            while not (ended := inner(timeout)) and not _gives_up(may_wait=True):
+                pass
+            if ended and type(waiter).__name__ == "_FirstCompletedWaiter":
+                _gives_up(race=True)
+            return bool(ended)
+
+        waiter.event.wait = wait
 
 
 def _wrap(owner: Any, name: str, after: Callable[..., object]) -> None:
@@ -89,11 +119,11 @@ def _wrap(owner: Any, name: str, after: Callable[..., object]) -> None:
 def count_threads() -> None:
     """Lets `works_for` also know an app's own pools and threads, and those of anyio, which Starlette and FastAPI use."""
     _wrap(ThreadPoolExecutor, "submit", lambda future, _: count(future, awaited=False) if future else None)
-    _wrap(Future, "result", _after_result)
-    _wrap(Future, "exception", _after_result)
-    _wrap(Future, "cancel", lambda _, future: _awaited(future))
+    _wrap_timed(Future, "result", _future_works)
+    _wrap_timed(Future, "exception", _future_works)
+    _wrap(Future, "cancel", _after_cancel)
     _wrap(sys.modules[Future.__module__], "_create_and_install_waiters", _before_wait)
-    _wrap(threading.Thread, "join", _after_join)
+    _wrap_timed(threading.Thread, "join", _thread_works)
     with suppress(KeyError):
         run_sync = (to_thread := sys.modules["anyio.to_thread"]).run_sync
 

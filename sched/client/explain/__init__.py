@@ -147,6 +147,7 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         reasons += islice(stuck_before(gates, running.rows), MOST)
     reasons = yield from _with_first_job(store, view, status, reasons)
     reasons += yield from _of_members(store, view, status)
+    reasons += yield from _of_children(store, view, status)
     for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
         member = yield from _judged(store, (yield store.show(job_id, None, 1)))
         reasons = [with_dead_member(each, member) for each in reasons]
@@ -183,6 +184,23 @@ def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Re
             member = yield from _judged(store, (yield from showing(store, (yield _follow(store, first)), None, 1)))
             reasons = yield from _with_first_job(store, member, status, explain(member, status, member.id))
             found.append(of_member(view, member.id, reasons[0]))
+    return found
+
+
+def _of_children(store: Store, view: JobView, status: StatusView, depth: int = 0) -> Plan[list[Reason]]:
+    """Explains the children that a job waits for, with one example for each state. Below these, it follows only one child."""
+    live, found = {run["scheduled_for"] for run in view.runs}, []
+    calls = (
+        step for step in view.steps if "children" in step and not step["ended_at"] and step["scheduled_for"] in live
+    )
+    for job_id in [each for step in calls for each in step["children"]["open"]][: 1 if depth else MOST]:
+        with suppress(NotFound):
+            child = yield from _judged(store, (yield from showing(store, job_id, None, 1)))
+            own = yield from _with_first_job(store, child, status, explain(child, status, child.id))
+            below = (yield from _of_children(store, child, status, depth + 1)) if depth < FOLLOWED else []
+            reason = below[0] if below and own[0].code == "waits_for_children" else own[0]
+            handler = next((row["handler"] for row in (child.job, *child.runs, *child.dead, *child.history) if row), "")
+            found.append(reason._replace(text=f"It waits for its child {short(job_id)} ({handler}): {reason.text}"))
     return found
 
 

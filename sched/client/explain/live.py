@@ -27,6 +27,7 @@ from rota.sched.client.explain.reasons import (
 )
 from rota.sched.model.attempts import WORKS_ON
 from rota.sched.model.limits.held import is_paused, waits_for_resume
+from rota.sched.model.needs import OPEN
 from rota.sched.model.policy import stored_field
 from rota.sched.model.states import SUSPECT_LOSSES
 
@@ -162,7 +163,12 @@ def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Reason
     waits = [step for step in own if not step["ended_at"] and (step["until"] or not step["error"])]
     for wait in waits if run["retry_at"] > status.now else ():
         until = f"until {time_text(wait['until'])}" if wait["until"] else "without a timeout"
-        if signals := wait["signals"]:
+        if children := wait.get("children"):
+            left = sum(number for state, number in children["states"].items() if state in OPEN)
+            which = f"{left:,} of the {children['members']:,} children" if children["members"] > 1 else "the child"
+            text = f"{run_text(run)} waits for {which} of step {wait['step_name']!r}, {until}."
+            found.append(Reason("waits_for_children", text, f"rota members {short(run['job_id'])}"))
+        elif signals := wait["signals"]:
             text = f"{run_text(run)} waits for signal {' or '.join(map(repr, signals))}, {until}."
             text += " To send a value other than null, add it to the command as JSON, such as true."
             found.append(Reason("waits_for_signal", text, f"rota signal {run_id(run)} {argument(signals[0])}"))

@@ -13,7 +13,6 @@ from rota.sched.base.arguments import check_filled, check_flags, check_text
 from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError, StoreFault, UsageError
 from rota.sched.base.ids import check_target, new_job_id
 from rota.sched.base.sizes import body_limit
-from rota.sched.handlers.steps import new_signal
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call, JobRef
 from rota.sched.model.job_graph import check_once
@@ -21,6 +20,7 @@ from rota.sched.model.names import split_handler
 from rota.sched.model.needs import check_size, listed
 from rota.sched.model.policy import OWN, given
 from rota.sched.model.request import Submission, new_job
+from rota.sched.model.steps import new_signal
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -108,6 +108,9 @@ class _Writer:
             "key": job.key,
             "order_key": job.order_key,
             "release_on_dead": job.release_on_dead or None,
+            "signal": job.signal and {"name": job.signal.name, "value": json.loads(job.signal.value)},
+            "signal_key": (job.signal and job.signal.key) or None,
+            "max_delay": job.max_delay,
             "name": job.name,
             "on_conflict": None if job.on_conflict == "refuse" else job.on_conflict,
             **{name: policy.get(name) for name in (*OWN, "meta")},

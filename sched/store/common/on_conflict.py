@@ -17,21 +17,23 @@ With `on_conflict="keep"`, a dead job loses its key to the next job. A redrive g
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, cast
 
 from rota.sched.base.ids import IdRange
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, replacing
 from rota.sched.store.common.changes import Changing, discard_if_blocking
+from rota.sched.store.common.debounce import with_deadline
 from rota.sched.store.common.needs.graph import Edges, parts_of, pass_on_end
-from rota.sched.store.optional import FormerKeys, Needs, lacks
+from rota.sched.store.optional import FormerKeys, Needs, StartSignals, lacks
 
 if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
+    from rota.sched.store.common.start_signals import Starting
     from rota.sched.store.transaction import Steps
 
 
-class Keys(Changing, Edges, FormerKeys, Protocol):
+class Keys(Changing, Edges, FormerKeys, StartSignals, Protocol):
     """The statements that a store provides for `take_over`."""
 
     def lock_key(self, job: NewJob) -> Steps[str | None]:
@@ -70,6 +72,10 @@ def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | New
     """
     if job.on_conflict == "refuse":
         return job
+    if job.max_delay is not None:
+        if isinstance(timed := (yield from with_deadline(store, job, repeated=repeated)), JobRef):
+            return timed
+        job = timed
     former = yield from _free(store, job, repeated=repeated)
     if isinstance(former, JobRef):
         return former
@@ -104,6 +110,8 @@ def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
     parts = (yield from parts_of(store, known)) if not lacks(store, Needs) else []
     change = Cancel(*replacing(replacement))
     yield from store.cancel(known, None, change)
+    if (yield from store.unread_signals(known)):
+        yield from cast("Starting", store).pass_signals(known, replacement)
     for part in parts:
         done = yield from store.cancel(part, None, change)
         if not (done.job or done.runs) and (yield from store.is_there(part)):

@@ -11,7 +11,7 @@ import json
 from dataclasses import replace
 from datetime import datetime, timedelta
 from operator import attrgetter
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import RunKey, short
@@ -24,6 +24,7 @@ from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
 from rota.sched.model.steps import repeated
+from rota.sched.store.common.children import reopen_calls
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
@@ -33,7 +34,7 @@ from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
@@ -166,6 +167,7 @@ def _take(
     if written and not lacks(store, Needs):
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from pass_on_end(store, ids if alive else [])
+    yield from _after_redrive(store, written, how)
     batch.left |= dict.fromkeys([key for key in batch.runs if key not in written], ELSEWHERE)
     batch.runs = [key for key in batch.runs if key in written]
     for key in keys:
@@ -174,6 +176,17 @@ def _take(
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
+
+
+def _after_redrive(store: Any, runs: Collection[RunKey], how: Redrive | None) -> Steps[None]:
+    """Lets the start signals of redriven runs follow their keys again, and redrives the dead children that they wait for."""
+    if not (runs and how):
+        return
+    yield from store.revive_signals(sorted({key.job_id for key in runs}))
+    dead = yield from reopen_calls(store, runs)
+    which = DeadFilter(keys=dead, limit=len(dead)) if dead else None
+    while which:
+        which = (yield from store.redrive(which, Redrive(how.by)).steps()).rest
 
 
 def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Steps[dict[RunKey, list[str]]]:

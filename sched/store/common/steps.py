@@ -146,7 +146,8 @@ def keep_calls(  # noqa: PLR0913 - one request
         old = next(iter((yield from store.steps_of(key, row.step_name))), row)
         if old.ended_at is None:
             checkpoint, ended_at = row.checkpoint or old.checkpoint, now if ends else None
-            old = row._replace(begun_at=row.begun_at or now, ended_at=ended_at, checkpoint=checkpoint)
+            call_id = row.call_id or old.call_id
+            old = row._replace(begun_at=row.begun_at or now, ended_at=ended_at, checkpoint=checkpoint, call_id=call_id)
             old = old if backoff is None else old._replace(until=shifted(now, backoff))
             yield from store.write_wait(key, old, renews=renews)
         kept.append(old)
@@ -222,6 +223,8 @@ def shown(store: Stepping, job_id: str, ticks: Sequence[str]) -> Steps[tuple[lis
                 steps.append(row)
         elif row["ended_at"] or (row["error"] and (row["scheduled_for"], name) not in done):
             steps.append(row | {"step_name": name, "result": None, "bytes": None, "error": row["error"] or CANCELLED})
+        elif row.get("call_id"):
+            steps.append(row | {"step_name": name})
     for rows, name in ((steps, "result"), (signals, "value")):
         for row in rows:
             row[name] = row[name] and loads(row[name])

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from rota.sched.base.errors import Refused
+from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.sizes import LARGE, divided, weight
 from rota.sched.store.common.older_members import FEATURES, refuse_new_features
 from rota.sched.store.common.order import keeping_order, reserve_places
+from rota.sched.store.optional import StartSignals, lacks
 from rota.sched.store.transaction import Query, Steps, Transaction
 
 if TYPE_CHECKING:
@@ -32,6 +34,8 @@ def submit_jobs(
     the idempotency keys and the names of schedules, each sorted. A submit that needs several statements therefore locks
     all its idempotency keys in advance.
     """
+    if any(job.signal for job in jobs):
+        return _with_signals(store, jobs, repeated=repeated, own_transaction=own_transaction)
     how, ordered = {"repeated": repeated, "own_transaction": own_transaction}, _names_in_order(jobs)
     if any(job.needs or job.joins for job in jobs):
         from rota.sched.store.common.needs.submit import keeping_needs, with_members
@@ -43,6 +47,10 @@ def submit_jobs(
     else:
         submits, everyone = [store.submit(batch, **how) for batch in in_batches(ordered) or [jobs]], jobs
     keyed = [job for job in everyone if job.key is not None]
+    if any(job.max_delay for job in keyed) and lacks(store, StartSignals):
+        raise UsageError(
+            "this store cannot give a series of submits a deadline: leave out max_delay, or use a built-in store"
+        )
     at_once = len(submits) == 1 and everyone is jobs and all(job.on_conflict == "refuse" for job in keyed)
     lines = keeping_order(store) if any(job.order_key for job in everyone) else None
 
@@ -62,6 +70,31 @@ def submit_jobs(
         return [by_id[job.id] for job in jobs]
 
     return replace(submits[0], steps=steps, single=submits[0].single and len(submits) == 1 and not lines)
+
+
+def submit_one(store: Store, job: NewJob, /, **how: bool) -> Steps[JobRef | Refused]:
+    """Stores a job without its signal."""
+    return (yield from submit_jobs(store, [job._replace(signal=None)], **how).steps())[0]
+
+
+def _with_signals(store: Store, jobs: Sequence[NewJob], **how: bool) -> Transaction[list[JobRef | Refused]]:
+    """Stores jobs one after the other, because each signal has to find the job that has its key by then."""
+    from rota.sched.store.common.start_signals import keeping_start_signals, submit_with_signal
+
+    able, everyone = keeping_start_signals(store), [each for job in jobs for each in job.family]
+    one: Any = partial(submit_one, store, **how)
+
+    def steps() -> Steps[list[JobRef | Refused]]:
+        yield from refuse_new_features(store, everyone)
+        if lines := {job.order_key: 0 for job in everyone if job.order_key}:
+            yield from able.lock_lines(lines)
+        yield from store.reserve_keys([job for job in everyone if job.key is not None])
+        answers = []
+        for job in jobs:
+            answers.append((yield from submit_with_signal(able, job, one) if job.signal else one(job)))  # noqa: PERF401 - it yields
+        return answers
+
+    return Transaction("submit", steps, pinned=True)
 
 
 def _names_in_order(jobs: Sequence[NewJob]) -> Sequence[NewJob]:

@@ -995,9 +995,12 @@ create table rota.step (                    -- the stored results of a run's ste
   error text,                               -- the latest error of that call
   attempts integer,                         -- how often the call has failed
   checkpoint text,                          -- the checkpoint of the call, as JSON
+  call_id uuid,                             -- for `ctx.call`, the waiter on the edges to its children in `need`
+  fingerprints text,                        -- the checksums of these children, as JSON
   primary key (job_id, scheduled_for, step_name)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index step_checked on rota.step (checked_at);
+create index step_call on rota.step (call_id) where call_id is not null;
 create index step_waiting on rota.step (job_id, scheduled_for) where ended_at is null;
 
 create table rota.signal (
@@ -1010,9 +1013,13 @@ create table rota.signal (
   sent_by text not null,
   taken_by text,                            -- the wait that has received it
   checked_at timestamptz not null default clock_timestamp(),  -- as in `step`
+  start text,                               -- the request of the submit that has sent it, as JSON (sched/store/common/start_signals.py)
+  follows boolean not null default false,   -- if its job ends without taking it, it goes to the next job with the key of that request
+  founder boolean not null default false,   -- its job was started for it
   primary key (job_id, key)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index signal_checked on rota.signal (checked_at);
+create index signal_unread on rota.signal (job_id) where follows and taken_by is null;
 
 -- Wakes the run that waits for a signal. This runs at the commit, so a sender's open transaction blocks no run. It
 -- locks the job's rows in `job`, `dead` and `run`. Otherwise the run could check for the signal and go to sleep before
@@ -1030,6 +1037,10 @@ begin
     union all select from rota.run where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true)
     union all select from rota.dead where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true)
   )) then
+    if new.follows then  -- a scheduler passes it on, also if the job was cancelled
+      update rota.signal set sent_at = clock_timestamp() where job_id = new.job_id and key = new.key;
+      return null;
+    end if;
     raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('job ', new.job_id,
       ' was replaced or has ended before this commit, so nothing would receive signal ', quote_literal(new.signal_name), ': see `rota show`');
   end if;
@@ -1053,8 +1064,8 @@ alter table rota.signal enable always trigger wake_for_signal;  -- also for a se
 
 -- Stores a signal, and returns a `Verdict` of sched/model/steps.py. One statement reads all tables, because a job moves
 -- between them.
-create function rota.add_signal(job uuid, tick timestamptz, name text, given jsonb, own_key text, sender text) returns text
-language plpgsql as $$
+create function rota.add_signal(job uuid, tick timestamptz, name text, given jsonb, own_key text, sender text,
+  its_start text default null, is_founder boolean default false) returns text language plpgsql as $$
 declare
   verdict text;
 begin
@@ -1075,8 +1086,8 @@ begin
     if verdict is not null then
       return verdict;
     end if;
-    insert into rota.signal (job_id, key, scheduled_for, signal_name, value, sent_by)
-    values (job, own_key, tick, add_signal.name, given, sender) on conflict do nothing;
+    insert into rota.signal (job_id, key, scheduled_for, signal_name, value, sent_by, start, follows, founder)
+    values (job, own_key, tick, add_signal.name, given, sender, its_start, its_start is not null, is_founder) on conflict do nothing;
     if found then
       return 'sent';
     end if;
@@ -1116,7 +1127,84 @@ begin
       else ' already has 10000 signals, which is the limit: continue in a new job' end);
 end $$;
 
-grant execute on function rota.add_signal, rota.signal to public;
+-- Sends a signal to the job that has a key, and first submits that job if none is alive. Returns the job's id. It has
+-- the rules of sched/store/common/start_signals.py, and runs with the rights of its caller.
+create function rota.start_or_signal(
+  handler text,
+  args jsonb,
+  key text,
+  signal text,
+  value jsonb default 'null',
+  signal_key text default null,             -- an idempotency key for the signal
+  queue text default null,
+  tenant text default null,
+  after interval default null
+) returns uuid language plpgsql as $$
+#variable_conflict use_variable
+declare
+  given constant jsonb := coalesce(value, 'null');
+  own_key constant text := coalesce(signal_key, gen_random_uuid()::text);
+  receipt constant text := encode(sha256(convert_to(key || chr(10) || own_key, 'UTF8')), 'hex');
+  hash constant text := encode(sha256(convert_to(rota.canonical_json(jsonb_build_array(signal, given)), 'UTF8')), 'hex');
+  known record;
+  former uuid;
+  job uuid;
+  request text;
+  verdict text := 'ended';
+begin
+  if (length(key) between 1 and 200 and length(signal) between 1 and 200 and signal !~ '^\s|\s$') is not true
+      or length(own_key) not between 1 and 200 or own_key ~ '^\s|\s$' or octet_length(given::text) > 1048576 then
+    raise exception using errcode = 'invalid_parameter_value', message = concat('the key is ', quote_nullable(left(key, 210)), ', the signal ',
+      quote_nullable(left(signal, 210)), ' and its key ', quote_nullable(left(signal_key, 210)),
+      ': give texts of 1 to 200 characters, without spaces at their ends, and a value of at most 1 MiB');
+  end if;
+  for known in select m.kind, m.host, m.pid, m.version from rota.member m where m.state = 'live' and m.version ~ '^0[.][0-5][.]' loop
+    raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('a submit with a signal needs Rota 0.6, but ',
+      format('%s %s:%s (%s)', known.kind, known.host, known.pid, known.version), ' is older. Upgrade it, and try again');
+  end loop;
+  job := rota.submit(handler, args, queue => queue, tenant => tenant, after => after);  -- it checks the request in any case
+  select jsonb_build_object('handler', j.handler, 'queue', j.queue, 'tenant', j.tenant, 'args', rota.canonical_json(j.args), 'key', key,
+    'request', hash, 'when', jsonb_strip_nulls(jsonb_build_object('after', extract(epoch from after)::float8)))::text
+  into request from rota.job j where j.id = job;
+
+  insert into rota.key as k values ('', key, job, '', 'epoch'), ('receipts/', receipt, job, '', 'epoch')
+  on conflict on constraint key_pkey do update set until = k.until where false;
+  select k.job_id, k.request into known from rota.key k where k.scope = 'receipts/' and k.key = receipt and k.until > clock_timestamp();
+  if found then
+    if known.request <> hash then
+      raise exception using errcode = 'unique_violation', message = concat('signal_key ', quote_literal(signal_key),
+        ' belongs to another signal for key ', quote_literal(key), ': use another one');
+    end if;
+    delete from rota.job j where j.id = job;
+    return known.job_id;
+  end if;
+
+  select k.job_id into former from rota.key k where k.scope = '' and k.key = key and k.until > 'epoch';
+  if exists (select from rota.job j where j.id = former union all select from rota.run r where r.job_id = former) then
+    verdict := rota.add_signal(former, null, signal, given, own_key, session_user, request);
+  end if;
+  if verdict = 'ended' then
+    insert into rota.former_key select k.job_id, k.scope, k.key, k.request from rota.key k
+    where k.scope = '' and k.key = key and exists (select from rota.dead d where d.job_id = former) on conflict do nothing;
+    update rota.key k set job_id = job, request = hash, until = clock_timestamp() + interval '604800 s' where k.scope = '' and k.key = key;
+    verdict := rota.add_signal(job, null, signal, given, own_key, session_user, request, true);
+    -- These keep their place before the new signal. A scheduler decides about those of a job that has not succeeded.
+    update rota.signal g set job_id = job, founder = false where g.job_id = former and g.follows and g.taken_by is null and g.key <> own_key
+      and exists (select from rota.history h where h.job_id = former and h.outcome = 'succeeded');
+  else
+    delete from rota.job j where j.id = job;
+    job := former;
+  end if;
+  if verdict not in ('sent', 'duplicate') then
+    raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('job ', job, ' has key ', quote_literal(key), ', but ',
+      case verdict when 'schedule' then 'is a schedule: use another key' when 'conflict' then 'has another signal with this signal_key: use another one'
+        else 'already has 10000 signals, which is the limit: let its handler return from time to time' end);
+  end if;
+  update rota.key k set job_id = job, request = hash, until = clock_timestamp() + interval '604800 s' where k.scope = 'receipts/' and k.key = receipt;
+  return job;
+end $$;
+
+grant execute on function rota.add_signal, rota.signal, rota.start_or_signal to public;
 
 
 -- OLDER PROGRAMS
@@ -1169,7 +1257,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0603');
+insert into rota.migration values ('0604');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

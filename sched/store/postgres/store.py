@@ -60,6 +60,7 @@ if TYPE_CHECKING:
         order,
         rates,
         redrive,
+        start_signals,
         steps,
     )
     from rota.sched.store.postgres.reading import doctor, latest_rows, lists
@@ -88,6 +89,7 @@ else:  # a submit needs none of these parts, so each loads on first use
     order = Part("rota.sched.store.postgres.jobs.order")
     rates = Part("rota.sched.store.postgres.jobs.rates")
     redrive = Part("rota.sched.store.postgres.jobs.redrive")
+    start_signals = Part("rota.sched.store.postgres.jobs.start_signals")
     steps = Part("rota.sched.store.postgres.jobs.steps")
     doctor = Part("rota.sched.store.postgres.reading.doctor")
     latest_rows = Part("rota.sched.store.postgres.reading.latest_rows")
@@ -168,6 +170,7 @@ class PostgresStore(Base):
     end_schedule = staticmethod(apply.end_schedule)
     declarations = staticmethod(apply.declarations)
 
+    is_stopped = staticmethod(on_conflict.is_stopped)
     lock_key = staticmethod(on_conflict.lock_key)
     free_key = staticmethod(on_conflict.free_key)
     has_future = staticmethod(on_conflict.has_future)
@@ -266,6 +269,20 @@ class PostgresStore(Base):
     mark_outcomes = staticmethod(steps.mark_outcomes)
     first_signals = staticmethod(steps.first_signals)
     move_signals = staticmethod(steps.move_signals)
+    calls_of = staticmethod(steps.calls_of)
+    callers = staticmethod(steps.callers)
+    wake_callers = staticmethod(steps.wake_callers)
+
+    read_key = staticmethod(start_signals.read_key)
+    write_key = staticmethod(start_signals.write_key)
+    key_is_locked = staticmethod(start_signals.key_is_locked)
+    unread_signals = staticmethod(start_signals.unread_signals)
+    pass_signals = staticmethod(start_signals.pass_signals)
+    wake_run = staticmethod(start_signals.wake_run)
+    revive_signals = staticmethod(start_signals.revive_signals)
+    signalled_jobs = staticmethod(start_signals.signalled_jobs)
+    lock_unbegun = staticmethod(start_signals.lock_unbegun)
+    rewrite = staticmethod(start_signals.rewrite)
 
     lock_lines = staticmethod(order.lock_lines)
     add_places = staticmethod(order.add_places)

@@ -39,8 +39,8 @@ FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALI
 
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
-_SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
-_SLOTS = sa.union_all(*(_SLOTS.where(_r.limits.is_not(None), each) for each in (_PUBLISHED, t.GOES_ON)))
+_COUNTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
+_SLOTS = sa.union_all(*(_COUNTS.where(_r.limits.is_not(None), each) for each in (_PUBLISHED, t.GOES_ON)))
 _GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
 _GROUPS_IN = _GROUPS.where(_r.limits.in_(KEYS))
 _ANY_HELD = sa.select(_r.state).where(_r.state == "held").limit(1)

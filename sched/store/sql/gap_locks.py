@@ -12,11 +12,13 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, cast
 
 import sqlalchemy as sa
+from rota.sched.base.ids import RunKey
 from rota.sched.model.edits import Cancelled
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import insert_missing, locking
 from rota.sched.store.sql.changes import cancel_job, cancel_runs
 from rota.sched.store.sql.handlers import add_queues_apart
+from rota.sched.store.sql.start_signals import unbegun
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -82,6 +84,10 @@ class _Latest:
     @staticmethod
     def has_future(job_id: str) -> Steps[bool]:
         return (yield from _lock_job(job_id)) or bool((yield from _live_ticks(job_id)))
+
+    def lock_unbegun(self, job_id: str) -> Steps[Any]:
+        keys = [RunKey(job_id, tick) for tick in (yield from _live_ticks(job_id))]
+        return unbegun((yield from self.wrapped.runs_of(keys)).values())
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
         now = yield from self.wrapped.now()

@@ -156,11 +156,17 @@ def _open_edges(store: Base, rows: Sequence[Any]) -> Steps[list[OpenEdge]]:
     return edges
 
 
-def lock_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
+def lock_waiters(store: Base, ids: Sequence[str]) -> Steps[dict[str, bool]]:
+    calls = yield from store.callers(ids)
+    runs, busy = yield from store.free_runs_of({call.run for call in calls}, whole=False)
+    # A redrive and a pause can make a parent a job again.
+    jobs_of = {each: each for each in ids} | {call.id: call.run.job_id for call in calls}
+    own = {call.id: runs[call.run].live or runs[call.run].state == "dead" for call in calls if call.run in runs}
+    left = set(ids) - own.keys() - {call.id for call in calls if call.run in busy}
     jobs = sa.select(_j.id, _j.needs).where(_j.id.in_(KEYS))
-    mine = dict((yield from in_portions(locking(jobs, t.job, skip_locked=True), ids)))
-    locked = dict((yield from in_portions(jobs, set(ids) - mine.keys())))
-    return {each: mine.get(each) is not None for each in ids if each not in locked}
+    mine = dict((yield from in_portions(locking(jobs, t.job, skip_locked=True), {jobs_of[each] for each in left})))
+    locked = dict((yield from in_portions(jobs, {jobs_of[each] for each in left} - mine.keys())))
+    return own | {each: mine.get(each) is not None for each in left if jobs_of[each] not in locked}
 
 
 def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
@@ -212,7 +218,8 @@ def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
     for job_id, tick, order_key in rows:
         due.append({"its_id": job_id, "needs": None, "next_run_at": BEHIND if order_key else max(tick, now)})
     yield from store.note_lines({row.order_key for row in rows if row.order_key})
-    yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)
+    if due:
+        yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)
 
 
 def give_up(store: Base, reasons: Mapping[str, str]) -> Steps[None]:

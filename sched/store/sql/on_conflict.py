@@ -45,6 +45,14 @@ def without_stopped(runs: Iterable[Run], now: str) -> Steps[dict[RunKey, Run]]:
     }
 
 
+def is_stopped(key: RunKey) -> Steps[bool]:
+    r = t.run.c
+    cancelled = sa.select(r.job_id).where(
+        r.job_id == key.job_id, r.scheduled_for == key.scheduled_for, r.cancel_reason.is_not(None)
+    )
+    return bool((yield Query(cancelled)) or (yield from replacements([key.job_id])))
+
+
 def lock_key(job: NewJob) -> Steps[str | None]:
     return _job_of(t.key, str(key_of(job)))
 

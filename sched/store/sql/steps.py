@@ -11,10 +11,12 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
+from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
+from rota.sched.model.children import ChildCall
 from rota.sched.model.steps import EARLIER, KEPT_KEYS, MOST_SIGNALS, SHOWN, SHOWN_BYTES, Step
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import MOST_KEYS
+from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, in_portions
 from rota.sched.store.sql.on_conflict import replacements
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
@@ -22,7 +24,6 @@ from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End
     from rota.sched.model.run import Run
     from rota.sched.model.steps import NewSignal, Verdict
@@ -30,6 +31,13 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 _s, _g = t.step.c, t.signal.c
+_CALLS = sa.select(_s.call_id, _s.job_id, _s.scheduled_for, sa.func.coalesce(_s.call_of, _s.step_name), _s.ended_at)
+_CALLS = _CALLS.where(_s.call_id.is_not(None)).order_by(_s.scheduled_for, _s.number)
+_CALLS_THAT_ARE_OVER = _CALLS.where(
+    _s.ended_at.is_(None),
+    _s.signals.is_not(None),
+    ~sa.exists().where(t.need.c.waiter == _s.call_id, t.need.c.outcome.is_(None)),
+)
 
 
 def _of(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
@@ -70,7 +78,8 @@ def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
     for wait in map(_step, (yield Query(sa.select(t.step).where(*_of(run.key), _s.ended_at.is_(None))))):
         if wait.step_name in names:
             signalled = wait.signals and (yield Query(_open_signals(run.key, wait.signals)))
-            times.append(now if signalled else str(wait.until))
+            over = wait.call_id and (yield Query(_CALLS_THAT_ARE_OVER.where(_s.call_id == wait.call_id)))
+            times.append(now if signalled or over else str(wait.until))
         elif wait.signals is not None:
             yield Query(sa.update(t.step).where(*_of(run.key), _s.step_name == wait.step_name).values(signals=None))
     return run.sleeping_until(max(now, min(times, default=now)))
@@ -96,6 +105,28 @@ def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
     yield _insert(key, step)
 
 
+def calls_of(parents: Sequence[str]) -> Steps[list[ChildCall]]:
+    return _calls((yield from in_portions(_CALLS.where(_s.job_id.in_(KEYS)), parents)))
+
+
+def callers(ids: Sequence[str]) -> Steps[list[ChildCall]]:
+    return _calls((yield from in_portions(_CALLS.where(_s.call_id.in_(KEYS)), ids)))
+
+
+def _calls(rows: Sequence[Any]) -> list[ChildCall]:
+    return [ChildCall(call_id, RunKey(job_id, at), name, ended is None) for call_id, job_id, at, name, ended in rows]
+
+
+def wake_callers(store: Base, ids: Sequence[str] | None) -> Steps[None]:
+    over = _CALLS_THAT_ARE_OVER
+    rows = (yield Query(over)) if ids is None else (yield from in_portions(over.where(_s.call_id.in_(KEYS)), ids))
+    if rows:
+        (runs, _), now = (yield from store.free_runs_of({call.run for call in _calls(rows)})), (yield from store.now())
+        yield from store.write(
+            run.sleeping_until(now) for run in runs.values() if run.asleep and str(run.retry_at) > now
+        )
+
+
 def mark_outcomes(key: RunKey) -> Steps[None]:
     mine = (t.run.c.job_id == key.job_id, t.run.c.scheduled_for == key.scheduled_for)
     ((policy,),) = yield Query(sa.select(t.run.c.policy).where(*mine))
@@ -113,7 +144,7 @@ def move_signals(key: RunKey, successor: str) -> Steps[None]:
     known = [each for (each,) in (yield Query(sa.select(_g.signal_key).where(_g.job_id == successor)))]
     taken = sa.select(t.signal).where(*_sent_to(key), _g.taken_by.is_not(None), _g.signal_key.not_in(known))
     if rows := (yield Query(taken.order_by(_g.sent_at.desc()).limit(KEPT_KEYS))):
-        own = {"job_id": successor, "scheduled_for": None, "taken_by": EARLIER}
+        own = {"job_id": successor, "scheduled_for": None, "taken_by": EARLIER, "start": None}
         yield Query(sa.insert(t.signal), [row._asdict() | own for row in rows])
     unread = sa.update(t.signal).where(*_sent_to(key), _g.taken_by.is_(None), _g.signal_key.not_in(known))
     yield Query(unread.values(job_id=successor, scheduled_for=None))
@@ -148,9 +179,15 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
     if (yield Query(sa.select(sa.func.count()).where(_g.job_id == job_id)))[0][0] >= MOST_SIGNALS:
         return "full"
     now = yield from store.now()
-    row = {"signal_name": signal.name, "value": signal.value, "signal_key": signal.key, "sent_by": signal.by}
+    new: dict[str, Any] = {
+        "signal_name": signal.name,
+        "value": signal.value,
+        "signal_key": signal.key,
+        "sent_by": signal.by,
+    }
+    new |= {"start": signal.start, "follows": signal.start is not None, "founder": signal.founder}
     yield Query(
-        sa.insert(t.signal), [{**row, "job_id": job_id, "scheduled_for": tick, "sent_at": now, "checked_at": now}]
+        sa.insert(t.signal), [{**new, "job_id": job_id, "scheduled_for": tick, "sent_at": now, "checked_at": now}]
     )
     for run in (run for run in runs if run.asleep and str(run.retry_at) > now):
         waits = yield Query(sa.select(t.step).where(*_of(run.key), _s.ended_at.is_(None)).with_for_update(read=True))

@@ -38,6 +38,7 @@ from rota.sched.store.sql import (
     overdue,
     reading,
     redrive,
+    start_signals,
     steps,
     submit,
     sweep,
@@ -103,7 +104,7 @@ class SqlStore(Base):
     waiting_for = staticmethod(needs.waiting_for)
     first_open = needs.first_open
     open_after = needs.open_after
-    lock_waiters = staticmethod(needs.lock_waiters)
+    lock_waiters = needs.lock_waiters
     note_ends = staticmethod(needs.note_ends)
     note_first = needs.note_first
     still_open = staticmethod(needs.still_open)
@@ -150,6 +151,7 @@ class SqlStore(Base):
     jobs_between = staticmethod(find_job.jobs_between)
 
     next_due = staticmethod(claim.next_due)
+    is_stopped = staticmethod(on_conflict.is_stopped)
     lock_key = staticmethod(on_conflict.lock_key)
     free_key = staticmethod(on_conflict.free_key)
     has_future = staticmethod(on_conflict.has_future)
@@ -245,6 +247,20 @@ class SqlStore(Base):
     mark_outcomes = staticmethod(steps.mark_outcomes)
     first_signals = staticmethod(steps.first_signals)
     move_signals = staticmethod(steps.move_signals)
+    calls_of = staticmethod(steps.calls_of)
+    callers = staticmethod(steps.callers)
+    wake_callers = steps.wake_callers
+
+    read_key = start_signals.read_key
+    write_key = start_signals.write_key
+    key_is_locked = staticmethod(start_signals.key_is_locked)
+    unread_signals = staticmethod(start_signals.unread_signals)
+    pass_signals = start_signals.pass_signals
+    wake_run = start_signals.wake_run
+    revive_signals = staticmethod(start_signals.revive_signals)
+    signalled_jobs = start_signals.signalled_jobs
+    lock_unbegun = start_signals.lock_unbegun
+    rewrite = staticmethod(start_signals.rewrite)
 
     lock_lines = order.lock_lines
     add_places = order.add_places

@@ -46,6 +46,8 @@ _TYPES = {
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
     **dict.fromkeys(("state", "outcome", "needs"), sa.String(20)),
     **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by", "order_key", "call_of"), sa.String(200)),
+    "call_id": sa.String(36),
+    **dict.fromkeys(("fingerprints", "start"), _JSON),
     "version_num": sa.String(32),
     "limits": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "username", "reported_handler"), sa.String(255)),
@@ -68,7 +70,7 @@ _TYPES = {
     **dict.fromkeys(("lease_s", "keep_s"), sa.Float()),
     **dict.fromkeys(("expect", "began", "matters"), sa.Double()),
     **dict.fromkeys(("scope", "lease", "exchange"), sa.String(36)),
-    **dict.fromkeys(("members_paused", "leaf", "release_on_dead", "died"), sa.Boolean()),
+    **dict.fromkeys(("members_paused", "leaf", "release_on_dead", "died", "follows", "founder"), sa.Boolean()),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
 }
 
@@ -243,15 +245,17 @@ step = _table(
     "step",
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
-    "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint",
+    "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints",
     sa.Index("rota_step_checked", "checked_at"),
+    sa.Index("rota_step_call", "call_id"),
 )
 signal = _table(
     "signal",
     "job_id signal_key",
     "signal_name value sent_at sent_by checked_at",
-    "scheduled_for taken_by",
+    "scheduled_for taken_by start follows founder",
     sa.Index("rota_signal_checked", "checked_at"),
+    sa.Index("rota_signal_unread", "follows", "taken_by", "job_id"),
 )
 """`sched/store/postgres/schema.sql` explains `step` and `signal`."""
 

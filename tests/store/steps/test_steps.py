@@ -52,7 +52,7 @@ class Shop:
 
     def call(self, attempt):
         try:
-            value = copy_context().run(RunContext(attempt, self.pools, Trusted()).call)
+            value = copy_context().run(RunContext(attempt, self.pools, Trusted()).invoke)
             return self.loop.run(self._awaited(value), context=copy_context()) if inspect.iscoroutine(
                 value
             ) else value, None
@@ -67,7 +67,8 @@ class Shop:
 
     def run(self, seconds=0):
         """Lets time pass, and returns how the attempts have ended that were due then."""
-        self.house.bed.pass_time(seconds)
+        if seconds:
+            self.house.bed.pass_time(seconds)
         self.worker.beat()
         ends = [self.worker.end(attempt, *self.call(attempt)) for attempt in self.begin()]
         return ["sleep" if end.sleeps else "succeeded" if end.kind == "completed" else end.kind for end in ends]

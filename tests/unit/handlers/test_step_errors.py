@@ -25,8 +25,10 @@ import sqlalchemy as sa
 from django.core.exceptions import ValidationError
 from django.utils.functional import lazy
 from rota import App, Cancel, Context, Limit, NoRetry, NoSignal, Retry, RetryAfter, Snooze, UsageError, step
+from rota.sched.store.shared_links import SharedAsyncLink
 from rota.testing import Sandbox
 from rota.workers.commits.step_commits import StepCommits
+from rota.workers.running.steps import Steps
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import after_a_while, outcomes, reason
@@ -1112,3 +1114,77 @@ def test_the_loops_of_a_sync_handler_replay_races_and_timeouts(start, way):
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box), seen, len(calls)) == (["sleep", "succeeded"], ["other"] * 4, 2)
+
+
+@pytest.mark.parametrize("way", ["between steps", "own loop", "queued", "to_thread"])
+def test_a_resume_gives_up_on_a_thread_wherever_that_was(start, way):
+    gave_up, shipped = threading.Event(), []
+
+    def flow(ctx: Context):
+        slow = partial(gave_up.wait, BOUND)
+        with ThreadPoolExecutor(1) as pool:
+            if way == "between steps":
+                get = partial(pool.submit(lambda: (slow(), ctx.step("primary", int))).result, 0.2)
+            elif way == "own loop":
+                get = partial(pool.submit(asyncio.run, ctx.astep("primary", slow)).result, 0.2)
+            elif way == "queued":
+                pool.submit(slow)
+                get = partial(pool.submit(ctx.step, "primary", int).result, 0.2)
+            else:
+                loop = asyncio.new_event_loop()
+                get = partial(
+                    loop.run_until_complete, asyncio.wait_for(asyncio.to_thread(ctx.step, "primary", slow), 0.2)
+                )
+            try:
+                get()
+            except TimeoutError:
+                ctx.step("backup", shipped.append, "backup")
+            else:
+                ctx.step("ship", shipped.append, "primary")
+            gave_up.set()
+        if way == "to_thread":
+            loop.run_until_complete(loop.shutdown_default_executor())
+            loop.close()
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), shipped) == (["sleep", "succeeded"], ["backup"])
+
+
+def test_a_resume_that_does_not_give_up_on_a_thread_again_takes_no_other_path(start):
+    ended, shipped = threading.Event(), []
+
+    def flow(ctx: Context):
+        with ThreadPoolExecutor() as pool:
+            late = bool(wait([pool.submit(ended.wait, BOUND)], 0.2).not_done)
+            ctx.step(f"late {late}", shipped.append, late)
+            ended.set()
+        ctx.sleep("rest", 60)
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), shipped) == (["sleep", "dead"], [True])
+    assert "has run step 'late True' before" in reason(box, job)
+
+
+def test_a_slow_read_of_the_stored_steps_fires_no_timeout_of_a_thread(start, monkeypatch):
+    def flow(ctx: Context):
+        with ThreadPoolExecutor() as pool:
+            future = pool.submit(ctx.step, "quote", lambda: rota.current_run().job_id)
+            until(lambda: future.done() or (ctx._own_steps and ctx._own_steps.calls))
+            future.result(0.05 if ctx.attempt == 1 and ctx._whole.run.returned else BOUND)
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    read = Steps._read
+    monkeypatch.setattr(Steps, "_read", lambda *args: time.sleep(0.3) or read(*args))
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]
+
+
+def test_the_loops_of_sync_handlers_do_not_share_the_connections_of_the_workers_loop(start, monkeypatch):
+    monkeypatch.setattr(SharedAsyncLink, "run", None)
+    box, _ = start(lambda ctx: asyncio.run(ctx.asleep("rest", 60)))
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.base.errors import Refused
 from rota.sched.model.needs import ADDED, OpenEdge
+from rota.sched.store.optional import Children
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -29,7 +30,7 @@ It cancels them in the transaction of the submit.
 """
 
 
-class Edges(Protocol):
+class Edges(Children, Protocol):
     """The statements that a store provides for the functions here."""
 
     def edges_to(self, members: Sequence[str]) -> Steps[list[Edge]]:
@@ -56,7 +57,8 @@ class Edges(Protocol):
     def lock_waiters(self, ids: Sequence[str]) -> Steps[dict[str, bool]]:
         """Locks the jobs that still wait for members. Returns for each job whether it still waits.
 
-        The result leaves out the jobs that another transaction has locked.
+        The result leaves out the jobs that another transaction has locked. For the id of a call (`children.py`), this
+        locks the parent, and the call waits for as long as that has not ended.
         """
 
     def note_ends(self, edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
@@ -129,18 +131,22 @@ def abandoned(store: Edges, waiters: Collection[str], edges: Sequence[Edge]) -> 
     return over.intersection(waiters)
 
 
-def parts_of(store: Edges, batch: str) -> Steps[list[str]]:
-    """The members at all depths that exist only for a batch, and have not ended. Raises Refused if there are too many."""
-    parts, level = {batch}, [batch]
-    while level := sorted({*(yield from store.own_members(level, MOST_REPLACED + 1))} - parts):
-        parts.update(level)
-        if len(parts) > MOST_REPLACED + 1:
+def parts_of(store: Edges, batch: str, most: int = MOST_REPLACED) -> Steps[list[str]]:
+    """The members and children at all depths that exist only for a job or call, and have not ended.
+
+    Raises Refused if there are more than `most`.
+    """
+    parts, level, calls = {batch}, [batch], set[str]()
+    while level:
+        calls.update(own := [call.id for call in (yield from store.calls_of(level))])
+        parts.update(level := sorted({*(yield from store.own_members([*level, *own], most + 1))} - parts))
+        if len(parts) > most + 1:
             raise Refused(
-                f"job {batch} has more than {MOST_REPLACED} members that have not ended, which are too many to replace: "
+                f"job {batch} has more than {most} members that have not ended, which are too many to replace: "
                 f"run `rota cancel {batch} --members` first"
             )
     edges = yield from store.edges_to(sorted(parts - {batch}))
-    wanted = {edge.waiter for edge in edges} - parts
+    wanted = {edge.waiter for edge in edges} - parts - calls
     wanted -= yield from store.cancelled_among(sorted(wanted))
     while shared := {edge.member for edge in edges if edge.waiter in wanted} - wanted:
         wanted |= shared

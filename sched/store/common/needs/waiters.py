@@ -94,7 +94,7 @@ class Waiting(Submitting, Protocol):
         """
 
     def await_end(self, job_id: str) -> Steps[None]:
-        """Waits for a transaction that is ending a run of this job."""
+        """Waits for a transaction that is ending a run of this job, or is storing its children."""
 
     def unchecked(self, seconds: float, most: int) -> Steps[list[str]]:
         """Up to `most` waiters that housekeeping has not checked for `seconds`."""
@@ -176,8 +176,13 @@ def _decide(
         free -= yield from store.reopen(lenient)
         free -= yield from store.still_open(lenient)  # a redriven member may have added members
     if free:
-        yield from store.release(sorted(free))
+        yield from _release(store, sorted(free))
     return Settled(free, reasons.keys())
+
+
+def _release(store: Waiting, waiters: Sequence[str]) -> Steps[None]:
+    yield from store.release(waiters)
+    yield from store.wake_callers(waiters)
 
 
 @transaction(pinned=True, again=True)
@@ -196,7 +201,7 @@ def unblock(store: Waiting, dead: Sequence[OpenEdge]) -> Steps[Settled]:
             yield from store.reopen([waiter])
             if found := (yield from _blocked(store, waiter, _ALL)):
                 yield from store.note_blocked(found[0], f"it needs job {found[1]}, which is dead")
-                yield from store.release([waiter])
+                yield from _release(store, [waiter])
                 released.append(waiter)
     return Settled(released)
 
@@ -254,7 +259,11 @@ async def settle_all(store: Waiting, link: AsyncLink) -> Settled:
 
 
 async def forget_edges(store: Waiting, link: AsyncLink) -> None:
-    """Deletes the edges of waiters that have ended, and whose history has been dropped."""
+    """Deletes the edges of waiters that have ended, and whose history has been dropped.
+
+    It also wakes the parents whose last edge a scheduler of an earlier release has closed.
+    """
+    await link.run(transaction()(store.wake_callers)(None))
     while await link.run(_forget(store)):
         pass
 
@@ -265,6 +274,7 @@ def _forget(store: Waiting) -> Steps[bool]:
     if not old:
         return False
     gone = {job_id for job_id, what in (yield from store.unfit(old)).items() if what == UNKNOWN}
+    gone -= {call.id for call in (yield from store.callers(sorted(gone)))}
     yield from store.checked([job_id for job_id in old if job_id not in gone])
     yield from store.drop_edges(sorted(gone), 5 * PAGE)
     return True

@@ -117,10 +117,18 @@ _ALL_OPEN = "select * from rota.need e where e.outcome is null"
 OPEN_AFTER = _open(f"({_ALL_OPEN} and {_AFTER} order by {_KEY} limit %(most)s) e") + f"order by {_KEY}"
 LAST_OPEN = _open(f"({_ALL_OPEN} order by e.waiter desc, e.place desc, e.member desc limit %(most)s) e")
 
+_PARENT = (
+    "rota.run where (job_id, scheduled_for) = (s.job_id, s.scheduled_for)",
+    "rota.dead where (job_id, scheduled_for) = (s.job_id, s.scheduled_for)",
+    "rota.job where id = s.job_id and schedule is null",
+)
+"""The places of the run that has stored step `s`. A redrive and a pause can make it a job again."""
 LOCK = f"""
-select x.id::text, (select true from rota.job j where j.id = x.id and j.needs is not null for update skip locked),
-  (select j.needs is not null from rota.job j where j.id = x.id)
-from {_IDS}
+select x.id::text,
+  coalesce((select true from rota.job j where j.id = x.id and j.needs is not null for update skip locked),
+    {", ".join(f"(select true from {each} for no key update skip locked)" for each in _PARENT)}),
+  coalesce((select j.needs is not null from rota.job j where j.id = x.id), {", ".join(f"(select true from {each})" for each in _PARENT)})
+from {_IDS} left join lateral (select job_id, scheduled_for from rota.step where call_id = x.id limit 1) s on true
 """
 
 _COMPLETE = f"case when {UNFINISHED} then ({RESULT_MAY_COME}) is not true else true end"
@@ -398,7 +406,7 @@ def branches(waiter: str) -> Steps[list[Branch]]:
 
 
 def await_end(job_id: str) -> Steps[None]:
-    yield Query("select from rota.run where job_id = %s for key share", [job_id])
+    yield Query("select from rota.run where job_id = %s for share", [job_id])
 
 
 def unchecked(seconds: float, most: int) -> Steps[list[str]]:

@@ -118,6 +118,12 @@ def drop_stopped(jobs: Collection[str]) -> Steps[list[RunKey]]:
     return [RunKey(job_id, at) for job_id, at, _ in rows]
 
 
+def is_stopped(key: RunKey) -> Steps[bool]:
+    return bool(
+        (yield Query(f"select 1 from rota.run r where job_id = %s and scheduled_for = %s and {IS_STOPPED}", key))
+    )
+
+
 def lock_key(job: NewJob) -> Steps[str | None]:
     rows = yield Query(LOCK_KEY, {"scope": job.scope, "key": job.key, "id": job.id})
     return rows[0][0] if rows else None

@@ -11,23 +11,25 @@ import json
 from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
+from rota.sched.base.ids import RunKey
+from rota.sched.model.children import ChildCall
 from rota.sched.model.limits import JOB
 from rota.sched.model.steps import EARLIER, KEPT_KEYS, SHOWN, SHOWN_BYTES, Step
-from rota.sched.store.postgres.fragments import DURABLE, SAME_RUN, WAKE_CHANNEL, sleeps_past, tick
+from rota.sched.store.postgres.fragments import DURABLE, SAME_RUN, WAKE_CHANNEL, late, sleeps_past, text_array, tick
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End
     from rota.sched.model.steps import NewSignal, Verdict
     from rota.sched.store.views import Row
 
 AT_ONCE = 5000
 _OF_RUN = "job_id = %(id)s and scheduled_for = %(tick)s"
-_TIMES = {name: tick(name) for name in ("scheduled_for", "begun_at", "ended_at", "until", "sent_at")}
+_AS_TEXT = {name: tick(name) for name in ("scheduled_for", "begun_at", "ended_at", "until", "sent_at")}
+_AS_TEXT["call_id"] = "call_id::text"
 
 # Stores finished steps. A step that is already stored returns no row. So if the response to a commit was lost, the
 # worker does not repeat the `ctx.write` statements that committed with the step. A step also resets the run's expiry
@@ -52,6 +54,7 @@ select n, null from mine join kept on (job_id, scheduled_for) = (id, tick) where
 """
 
 _OPEN_SIGNAL = "g.job_id = {0} and g.taken_by is null and coalesce(g.scheduled_for = {1}, true)"
+_CALL_IS_OVER = "s.call_id is not null and (select true from rota.need e where e.waiter = s.call_id and e.outcome is null limit 1) is null"
 # Puts runs to sleep until the first of their waits ends. It follows the statement that has locked the runs, so it sees
 # every signal that came too early to wake them. A sleeping run needs no room in its limits, so its column `limits` is
 # cleared. The column stays if it also makes the run wait for other runs: those of its own job, or of a job that it has
@@ -61,7 +64,7 @@ with x as materialized (
   select y.id, y.tick, y.waits, greatest(clock_timestamp(), (
     select min(case when exists (
       select from rota.signal g where {_OPEN_SIGNAL.format("y.id", "y.tick")} and g.signal_name = any(s.signals)
-    ) then '-infinity' else least(s.until, clock_timestamp() + make_interval(secs => nullif(y.most, 0))) end)
+    ) or {_CALL_IS_OVER} then '-infinity' else least(s.until, clock_timestamp() + make_interval(secs => nullif(y.most, 0))) end)
     from rota.step s where s.job_id = y.id and s.scheduled_for = y.tick and s.ended_at is null and y.waits ? s.step_name)) as at
   from unnest(%s::uuid[], %s::timestamptz[], %s::jsonb[], %s::float8[]) y(id, tick, waits, most)
 ),
@@ -77,7 +80,32 @@ asleep as (
 select pg_notify('{WAKE_CHANNEL}', '') from (select min(at) as at from asleep) w where {sleeps_past("w.at")}
 """
 
-STEPS = f"select {', '.join(_TIMES.get(name, name) for name in Step._fields)} from rota.step where {_OF_RUN}"
+
+def waking(runs: str) -> str:
+    """SQL that wakes the sleeping ones among some runs. `runs` is a FROM clause with their `job_id` and `scheduled_for`."""
+    return f"""
+with woken as (
+  update rota.run r set retry_at = x.at, ready_at = x.at, claimed_at = x.at, due_at = x.at
+  from (select job_id as id, scheduled_for as tick, statement_timestamp() as at from {runs}) x
+  where {SAME_RUN} and r.claimed_at = r.retry_at and r.retry_at > x.at returning x.at
+)
+select rota.notify_at_commit({late("min(at)", "true")}) from woken having count(*) > 0
+"""
+
+
+_OVER = f"s.ended_at is null and s.signals is not null and {_CALL_IS_OVER}"
+WAKE_CALLERS = waking(
+    f"unnest(%s::uuid[]) c(id), lateral (select * from rota.step s where s.call_id = c.id and {_OVER} offset 0) s"
+)
+WAKE_ALL_CALLERS = waking(f"rota.step s where {_OVER}")
+CALLS_OF, CALLERS = (
+    f"""select s.call_id::text, s.job_id::text, {tick("s.scheduled_for")}, coalesce(s.call_of, s.step_name), s.ended_at is null
+    from unnest(%s::uuid[]) x(id) cross join lateral (
+      select * from rota.step s where s.{column} = x.id and s.call_id is not null order by scheduled_for, number) s"""
+    for column in ("job_id", "call_id")
+)
+
+STEPS = f"select {', '.join(_AS_TEXT.get(name, name) for name in Step._fields)} from rota.step where {_OF_RUN}"
 LOCK_ATTEMPT = f"""
 select {tick("clock_timestamp()")} from (
   select from rota.run where {_OF_RUN} and fence = %(fence)s and state = 'running' for no key update offset 0) r
@@ -122,7 +150,7 @@ FORGET_STEPS, GIVE_BACK = (
 
 def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
     size = f"octet_length({large}::text)"
-    special = _TIMES | {large: f"case when {size} <= {SHOWN_BYTES} then {large}::text end", "bytes": size}
+    special = _AS_TEXT | {large: f"case when {size} <= {SHOWN_BYTES} then {large}::text end", "bytes": size}
     rows = f"select * from rota.{table} where job_id = %(id)s {where} order by ({order}) desc limit {SHOWN}"
     return f"select {', '.join(special.get(name, name) for name in names.split())} from ({rows}) x order by ({order})"
 
@@ -184,6 +212,23 @@ def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
     yield Query(WRITE_WAIT, {**_run(key), **step._asdict(), "ended": ended, "renews": renews})
 
 
+def calls_of(parents: Sequence[str]) -> Steps[list[ChildCall]]:
+    return _calls(CALLS_OF, parents)
+
+
+def callers(ids: Sequence[str]) -> Steps[list[ChildCall]]:
+    return _calls(CALLERS, ids)
+
+
+def _calls(statement: str, ids: Sequence[str]) -> Steps[list[ChildCall]]:
+    rows = (yield Query(statement, [text_array(ids)])) if ids else []
+    return [ChildCall(call_id, RunKey(job_id, at), *rest) for call_id, job_id, at, *rest in rows]
+
+
+def wake_callers(ids: Sequence[str] | None) -> Steps[None]:
+    yield Query(WAKE_ALL_CALLERS) if ids is None else Query(WAKE_CALLERS, [text_array(ids)])
+
+
 def mark_outcomes(key: RunKey) -> Steps[None]:
     yield Query(MARK_OUTCOMES, _run(key))
 
@@ -201,7 +246,7 @@ def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
 
 
 def add_signal(job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
-    add = "select rota.add_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s)"
+    add = "select rota.add_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s, %s, %s)"
     verdict: Verdict = (yield Query(add, [job_id, tick, *signal]))[0][0]
     return verdict
 

@@ -14,9 +14,10 @@ from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import fault, rounded
+from rota.sched.base.least_size import least_size
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
 _CLASSES: dict[str, Any] = {
     "integer": int,
@@ -30,6 +31,7 @@ _CLASSES: dict[str, Any] = {
 CLASSES = frozenset(_CLASSES.values())
 """The classes of JSON values."""
 _MISFIT: Any = object()
+_as_text = json.JSONEncoder(ensure_ascii=False).encode
 
 
 def load(schema: Mapping[str, Any], value: Any, path: str) -> Any:
@@ -59,6 +61,17 @@ def dump(schema: Mapping[str, Any], value: Any, path: str) -> Any:
             f"{path} is {quoted(value)}, but would reach the handler as {quoted(loaded)}: annotate it as int, or pass a float"
         )
     return loaded if rounded(schema, copy) else copy  # a large float for an int parameter is stored as an int
+
+
+def as_text(value: Any, path: str, limit: int, convert: Callable[[], Any]) -> str:
+    """Returns a value as JSON text, after `convert` has made it JSON. Raises UsageError if it has more than `limit` bytes."""
+    if (size := least_size(value, 2 * limit)) <= 2 * limit:
+        text = _as_text(convert())
+        if (size := len(text.encode())) <= limit:
+            return text
+    raise UsageError(
+        f"{path} has {size} bytes or more, the limit is {limit}: store the data elsewhere, and pass a reference"
+    )
 
 
 def _fitted(schema: Mapping[str, Any], value: Any, *, exact: bool) -> Any:

@@ -1,0 +1,74 @@
+"""Jobs that a handler calls with `ctx.call` and `ctx.call_all`: its *children* (docs/guides/children.md). Pure.
+
+A *call* is a wait of the *parent*. It has an id of its own, which stands as the waiter on an edge to each child
+(`needs.py`). So schedulers record the children's ends as they do for a batch. The wait is over once no edge is open.
+"""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.storable import loads
+from rota.sched.model.request import stored_text
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.job import Call
+
+MOST_CHILDREN = 10_000
+TIMED_OUT = "timed_out"
+"""The outcome of a child that had not ended by the timeout of its call."""
+
+
+class ChildCall(NamedTuple):
+    """A stored call, with the run of its parent. It is `open` until the parent has stored its outcome."""
+
+    id: str
+    run: RunKey
+    name: str
+    open: bool
+
+
+class Outcome(NamedTuple):
+    """How a child has ended. `reason` says why it has not succeeded, or why its result is missing."""
+
+    job_id: str
+    state: str
+    reason: str | None
+    result: Any
+
+
+def outcomes_of(text: str) -> list[Outcome]:
+    """Reads the stored result of a call."""
+    return [Outcome(*each) for each in loads(text)]
+
+
+def outcome_text(job_id: str, state: str, reason: str | None, result: str | None) -> str:
+    """An `Outcome` as JSON, from a result that is JSON already."""
+    return f"{json.dumps([job_id, state, reason and reason[:1000]], ensure_ascii=False)[:-1]}, {result or 'null'}]"
+
+
+def fingerprints(calls: Sequence[Call]) -> list[int]:
+    return [zlib.crc32(f"{call.handler} {stored_text(call.args)}".encode()) for call in calls]
+
+
+def places(stored: Sequence[int], now: Sequence[int]) -> Sequence[int] | None:
+    """For each call of a resume, the place of its child. None if the calls have changed too much to tell.
+
+    A list that comes from a set can have another order at each resume, and an argument such as a time another value.
+
+    >>> places([7, 8, 9], [9, 7, 8]), places([7, 8], [7, 5]), places([7, 8], [8, 5]), places([7], [7, 8])
+    ([2, 0, 1], range(0, 2), None, None)
+    """
+    known = defaultdict(list)
+    for place, each in reversed(list(enumerate(stored))):
+        known[each].append(place)
+    if sorted(stored) == sorted(now):
+        return [known[each].pop() for each in now]
+    in_place = all(new == old or new not in known for old, new in zip(stored, now, strict=False))
+    return range(len(now)) if len(stored) == len(now) and in_place else None

@@ -1,0 +1,72 @@
+"""Starts jobs for the signals that ended jobs have left unread (`sched/store/common/start_signals.py`).
+
+Workers do not report such signals, so the end of a run costs them no more. Instead, each scheduler scans the jobs that have
+unread start signals, and does so often while one of them can end at any moment.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.errors import Unreachable
+from rota.sched.store.common.start_signals import follow_key
+from rota.sched.store.common.submit import submit_one
+from rota.sched.store.transaction import transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from rota.sched.store.protocol import AsyncLink
+
+log = logging.getLogger(__name__)
+
+PAGE = 1000
+"""The most signals that one step of the scan reads."""
+BUSY_SECONDS, PAGE_SECONDS, SCAN_SECONDS = 0.03, 0.2, 1.0
+"""The pause after a step that has found a job with a worker or a message, after any other page, and after a whole scan."""
+
+
+class Scanned(NamedTuple):
+    """The job after which the scan continues, whether a step has passed signals on, and whether it has found a busy job."""
+
+    after: str | None = None
+    passed: bool = False
+    busy: bool = False
+
+
+async def step(store: Any, link: AsyncLink, after: str | None) -> Scanned:
+    """Passes on the signals in one page."""
+    rows = await link.run(
+        transaction(pinned=True, single=True, again=True, reads=True)(store.signalled_jobs)(after, PAGE)
+    )
+    passed, busy = False, any(state == "busy" for _, state, _ in rows)
+    for job_id in (job_id for job_id, state, _ in rows if state == "ended"):
+        try:
+            passed |= await link.run(transaction(pinned=True)(follow_key)(store, job_id, partial(submit_one, store)))
+        except Unreachable:
+            raise
+        except Exception as error:  # noqa: BLE001 - one manually edited row must not hold up the others
+            log.warning("cannot pass on the signals of job %s: %s", job_id, error)
+    return Scanned(rows[-1][0] if sum(signals for *_, signals in rows) >= PAGE else None, passed, busy or passed)
+
+
+async def scan(store: Any, link: AsyncLink, pause: Callable[[float], Awaitable[None]]) -> None:
+    """Scans until it is cancelled. `pause` sleeps between two scans."""
+    after = None
+    while True:
+        began, busy = time.monotonic(), False
+        try:
+            after, _, busy = await step(store, link, after)
+        except Exception as error:  # noqa: BLE001 - it must not stop claims
+            log.warning("signals: %s", error)
+            after = None
+        if busy or after:
+            await asyncio.sleep(
+                max(BUSY_SECONDS if busy else PAGE_SECONDS, min(2 * (time.monotonic() - began), SCAN_SECONDS))
+            )
+        else:
+            await pause(SCAN_SECONDS)

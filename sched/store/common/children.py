@@ -1,0 +1,218 @@
+"""Starts the children of a run, and collects their outcomes (`sched/model/children.py`).
+
+Every store uses this, and provides the statements.
+
+A scheduler locks the parent's run before it closes an edge of a call (`lock_waiters`), and the parent looks at its edges
+under the same lock before it sleeps. So it either sees that the call is over, or the scheduler wakes it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+from rota.sched.base.durations import rfc3339, seconds_between, shifted
+from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.ids import RunKey, new_job_id
+from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
+from rota.sched.model.children import TIMED_OUT, outcome_text
+from rota.sched.model.needs import ADDED, OPEN, Edge
+from rota.sched.model.steps import FOREVER, Step
+from rota.sched.store.common.needs.graph import above
+from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, summary
+from rota.sched.store.common.older_members import CHILDREN, refuse_older
+from rota.sched.store.common.order import keeping_order
+from rota.sched.store.common.steps import Stepping
+from rota.sched.store.common.submit import all_or_none, submit_jobs
+from rota.sched.store.optional import Children, lacks
+from rota.sched.store.transaction import transaction
+from rota.sched.store.views import Filter
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from rota.sched.model.job import NewJob
+    from rota.sched.model.steps import Wait
+    from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row
+
+
+class Calling(Waiting, Stepping, Children, Protocol):
+    """The statements that a store provides for calls."""
+
+    def is_stopped(self, key: RunKey) -> Steps[bool]:
+        """Whether a run gets no further attempt, because it was cancelled or its job was replaced."""
+
+
+class Calls(NamedTuple):
+    """A parent's request to call children, or to look at those that it has called.
+
+    row: the row of the call (`steps.call_name`), in case it is new.
+    jobs: the children. Not needed once the call is stored.
+    every: the call returns failures, too.
+    room: the bytes that the results may take.
+    stopped: the parent has stopped the children that had not ended by the timeout.
+    """
+
+    wait: Wait
+    row: Step
+    jobs: Sequence[NewJob]
+    every: bool
+    room: int
+    stopped: bool = False
+
+
+class Called(NamedTuple):
+    """The state of a call.
+
+    row: its result, if it has ended. Otherwise its own row.
+    failure: the place and the `outcome_text` of the first child that has not succeeded, once all have ended.
+    late: its timeout has passed, and the parent has to stop the children.
+    """
+
+    row: Step
+    failure: tuple[int, str] | None = None
+    late: bool = False
+
+
+def keeping_children(store: Any) -> Calling:
+    """Returns the store. Raises UsageError if it cannot keep calls."""
+    if lacks(store, Children):
+        raise UsageError("this store cannot keep a job waiting for its children: use a built-in store")
+    return store  # type: ignore[no-any-return]
+
+
+@transaction(pinned=True)
+def decide_call(store: Calling, key: RunKey, fence: int, calls: Calls) -> Steps[Called | None]:
+    """Begins a call, or ends it. Returns None if the attempt that `fence` identifies is no longer the current one."""
+    if (now := (yield from store.lock_attempt(key, fence))) is None:
+        return None
+    wait, stored = calls.wait, next(iter((yield from store.steps_of(key, calls.row.step_name))), None)
+    row = stored or calls.row._replace(
+        begun_at=now, until=FOREVER if wait.seconds is None else shifted(now, wait.seconds)
+    )
+    if stored is None:
+        if (yield from store.is_stopped(key)):  # the store ends the run as soon as it sleeps
+            return Called(row)
+        row = row._replace(call_id=(yield from _start(store, key, calls.jobs)))
+    row, call_id, late = row._replace(signals=[]), str(row.call_id), wait.over or str(row.until) <= now
+    found = None
+    if late or not ((stored is None and calls.jobs) or (yield from store.still_open([call_id]))):
+        found = yield from _outcomes(store, call_id, calls, late=late)
+        if found is None and not late:  # a dead child was redriven
+            yield from store.reopen([call_id])
+    failure = None if calls.every else next(((place, text) for place, fine, text in found or () if not fine), None)
+    if found is None or failure:
+        if row != stored:
+            yield from store.write_wait(key, row, renews=False)
+        return Called(row, failure, late and found is None)
+    yield from store.forget_steps(key, [row.step_name], give_back=False)
+    result = f"[{','.join(text for place, _, text in found if place != ADDED)}]"
+    row = row._replace(step_name=wait.name, call_of=None, error=None, attempts=None)
+    yield from store.write_wait(
+        key, row := row._replace(ended_at=now, turn=wait.turn, result=result), renews=wait.renews
+    )
+    return Called(row)
+
+
+def _start(store: Calling, parent: RunKey, jobs: Sequence[NewJob]) -> Steps[str]:
+    """Stores the children with their edges. Returns the id of the call."""
+    yield from refuse_older(store, CHILDREN)  # type: ignore[arg-type]
+    call_id = new_job_id()
+    refs = (yield from all_or_none(submit_jobs(store, jobs)).steps()) if jobs else []  # type: ignore[arg-type]
+    known = sorted({ref.id for ref in refs if ref.duplicate})
+    for job_id in (yield from store.unfit(known)) if known else ():
+        raise Refused(
+            f"a child's key belongs to job {job_id}, which is a schedule or has no history left: use another key"
+        )
+    edges = (
+        Edge(call_id, n, ref.id, True, not ref.duplicate, not (ref.duplicate or jobs[n].needs))
+        for n, ref in enumerate(refs)
+    )
+    yield from store.add_edges(list(edges))
+    yield from store.mark_outcomes(parent)
+    if not all(job.plain for job in jobs):
+        yield from _refuse_waiting_for_itself(
+            store, parent.job_id, call_id, [each for job in jobs for each in job.family]
+        )
+    return call_id
+
+
+def _refuse_waiting_for_itself(store: Any, parent: str, call_id: str, new: Sequence[NewJob]) -> Steps[None]:
+    waiting, level = {parent}, {parent}
+    while level:
+        waiters = {edge.waiter for edge in (yield from above(store, level))} - waiting
+        level = {call.run.job_id for call in (yield from store.callers(sorted(waiters))) if call.open} - waiting
+        waiting |= waiters | level
+    replacing = {*(yield from store.replacements(waiting)).values()} & {job.id for job in new}
+    if call_id in waiting or replacing:
+        raise Refused(
+            "the call would wait for itself, because a child needs this job or one that waits for it, or has the key of such a job: "
+            "give the child another key, or submit it with ctx.follow"
+        )
+    keys = {job.order_key for job in new} - {None}
+    for place in (yield from keeping_order(store).places_of(sorted(waiting))) if keys else ():
+        if place.order_key in keys:
+            raise Refused(
+                f"the call would wait for itself, because a child has the order key {place.order_key!r} of job {place.job_id}, which "
+                "cannot end before it: leave out the child's order_key, or submit it with ctx.follow"
+            )
+
+
+def _outcomes(store: Calling, call_id: str, calls: Calls, *, late: bool) -> Steps[list[tuple[int, bool, str]] | None]:
+    """The place, the success and the `outcome_text` of each child. None while one has not ended."""
+    found, size, after = [], 0, (call_id, *START[1:])
+    while True:
+        rows = yield from store.member_rows(after, RESULT_PAGE, results=True)
+        for place, job_id, state, reason, result in rows:
+            if state in OPEN and not calls.stopped:
+                return None
+            outcome = TIMED_OUT if state in OPEN or (late and state == "cancelled") else state
+            text = outcome_text(job_id, outcome, reason or (NEVER_CAME if result == NO_RESULT else None), result)
+            found.append((place, state == "succeeded", text))
+            if (size := size + len(text)) > calls.room:
+                raise Refused(
+                    f"the results of its children exceed the {calls.room} bytes that are left for the run's steps: let the "
+                    "children store large results elsewhere, and return references"
+                )
+        if len(rows) < RESULT_PAGE:
+            return found
+        after = (call_id, rows[-1][0], rows[-1][1])
+
+
+def reopen_calls(store: Any, runs: Collection[RunKey]) -> Steps[list[RunKey]]:
+    """Lets redriven runs wait again for the calls whose failures they have not acted on. Returns the dead children of these."""
+    dead: list[RunKey] = []
+    for call in (yield from store.calls_of(sorted({key.job_id for key in runs}))):
+        if call.open and call.run in runs:
+            dead += yield from _reopen(store, call.run, call.id)
+    return dead
+
+
+def _reopen(store: Any, parent: RunKey, call_id: str) -> Steps[list[RunKey]]:
+    row = next(row for row in (yield from store.steps_of(parent)) if row.call_id == call_id)
+    if row.error:
+        now = rfc3339((yield from store.clock()))
+        until = row.until if row.until == FOREVER else shifted(now, seconds_between(row.begun_at, row.until))
+        yield from store.write_wait(
+            parent, row._replace(error=None, attempts=None, begun_at=now, until=until), renews=False
+        )
+    _, ids = (yield from store.member_states(call_id, 2**31 - 1)).get("dead", (0, []))
+    dead = []
+    for n in range(0, len(ids), PAGE):
+        dead += yield from store.rows("dead", Filter(jobs=ids[n : n + PAGE], limit=None))
+    return [RunKey(run["job_id"], run["scheduled_for"]) for run in dead]
+
+
+@transaction(reads=True)
+def family(store: Any, job_id: str, steps: Sequence[Row]) -> Steps[tuple[list[Row], list[Row]]]:
+    """For a job's view, its steps with the `children` of each call, and the calls whose child it is."""
+    shown = []
+    for step in steps:
+        shown.append(step := dict(step))
+        if call_id := step.pop("call_id", None):
+            found = yield from store.member_states(call_id, 5)
+            listed = [{"job_id": each, "state": state} for state, (_, ids) in sorted(found.items()) for each in ids]
+            step["children"] = summary(found) | {"listed": listed}
+    waiters = sorted({edge.waiter for edge in (yield from store.edges_to([job_id]))})
+    calls = (yield from store.callers(waiters)) if waiters else []
+    return shown, [{**call.run._asdict(), "step_name": call.name} for call in calls[:20]]

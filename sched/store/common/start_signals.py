@@ -1,0 +1,170 @@
+"""Start or signal: a submit with a `signal` sends it to the job that has its key, which may be the new one.
+
+Every store uses this, and provides the statements.
+
+Such a *start signal* carries the request of its submit. If its job ends without taking it, it *follows* the key: the next
+submit of the key or a scheduler passes it on, and starts a new job for it if need be. So a submit need not lock the run,
+and cannot lose a race with its end. All of this happens under the lock of the key.
+
+A *receipt* is a row among the idempotency keys. It makes a repeated submit a duplicate, wherever its signal is by then.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Protocol
+
+from rota.sched.base.errors import Conflict, Refused, UsageError
+from rota.sched.base.ids import new_job_id
+from rota.sched.base.storable import loads
+from rota.sched.model.job import JobRef, NewJob
+from rota.sched.model.policy import Policy
+from rota.sched.model.request import canonical
+from rota.sched.model.steps import signalled
+from rota.sched.store.optional import StartSignals, lacks
+from rota.sched.store.views import Filter
+from rota.sched.timing.schedule import when_from_json
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.model.steps import Unread
+    from rota.sched.store.transaction import Steps
+
+    Submit = Callable[[NewJob], Steps[JobRef | Refused]]
+
+_SAME = ("queue", "handler", "args", "request", "tenant", "key", "scope", "submitter", "order_key", "release_on_dead")
+"""The fields of a job that its start signal carries as they are."""
+
+
+class Starting(StartSignals, Protocol):
+    """The statements that a store provides for start signals."""
+
+    def read_key(self, job: NewJob) -> Steps[tuple[str, str] | None]:
+        """The job and the request that a locked key has. None if the key is free or has expired."""
+
+    def write_key(self, job: NewJob) -> Steps[None]:
+        """Gives a locked key to a job."""
+
+    def key_is_locked(self, job: NewJob) -> Steps[bool]:
+        """Whether another transaction has locked the key of a job."""
+
+    def pass_signals(
+        self, job_id: str, successor: str | None, *, after: str = "", founders: bool = False
+    ) -> Steps[None]:
+        """Gives a job's unread start signals to another job. Those that stay no longer follow the key.
+
+        after: only those that were sent after this time.
+        founders: the other job was started for them.
+        """
+
+    def wake_run(self, job_id: str) -> Steps[None]:
+        """Locks the run of a job, and wakes it if it sleeps."""
+
+    def signalled_jobs(self, after: str | None, most: int) -> Steps[list[tuple[str, str, int]]]:
+        """The jobs of the next `most` unread start signals, by id. Each has its state, and the number of these signals.
+
+        The state is `busy` if the job is due or running, `idle` if it waits for anything else, and `ended` or dead.
+        """
+
+    def lock_unbegun(self, job_id: str) -> Steps[Any]:
+        """Locks the run of a job, if it has never begun and has no order key. Returns it as `debounce.Unbegun`, or None."""
+
+    def rewrite(self, job_id: str, at: str | None, args: str, policy: str | None) -> Steps[None]:
+        """Changes the arguments and the column `policy` of a locked job, or of its run that is scheduled for `at`."""
+
+
+def keeping_start_signals(store: Any) -> Any:
+    """Returns the store. Raises UsageError if it cannot keep start signals."""
+    if lacks(store, StartSignals):
+        raise UsageError("this store cannot send a signal with a submit: leave out signal, or use a built-in store")
+    return store
+
+
+def receipt(job: NewJob, key: str, request: str = "receipt") -> NewJob:
+    """The receipt of a submit, in the form of a job with a key. The SQL function `rota.start_or_signal` makes the same."""
+    return job._replace(
+        scope=f"receipts/{job.scope}", key=_digest(f"{job.key}\n{key}"), request=_digest(request), name=None
+    )
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def submit_with_signal(store: Any, job: NewJob, submit: Submit) -> Steps[JobRef | Refused]:
+    """Stores a job unless another has its key, and sends its signal. The caller has locked the key."""
+    assert job.signal is not None
+    signal = job.signal._replace(key=job.signal.key or job.id, by=job.submitter or "a submit", start=_start(job))
+    own = receipt(job, signal.key, canonical([signal.name, loads(signal.value)]))
+    yield from store.reserve_keys([own])
+    if known := (yield from store.read_key(own)):
+        if known[1] != own.request:
+            return Conflict(f"signal_key {signal.key!r} belongs to another signal for key {job.key!r}: use another one")
+        return JobRef(known[0], duplicate=known[0] != job.id)
+    former = yield from store.lock_key(job)
+    for last in (False, False, True):  # the job that has the key may end meanwhile
+        if isinstance(answer := (yield from submit(job)), Refused):
+            return answer
+        ref = answer
+        verdict = yield from store.add_signal(ref.id, None, signal._replace(founder=not ref.duplicate))
+        if verdict != "ended" or last:
+            break
+    try:
+        signalled(verdict, ref.id, None, signal)
+    except Refused as error:
+        if ref.duplicate:
+            return error
+        raise  # the new job must not stay without its signal
+    if former not in {None, ref.id} and (unread := (yield from store.unread_signals(former))):
+        after = yield from _passes_after(store, former, unread)
+        yield from store.pass_signals(former, None if after is None else ref.id, after=after or "")
+    yield from store.write_key(own._replace(id=ref.id))
+    return ref
+
+
+def _start(job: NewJob) -> str:
+    rest = {"when": job.when.to_json(), "policy": job.policy.to_json()}
+    return json.dumps({name: getattr(job, name) for name in _SAME} | rest, ensure_ascii=False)
+
+
+def _passes_after(store: Any, job_id: str, unread: Unread) -> Steps[str | None]:
+    """Decides which unread signals leave a job that has ended: those that were sent after a time. None if all stay."""
+    which = Filter(jobs=[job_id], limit=1)
+    rows = (yield from store.rows("dead", which)) or (yield from store.rows("history", which))
+    outcome = rows[0].get("outcome", "dead") if rows else "succeeded"
+    if outcome == "cancelled" and rows[0]["fence"] is None:  # whoever has cancelled it has meant its signals, too
+        return rows[0]["ended_at"] if unread.sent_at > rows[0]["ended_at"] else None
+    return None if unread.ignored and outcome != "succeeded" else ""
+
+
+def follow_key(store: Any, job_id: str, submit: Submit) -> Steps[bool]:
+    """Passes on the start signals that an ended job has left. Returns whether it has done so."""
+    if not (unread := (yield from store.unread_signals(job_id))):
+        return False
+    job = _job(unread, dies=False)
+    if (yield from store.key_is_locked(job)):
+        return False
+    if job.order_key:  # every submit locks that first
+        yield from store.lock_lines({job.order_key: 0})
+    yield from store.reserve_keys([job])
+    if (yield from store.has_future(job_id)) or not (unread := (yield from store.unread_signals(job_id))):
+        return False
+    after = yield from _passes_after(store, job_id, unread)
+    ref = None if after is None else (yield from submit(_job(unread, dies=unread.ignored and not after)))
+    if not isinstance(ref, JobRef):
+        yield from store.pass_signals(job_id, None)
+        return False
+    yield from store.pass_signals(job_id, ref.id, after=after or "", founders=not ref.duplicate)
+    yield from store.wake_run(ref.id)
+    return True
+
+
+def _job(unread: Unread, *, dies: bool) -> NewJob:
+    """The job to start for unread signals. One that would only ignore them again `dies` instead, so that people see them."""
+    start = json.loads(unread.start)
+    policy = replace(Policy.from_json(start.pop("policy", None)), unread=unread.name if dies else None)
+    when = when_from_json(start.pop("when"))
+    return NewJob(new_job_id(), when=when, policy=policy, on_conflict="keep", **start)

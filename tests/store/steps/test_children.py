@@ -1,0 +1,378 @@
+"""`ctx.call` and `ctx.call_all` on every store."""
+
+import asyncio
+from contextlib import suppress
+from datetime import date
+
+import pytest
+from rota import Call, CallTimedOut, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
+from rota.sched.scheduler.simulated import SimulatedScheduler
+from rota.sched.store.values import NewMember
+from rota.workers.running import step_calls
+
+from tests.store.steps import test_steps
+from tests.store.steps.test_steps import DAY
+from tests.store.stores import POSTGRES, on, on_every_store
+
+shop = test_steps.shop
+on_two = on(POSTGRES, "sqlite")
+
+
+def settle(shop, seconds=0):
+    """Lets time pass, and runs all that becomes due. Returns how the attempts have ended."""
+    scheduler, ends = SimulatedScheduler(shop.client), shop.run(seconds)
+    for _ in range(30):
+        if not scheduler._settle_waiters() + scheduler._pass_signals_on() + len(done := shop.run()):
+            return ends
+        ends += done
+    raise AssertionError(ends)
+
+
+def child(shop, function, **options):
+    return shop.app.handler(retry=Retry(attempts=1), **options)(function)
+
+
+def children(shop, job, **which):
+    return [member.job_id for member in shop.client.members(job, **which)]
+
+
+def death(shop, job):
+    return shop.client.get(job).dead[0]["reason"]
+
+
+@pytest.fixture
+def day(shop):
+    def day(n: int) -> date:
+        shop.calls.append(n)
+        if n in shop.failing:
+            raise KeyError(n)
+        return date(2026, 1, n)
+
+    shop.failing = set()
+    return child(shop, day, queue="mail")
+
+
+@on_every_store
+def test_each_child_runs_once_and_its_result_has_its_type(shop, day):
+    seen = []
+
+    def flow(ctx: Context):
+        first = ctx.call("first", day.call(1))
+        seen.append((first, ctx.call_all("rest", [day.call(n) for n in (4, 2, 3)]), ctx.call_all("none", [])))
+        ctx.sleep("rest a while", "30d")
+
+    job = shop.submit(flow)
+    settle(shop)
+    shop.house.bed.pass_time(20 * DAY)
+    shop.house.keep_house()
+    assert settle(shop, 11 * DAY) == ["succeeded"]
+    assert seen == [(date(2026, 1, 1), [date(2026, 1, n) for n in (4, 2, 3)], [])] * 2
+    assert (sorted(shop.calls), len(children(shop, job))) == ([1, 2, 3, 4], 4)
+
+
+@on_every_store
+def test_a_child_that_ends_before_its_parent_sleeps_wakes_it(shop, day):
+    def flow(ctx: Context):
+        return ctx.call("first", day.call(1)).day
+
+    shop.app.inherit_tenant = True
+    job = shop.submit(flow, tenant="acme")
+    (attempt,) = shop.begin()
+    outcome = shop.call(attempt)
+    assert settle(shop) == ["succeeded"]
+    shop.worker.end(attempt, *outcome)
+    assert (settle(shop), shop.client.wait(job, 0)) == (["succeeded"], 1)
+    assert shop.client.get(children(shop, job)[0]).history[0]["tenant"] == "acme"
+
+
+@on_every_store
+def test_a_redrive_of_the_parent_redrives_its_dead_children_at_all_depths(shop, day):
+    def middle(ctx: Context):
+        return [each.day for each in ctx.call_all("days", [day.call(1), day.call(2)], timeout="1h")]
+
+    def flow(ctx: Context):
+        return ctx.call("middle", inner.call())
+
+    inner, shop.failing = child(shop, middle), {2}
+    job = shop.submit(flow)
+    assert settle(shop)[-2:] == ["dead", "dead"]
+    assert all(word in death(shop, job) for word in ("step 'middle': child ", "of handler day is dead", "KeyError: 2"))
+    assert shop.client.explain(job)[0].remedy.startswith("rota redrive ")
+    assert len(children(shop, job, deep=True, state="dead")) == 2
+    shop.failing.clear()
+    settle(shop, DAY)
+    shop.client.redrive(job)
+    settle(shop)
+    assert (shop.client.wait(job, 0), shop.calls) == ([1, 2], [1, 2, 2])
+
+
+@on_two
+def test_a_failure_that_the_parent_has_acted_on_stays_although_the_child_is_redriven(shop, day):
+    seen = []
+
+    def flow(ctx: Context):
+        try:
+            ctx.call("ship", day.call(1))
+        except ChildFailed as error:
+            seen.append((error.job_id, error.outcome, "KeyError" in error.reason))
+            ctx.sleep("refund", 60)
+            return "refunded"
+        return "shipped"
+
+    shop.failing = {1}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.failing.clear()
+    shop.client.redrive(*(own := children(shop, job)))
+    settle(shop)
+    settle(shop, 61)
+    assert (shop.client.wait(job, 0), seen) == ("refunded", [(own[0], "dead", True)] * 2)
+
+
+@on_two
+def test_a_call_that_is_repeated_after_its_failure_has_a_new_child(shop, day):
+    def flow(ctx: Context):
+        for n in (1, 2):
+            with suppress(ChildFailed):
+                return ctx.call("day", day.call(n)).day
+        return None
+
+    shop.failing = {1}
+    job = shop.submit(flow)
+    settle(shop)
+    assert (shop.client.wait(job, 0), len(children(shop, job))) == (2, 2)
+
+
+@on_two
+def test_a_caller_can_get_all_outcomes(shop, day):
+    def flow(ctx: Context):
+        calls = [day.call(1), day.call(2), (day.call(3), after("1d")), large.call()]
+        found = ctx.call_all("days", calls, return_exceptions=True)
+        ctx.sleep("rest", 1)
+        return [getattr(each, "outcome", None) or each.day for each in found], isinstance(found[-1], ResultLost)
+
+    large, shop.failing = child(shop, lambda: "x" * 70_000, name="large"), {2}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.client.cancel(children(shop, job)[2])
+    settle(shop)
+    settle(shop, 2)
+    assert shop.client.wait(job, 0) == [[1, "dead", "cancelled", "succeeded"], True]
+
+
+@on_every_store
+def test_a_timeout_cancels_the_children_at_all_depths(shop, day):
+    def middle(ctx: Context):
+        ctx.call("later", day.call(1), after("2d"))
+
+    def flow(ctx: Context):
+        try:
+            ctx.call_all("ship", [inner.call(), day.call(2)], timeout="1d")
+        except CallTimedOut as error:
+            ctx.sleep("refund", 1)
+            return error.outcome
+        return None
+
+    inner = child(shop, middle)
+    job = shop.submit(flow)
+    settle(shop)
+    settle(shop, DAY + 1)
+    settle(shop, 2 * DAY)
+    assert (shop.client.wait(job, 0), shop.calls) == ("timed_out", [2])
+    assert sorted(each.state for each in shop.client.members(job, deep=True)) == ["cancelled", "cancelled", "succeeded"]
+
+
+@on_two
+@pytest.mark.parametrize("when", ["before the timeout", "during its cancel"])
+def test_a_child_that_has_succeeded_does_not_time_out(shop, day, when, monkeypatch):
+    def flow(ctx: Context):
+        return ctx.call("ship", day.call(1), timeout=60).day
+
+    job = shop.submit(flow)
+    assert shop.run() == ["sleep"]
+    running = shop.begin()
+
+    def finish(*_):
+        while running:
+            shop.worker.end(attempt := running.pop(), *shop.call(attempt))
+
+    monkeypatch.setattr(step_calls.time, "sleep", finish) if "cancel" in when else finish()
+    assert (shop.run(61), shop.client.wait(job, 0)) == (["succeeded"], 1)
+
+
+@on_two
+def test_a_cancelled_child_needs_a_redrive_from_its_step(shop, day):
+    def flow(ctx: Context):
+        return ctx.call("ship", day.call(1), after(60)).day
+
+    job = shop.submit(flow)
+    settle(shop)
+    shop.client.cancel(children(shop, job)[0], reason="no truck")
+    assert settle(shop) == ["dead"]
+    assert "no truck" in death(shop, job)
+    assert shop.client.explain(job)[0].remedy.endswith(" --from-step=ship")
+    shop.client.redrive(job, from_step="ship")
+    settle(shop)
+    settle(shop, 61)
+    assert shop.client.wait(job, 0) == 1
+
+
+@on_every_store
+@pytest.mark.parametrize("way", ["cancel", "replace"])
+def test_the_children_end_with_their_parent(shop, day, way):
+    def middle(ctx: Context):
+        ctx.call("later", day.call(1), after(60))
+
+    def flow(ctx: Context):
+        ctx.call("middle", inner.call())
+
+    inner = child(shop, middle)
+    job = shop.submit(flow, key="k")
+    settle(shop)
+    if way == "cancel":
+        assert len(shop.client.cancel(job, members=True).targets) == 3
+    else:
+        shop.client.submit(day.call(2), key="k", on_conflict="replace")
+    settle(shop, 61)
+    assert shop.calls == [2] * (way == "replace")
+
+
+@on_every_store
+def test_a_parent_that_was_cancelled_while_it_ran_starts_no_child(shop, day):
+    def flow(ctx: Context):
+        ctx.call("first", day.call(1))
+
+    job = shop.submit(flow)
+    (attempt,) = shop.begin()
+    shop.client.cancel(job, members=True)
+    shop.worker.end(attempt, *shop.call(attempt))
+    assert (settle(shop), shop.calls, shop.client.get(job).state) == ([], [], "cancelled")
+
+
+@on_two
+@pytest.mark.parametrize("nested", [False, True])
+@pytest.mark.parametrize("way", ["order_key", "keep", "replace", "needs"])
+def test_a_call_that_would_wait_for_itself_is_refused(shop, day, way, nested):
+    options = {"order_key": {"order_key": "o"}, "needs": {"needs": ["k"]}}.get(way, {"key": "k", "on_conflict": way})
+
+    def middle(ctx: Context):
+        with suppress(Exception):
+            ctx.call("day", day.call(1), **options)
+
+    def flow(ctx: Context):
+        ctx.call("middle", inner.call()) if nested else middle(ctx)
+
+    inner = child(shop, middle)
+    job = shop.submit(flow, key="k", order_key="o")
+    settle(shop)
+    assert ("would wait for itself" in death(shop, job), shop.calls) == (True, [])
+
+
+@on_two
+def test_a_parent_frees_the_limit_that_it_shares_with_its_children(shop):
+    def flow(ctx: Context):
+        return ctx.call_all("all", [one.call(), one.call()])
+
+    one = child(shop, lambda: 1, name="one", limit=(limit := Limit("api", running=1)))
+    job = shop.submit(flow, handler={"limit": limit})
+    for _ in range(3):
+        settle(shop, 1)
+    assert shop.client.wait(job, 0) == [1, 1]
+
+
+@on_two
+@pytest.mark.parametrize(
+    ("then", "result"), [([3, 1, 2], [3, 1, 2]), ([1, 2, 9], [1, 2, 3]), ([2, 9, 1], None), ([1, 2], None)]
+)
+def test_results_follow_their_calls_if_the_list_has_changed_by_the_resume(shop, day, then, result):
+    lists = iter([[1, 2, 3], then])
+
+    def flow(ctx: Context):
+        return [each.day for each in ctx.call_all("days", map(day.call, next(lists)))]
+
+    job = shop.submit(flow)
+    settle(shop)
+    assert shop.client.wait(job, 0) == result if result else "has other calls in this resume" in death(shop, job)
+
+
+@on_two
+def test_children_that_share_a_key_are_one_job(shop, day):
+    def flow(ctx: Context):
+        return [each.day for each in ctx.call_all("days", [Submission(day.call(n), key=f"d{n}") for n in (1, 2, 1)])]
+
+    job = shop.submit(flow)
+    settle(shop)
+    assert (shop.client.wait(job, 0), sorted(shop.calls)) == ([1, 2, 1], [1, 2])
+
+
+@on_two
+@pytest.mark.parametrize(("name", "end"), [("shop.day", "succeeded"), ("other.day", "snooze")])
+def test_a_handler_can_be_called_by_its_name(shop, day, name, end):
+    def flow(ctx: Context):
+        assert ctx.call("day", Call(name, {"n": 1})) == "2026-01-01"
+
+    shop.submit(flow)
+    assert settle(shop)[-1] == end
+
+
+@on_two
+def test_async_calls_run_side_by_side_and_race_with_signals(shop, day):
+    async def flow(ctx: Context):
+        first, rest = await asyncio.gather(ctx.acall("one", day.call(1)), ctx.acall_all("two", [day.call(2)]))
+        tasks = [*map(asyncio.create_task, (ctx.acall("slow", day.call(3), after(60)), ctx.await_for("stop")))]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        stopped = tasks[0].cancel()
+        await ctx.asleep("rest", 120)
+        return first.day, rest[0].day, stopped
+
+    job = shop.submit(flow)
+    assert settle(shop)[:3] == ["sleep", "succeeded", "succeeded"]
+    shop.client.signal(job, "stop")
+    for _ in range(3):
+        settle(shop, 61)
+    assert (shop.client.wait(job, 0), sorted(shop.calls), len(children(shop, job))) == ([1, 2, True], [1, 2, 3], 3)
+
+
+@on_two
+def test_explain_and_the_view_show_the_family(shop, day):
+    def middle(ctx: Context):
+        ctx.call("later", day.call(1), after("1d"))
+
+    def flow(ctx: Context):
+        ctx.call("middle", inner.call())
+
+    inner = child(shop, middle)
+    job = shop.submit(flow)
+    settle(shop)
+    shop.client.pause((own := children(shop, job, deep=True))[1])
+    waits, why = (each for each in shop.client.explain(job) if "child" in each.text)
+    assert "waits for the child of step 'middle'" in waits.text
+    assert (why.code, "(middle)" in why.text, "(day)" in why.text) == ("paused", True, True)
+    assert shop.client.get(job).steps[0]["children"]["listed"] == [{"job_id": own[0], "state": "sleeping"}]
+    assert [(each["job_id"], each["step_name"]) for each in shop.client.get(own[0]).parents] == [(job.id, "middle")]
+
+
+@on_two
+def test_a_call_waits_for_the_end_of_a_deploy(shop, day):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1))
+
+    job = shop.submit(flow)
+    old = shop.house.run(shop.place.store.join(NewMember("scheduler", "old", 1, "0.5.0")))
+    assert (settle(shop), shop.calls) == (["snooze"], [])
+    assert "ctx.call needs Rota 0.6" in shop.client.explain(job)[0].text
+    shop.house.run(shop.place.store.leave(old))
+    assert settle(shop, 61)[-1] == "succeeded"
+
+
+@on_every_store
+def test_housekeeping_wakes_a_parent_that_an_older_scheduler_has_not_woken(shop, day, monkeypatch):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1))
+
+    shop.submit(flow)
+    with monkeypatch.context() as patch:
+        patch.setattr(shop.place.store, "wake_callers", lambda _: iter(()))
+        assert settle(shop) == ["sleep", "succeeded"]
+    shop.house.keep_house()
+    assert settle(shop) == ["succeeded"]

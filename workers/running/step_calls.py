@@ -1,0 +1,253 @@
+"""Runs `ctx.call` and `ctx.call_all` (`sched/model/children.py`). A call that cannot end yet is parked like a wait.
+
+A child's failure is like the error of a step: it becomes the call's outcome only once the handler acts on it. Until then,
+a redrive of the parent can wait for the same children again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import Iterable
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.arguments import check_flags, quoted
+from rota.sched.base.errors import NotFound, Refused, ResultLost, Superseded, UsageError
+from rota.sched.handlers.exceptions import CallTimedOut, ChildFailed, NoRetry, UnknownArgument
+from rota.sched.handlers.signature import check_args
+from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, Outcome, fingerprints, outcomes_of, places
+from rota.sched.model.edits import Cancel
+from rota.sched.model.job import Call as HandlerCall
+from rota.sched.model.job_graph import check_once
+from rota.sched.model.names import unambiguous
+from rota.sched.model.request import new_jobs
+from rota.sched.model.steps import RUN_LIMIT, Wait
+from rota.sched.model.submission import Submission
+from rota.sched.store.common.children import Calls, decide_call, keeping_children
+from rota.sched.store.common.needs.graph import parts_of
+from rota.sched.store.common.older_members import OlderMembers
+from rota.sched.store.transaction import transaction
+from rota.workers.attempts.attempt import FailedStep
+from rota.workers.attempts.judge_attempt import DETAILS, summary_of
+from rota.workers.commits.transaction import TURN
+from rota.workers.running import branches
+from rota.workers.running.step_outcomes import note_handled
+from rota.workers.running.step_waits import POLL_SECONDS, deadline, length_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from rota.sched.model.job import NewJob
+    from rota.sched.model.steps import Step
+    from rota.sched.store.common.children import Called
+    from rota.sched.store.transaction import Steps as Statements
+    from rota.sched.store.transaction import Work
+    from rota.workers.running.step_order import Call
+    from rota.workers.running.steps import Steps
+
+TOGETHER = 100
+"""The most children that one transaction cancels."""
+
+
+class LostResultError(ResultLost, NoRetry):
+    """A child has succeeded, but has no stored result. That is no ChildFailed, because a handler must not undo anything for it."""
+
+
+def call_one(steps: Steps, name: str, item: Any, when: Any, options: dict[str, Any], **how: Any) -> Work[Any]:
+    (result,) = yield from call_all(steps, name, [item if when is None else (item, when)], options, **how)
+    return result
+
+
+def call_all(  # noqa: PLR0913 - as `ctx.call_all`
+    steps: Steps,
+    name: str,
+    items: Any,
+    options: dict[str, Any],
+    *,
+    every: bool,
+    inheriting: Callable[..., Any],
+    handled: BaseException | None,
+    awaited: bool,
+) -> Work[list[Any]]:
+    """inheriting: calls a function so that its new jobs inherit from the run."""
+    timeout = options.pop("timeout", None)
+    try:
+        check_flags(return_exceptions=every)
+        children = _submissions(items, options)
+        prints = fingerprints([each.call for each in children])
+        length = None if timeout is None else length_of(timeout, "timeout")
+    except UsageError as error:
+        raise steps.refuse(NoRetry(f"step {name!r} cannot begin: {error}")) from None
+
+    def outcome(call: Call) -> Work[Step]:
+        note_handled(steps, handled, name)
+        if call.stored and call.stored.call_id:
+            return call.stored
+        if call.stored:
+            raise NoRetry(f"step {name!r} is stored as a wait: give the call another name")
+        try:
+            jobs = [] if call.row else inheriting(_jobs, (yield from _resolved(steps, call, children)))
+            return (yield from _wait(steps, call, children, prints, partial(Calls, jobs=jobs, every=every), length))
+        except (UsageError, Refused) as error:
+            if isinstance(error, OlderMembers | NotFound):  # a deploy may still be under way
+                raise UnknownArgument(f"step {name!r} cannot begin: {error}") from None
+            if isinstance(error, Superseded):
+                raise
+            raise NoRetry(f"step {name!r} cannot go on: {error}") from None
+
+    row = yield from steps.visit(name, [], outcome, awaited=awaited, handled=handled)
+    found = outcomes_of(str(row.result))
+    try:
+        own = [found[place] for place in _places(name, row, prints, len(found))]
+    except NoRetry as error:
+        raise steps.refuse(error) from None
+    results = [_result(name, each.call, its) for each, its in zip(children, own, strict=True)]
+    if not every and (lost := next((each for each in results if isinstance(each, ChildFailed | ResultLost)), None)):
+        steps.failures.note_missed(lost, name)
+        raise lost
+    return results
+
+
+def _submissions(items: Any, options: Mapping[str, Any]) -> list[Submission]:
+    if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
+        raise UsageError(f"the calls are {quoted(items)}: give a list of handler.call(...)")
+    found = []
+    for item in islice(items, MOST_CHILDREN + 1):
+        call, *when = item if isinstance(item, tuple) and len(item) == 2 else (item,)
+        if isinstance(call, Submission):
+            found.append(Submission(call.call, *when or [call.when], **{**options, **call.options}))
+        else:
+            found.append(Submission(call, *when, **options))
+        if not isinstance(found[-1].call, HandlerCall):
+            raise UsageError(f"{quoted(call)} is not a call of a handler: give handler.call(...), or Call(NAME, ARGS)")
+    if len(found) > MOST_CHILDREN:
+        raise UsageError(
+            f"it has more than {MOST_CHILDREN} calls, which is the limit: let each child call a part of them"
+        )
+    if len(found) > 1 and options.get("key") is not None:
+        raise UsageError("all its children would have the same key: give each its own in a Submission")
+    return found
+
+
+def _resolved(steps: Steps, call: Call, children: Sequence[Submission]) -> Work[list[Submission]]:
+    """Finds the handlers that are given only by name."""
+    names = sorted({each.call.handler for each in children if each.call.queue is None and each.call.app is None})
+    known = (yield from steps.ask(call, steps.pools.store.handlers(names))) if names else {}
+
+    def resolved(child: Submission) -> Submission:
+        row = unambiguous(child.call.handler, known.get(child.call.handler))
+        check_args(row.schema, child.call.args, row.name)
+        return Submission(HandlerCall(row.name, child.call.args, row.queue), child.when, **child.options)
+
+    by_name = (each.call.handler in names and each.call.queue is None for each in children)
+    return [resolved(each) if named else each for each, named in zip(children, by_name, strict=True)]
+
+
+def _jobs(children: Sequence[Submission]) -> list[NewJob]:
+    jobs = new_jobs(each if each.options else (each.call, each.when) for each in children)
+    for job in jobs:
+        check_once(job)
+    return jobs
+
+
+def _wait(  # noqa: PLR0913, PLR0917 - the call
+    steps: Steps,
+    call: Call,
+    children: Sequence[Submission],
+    prints: Sequence[int],
+    request: Callable[..., Calls],
+    length: float | None,
+) -> Work[Step]:
+    """Returns the result of a call once its children have ended. Raises Suspend if the run goes to sleep before."""
+    attempt, store, pause, ends = steps.attempt, keeping_children(steps.store), POLL_SECONDS[0], None
+    call.number = call.row.number if call.row else steps.new_number(call)
+    row = steps.row_of(call)._replace(fingerprints=json.dumps(prints))
+    calls = request(Wait(call.name, call.number, [], length, steps.renews), row, room=RUN_LIMIT - steps.bytes)
+    while True:
+        with TURN:
+            steps.take_turn(call)
+        over = ends is not None and time.monotonic() >= ends
+        calls = calls._replace(wait=calls.wait._replace(turn=call.turn, over=over))
+        done: Called = yield from steps.keep(call, decide_call(store, attempt.run.key, attempt.run.fence, calls))
+        if done.row.ended_at:
+            attempt.renewed, steps.bytes = time.monotonic(), steps.bytes + len(done.row.result or "")
+            return done.row
+        call.row, order = done.row, list(_places(call.name, done.row, prints, len(prints)))
+        if done.failure:
+            place, text = done.failure
+            own = children[order.index(place)].call if place < len(order) else None
+            yield from _raise(steps, call, _result(call.name, own, outcomes_of(f"[{text}]")[0]))
+        steps.give_up_turn(call)
+        if done.late:
+            yield from _stop(steps, call, str(done.row.call_id))
+            calls = calls._replace(stopped=True)
+            continue
+        ends = ends or deadline(done.row)
+        yield from steps.parking.park(call, done.row, min(pause, ends - time.monotonic()), steps.tasks_of(call))
+        pause = min(2 * pause, POLL_SECONDS[1])
+
+
+def _places(name: str, row: Step, prints: Sequence[int], children: int) -> Sequence[int]:
+    stored = json.loads(str(row.fingerprints))
+    if (found := places(stored, prints)) is None or children != len(stored):
+        raise NoRetry(
+            f"step {name!r} has called {len(stored)} children, but has other calls in this resume, so Rota cannot match their "
+            "results: compute the list of calls in a step. To call new children, redrive the run with --from-step and this step"
+        )
+    return found
+
+
+def _raise(steps: Steps, call: Call, error: ChildFailed) -> Work[None]:
+    assert call.row is not None
+    call.attempts, row = 1, call.row._replace(error=summary_of(error), attempts=1)
+    _, (call.row,) = yield from steps.keep(call, steps.keeping([row]))
+    yield from steps.raise_in_turn(call, error, FailedStep(call.name, attempts=1, last=True), steps.row_of(call))
+
+
+def _stop(steps: Steps, call: Call, call_id: str) -> Work[None]:
+    """Cancels the jobs that exist only for a call. Waits for those that are running, because they may yet succeed."""
+    store: Any = steps.store
+    change = Cancel(f"job {steps.attempt.run.key.job_id}", f"its call {call.name!r} has timed out", running=True)
+    ended, limit = set[str](), time.monotonic() + branches.PATIENCE
+
+    @transaction()
+    def cancel(ids: Sequence[str]) -> Statements[list[str]]:
+        over = []
+        for job_id in ids:
+            done = yield from store.cancel(job_id, None, change)
+            over += [] if done.asked or done.running else [job_id]
+        return over
+
+    parts = transaction(reads=True)(parts_of)(store, call_id, 2**30)
+    while (
+        ids := [each for each in (yield from steps.ask(call, parts)) if each not in ended]
+    ) and time.monotonic() < limit:
+        for n in range(0, len(ids), TOGETHER):
+            ended.update((yield from steps.keep(call, cancel(ids[n : n + TOGETHER]))))
+        if not ended.issuperset(ids):
+            yield (asyncio.sleep if call.awaited else time.sleep)(POLL_SECONDS[0])
+
+
+def _result(name: str, call: HandlerCall | None, outcome: Outcome) -> Any:
+    """A child's result with the type of its handler, or the error that stands for it."""
+    job_id, state, reason, result = outcome
+    child = f"child {job_id}" + (f" of handler {call.handler}" if call else "")
+    error: Any
+    if state == "succeeded" and not reason:
+        return call.returns.load(result) if call and call.returns else result
+    if state == "succeeded":
+        error = LostResultError(f"{child} has succeeded, but {reason}")
+    elif state == "dead":
+        error = ChildFailed(f"{child} is dead: {reason}; a redrive of this run also redrives its dead children")
+    else:
+        kind, what = (
+            (CallTimedOut, "has not ended in time") if state == TIMED_OUT else (ChildFailed, f"has ended as {state}")
+        )
+        why = f": {reason}" if reason else ""
+        error = kind(f"{child} {what}{why}; to call new children, redrive the run with --from-step {name!r}")
+        vars(error)[DETAILS] = {"step": name, "stored": True}
+    error.run, error.job_id, error.outcome, error.reason = job_id, job_id, state, reason
+    return error
