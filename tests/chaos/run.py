@@ -7,6 +7,7 @@ After the last fault, the run waits until all jobs have ended, and compares the 
 The exit status is 1 if a job was lost or had its effect twice, if the last step of a batch ran early, or if a member exited unexpectedly.
 It is also 1 if a step lost or doubled its effect, if a run sleeps for good, or if work did not resume within 60 seconds after a silence.
 The same holds if the effects of an order key differ from the order of their commits, or if a key stays blocked.
+It also holds if the write of a child or the signal of a submit is lost or doubled.
 In these cases, the logs are kept.
 
 The last line of output is one JSON object. In addition to the demo's figures, it has:
@@ -21,6 +22,9 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     ordered_rollbacks       transactions with such jobs that rolled back. ordered_refusals met a member of an older release
     out_of_order            effects that overtook an earlier commit. They fail the run, as does keys_blocked
     ordered_lost, _twice    effects of those jobs. They fail the run, as does ordered_unwanted: effects of jobs that rolled back
+    relatives               parents and children (families.py). children_lost, _twice and _misheard fail the run, as does parents_asleep
+    signals                 signals of start-or-signal submits (chats.py), and `chats` the jobs that have handled them
+    signals_lost, _twice    they fail the run, as do signals_unsent, and signals_unwanted: those of submits that rolled back
     faults                  for each kind, the number of faults (n), and of those that hit runs in flight (in_flight)
     most_limited            the most runs that were active at a time under a limit of three
     most_changing           the same under a limit of two or three, which each deploy renames (versions.py)
@@ -60,6 +64,8 @@ sys.path.append(str(ROOT))  # last, or `sched` would hide the standard library's
 from accounts import Accounts, Acknowledged  # noqa: E402 - found by the line above, as are the others
 from app import service  # noqa: E402
 from batches import Batches  # noqa: E402
+from chats import SENDERS, SIGNALS, Chats  # noqa: E402
+from families import Families  # noqa: E402
 from faults import Faults  # noqa: E402
 from flows import Flows  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
@@ -99,6 +105,8 @@ TABLES = {
     "rota.signal": "job_id",
     "rota.order_place": "job_id",
     "demo_submitted": "job",
+    "demo_family": "job",
+    "demo_chat": "job",
     "demo_effect": "job",
     "demo_plain": "job",
     "demo_seen": "job",
@@ -124,7 +132,7 @@ order by e.time limit 1
 class Run:
     """One run of chaos."""
 
-    def __init__(self, world: World, plan: Plan, progress: Progress) -> None:
+    def __init__(self, world: World, plan: Plan, progress: Progress, signalled: int) -> None:
         self.world = world
         self.plan = plan
         self.progress = progress
@@ -138,6 +146,9 @@ class Run:
         self.batches = Batches(world.store_url, world.database.rows, plan.seed, plan.seconds)
         self.flows = Flows(world.store_url, world.database.rows, plan.seed)
         self.orders = Orders(world.database.url, world.database.rows, plan.seed)
+        self.families = Families(world.store_url, world.database.rows, plan.seed)
+        self.chats = Chats(world.store_url, world.database.url, world.database.rows, plan.seed, signalled)
+        self.parts = (self.flows, self.orders, self.families, self.chats)
         self.faults = Faults(world, self.submit, self.releases.release)
         self.client = Client.open(world.store_url)
         self._redriving: set[str] = set()
@@ -158,6 +169,7 @@ class Run:
                 self.world.stopping.set()
                 self.flows.end()
                 self.orders.end()
+                self.families.end()
                 self.batches.stop(0.0)
                 for thread in self.threads:
                     thread.join(NOTICE)
@@ -183,6 +195,9 @@ class Run:
         self._thread(self.flows.signal, self.world.stopping)
         for number in range(SUBMITTERS):
             self._thread(self.orders.submit, number)
+        self._thread(self.families.submit)
+        for number in range(SENDERS):
+            self._thread(self.chats.send, number, self.plan.seconds, self.world.stopping)
         self._thread(self._watch_limit)
         self._thread(self.faults.silences.watch)
         lanes = {kind.lane for kind in KINDS.values()}
@@ -244,6 +259,7 @@ class Run:
         self.progress.log("no more faults: waiting for the remaining jobs")
         self.flows.end()
         self.orders.end()
+        self.families.end()
         self.batches.stop(ANSWERED)
         if not self._reaches(lambda: all(sender.idle for sender in self.senders.values()), ANSWERED):
             self.acks.errors.append(f"some submissions were not answered within {ANSWERED:.0f} s")
@@ -262,6 +278,10 @@ class Run:
         self.batches.cancel_schedules()
         self._reaches(lambda: self._redrive() and self.flows.settled(), SETTLE)
         self._reaches(lambda: self._redrive() and self.orders.settled(), SETTLE)
+        self._reaches(lambda: self._redrive() and self.families.settled(), SETTLE)
+        heard = -1
+        while heard < (heard := self.chats.heard()):  # a slow machine may still have many signals to send
+            self._reaches(lambda: self._redrive() and self.chats.settled(), SETTLE)
         self._reaches(lambda: self._redrive() and self.accounts.settled(), SETTLE)
         self._reaches(self.faults.silences.settled, SETTLE)  # the drain would close their connections
         if (paid := self._bonuses()) != 1:
@@ -320,6 +340,7 @@ class Run:
             "faults": f"{len(self.faults.hits)} of {len(self.plan.faults)}",
             "submitted": str(self.acks.total),
             "effects": str(self.accounts.effects()),
+            "signals": str(len(self.chats.sent)),
             "runs": ", ".join(f"{state} {n}" for state, n in runs),
         }
 
@@ -334,8 +355,7 @@ class Run:
         return {
             **self.accounts.figures(),
             **self.batches.figures(),
-            **self.flows.figures(),
-            **self.orders.figures(),
+            **{name: n for part in self.parts for name, n in part.figures().items()},
             "seed": self.plan.seed,
             "parts": self.accounts.value("select count(*) from demo_part"),
             "ticks": self.accounts.ticks(),
@@ -373,7 +393,7 @@ class Run:
             "select distinct job::text from demo_part group by job, part having count(*) > 1"
         )
         gaps = {job: found for job in self.acks.schedules if (found := self.accounts.gaps(job))}
-        failed = [*self.flows.failed_jobs(), *self.orders.failed_jobs()]
+        failed = [job for part in self.parts for job in part.failed_jobs()]
         for job in [*self.accounts.lost_jobs(), *(job for (job,) in twice), *gaps, *failed]:
             self._print_traces(job)
         for job, found in gaps.items():
@@ -398,14 +418,12 @@ def main() -> int:
         with signals.raised(), progress, open_world(progress, kinds, **servers) as world:
             plan = draw(options.seed, options.seconds, options.jobs, world.kinds)
             progress.log(f"seed {plan.seed}: {len(plan.faults)} faults in {plan.seconds:.0f} s")
-            run = Run(world, plan, progress)
+            run = Run(world, plan, progress, options.signals)
             figures = run.go()
             over = figures["most_limited"] > (service.running or 0) or figures["most_changing"] > MOST
             restarted = {*kinds} <= {*SURVIVED} and figures["restarts"]
             bad = bool(restarted or figures["lost"] or figures["duplicate_effects"] or world.crew.bad_exits or over)
-            problems = [
-                line for part in (run.batches, run.flows, run.orders, run.faults.silences) for line in part.problems()
-            ]
+            problems = [line for part in (run.batches, *run.parts, run.faults.silences) for line in part.problems()]
             bad = bad or bool(problems)
             world.keep_logs = bad or options.keep_logs
             if bad:
@@ -433,6 +451,9 @@ def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=120.0, help="duration of the faults (default 120)")
     parser.add_argument("--jobs", type=int, help=f"number of one-off jobs (default {JOBS_PER_SECOND} per second)")
+    parser.add_argument(
+        "--signals", type=int, help=f"number of signals (default {SIGNALS}, and fewer below 120 seconds)"
+    )
     parser.add_argument("--seed", type=int, help="seed for jobs and faults (default: random)")
     parser.add_argument(
         "--faults", default="usual", help="kinds of faults, separated by commas; `usual` is the default ones"
@@ -456,6 +477,8 @@ def _options() -> argparse.Namespace:
         parser.error(f"the faults {', '.join(sorted(clash))} need a single Postgres: run them without failover")
     if options.jobs is None:
         options.jobs = round(JOBS_PER_SECOND * options.seconds)
+    if options.signals is None:
+        options.signals = round(SIGNALS * min(1, options.seconds / 120))
     if options.seed is None:
         options.seed = secrets.randbelow(1_000_000)
     return options

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import chats
+import families
 import flows
 import ordering
 import pytest
@@ -18,6 +20,7 @@ from tests.schedule import repeat
 RUN = Path(__file__).parent / "run.py"
 ROOT = RUN.parents[2]
 SEED = 1
+SIGNALS = 48
 SILENT_SEED = 187
 """Silences all connections of a worker to Postgres, then one of a scheduler to the broker. Only the second closes the server's side."""
 BOUND = 600  # seconds; an idle machine with two cores needs about 50
@@ -30,7 +33,10 @@ def chaos():
 
     def start(*options):
         process = subprocess.Popen(
-            [sys.executable, RUN, *options], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+            [sys.executable, RUN, "--signals", str(SIGNALS), *options],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
         )
         started.append(process)
         return process
@@ -59,6 +65,9 @@ def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds, alone):
     assert [name for name in (*FAILURES, *flows.FAILURES, *ordering.FAILURES) if figures[name]] == []
     assert figures["waits_signalled"] + figures["waits_timed_out"] == figures["flows"] > 0
     assert figures["ordered"] > 0
+    assert [name for name in (*families.FAILURES, *chats.FAILURES) if figures[name]] == []
+    assert figures["relatives"] > 0
+    assert figures["signals"] == SIGNALS
     assert figures["last_steps"] > 0
     assert figures["backfills"] > 0
     assert figures["guard_copies"] > 0

@@ -10,6 +10,7 @@ from enum import IntEnum
 
 import app as demo
 from batch_app import with_batches
+from family_app import with_families
 from flow_app import with_flows
 from order_app import with_order
 from rota import App, Context, Limit, every
@@ -39,4 +40,4 @@ def declare(app: App, version: int) -> App:
     return app
 
 
-app = declare(with_order(with_flows(with_batches(demo.app))), int(os.environ.get("CHAOS_VERSION", "0")))
+app = declare(with_families(with_order(with_flows(with_batches(demo.app)))), int(os.environ.get("CHAOS_VERSION", "0")))

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit, urlunsplit
 
 import clocks
+import family_app
 import order_app
 import psycopg
 from app import prepare
@@ -128,7 +129,7 @@ class World:
         self.crew.rota("access", "allow", "*", "change,redrive")
         prepare(own_url)
         with psycopg.connect(own_url) as connection:
-            connection.execute(";".join([*TABLES, TABLE, *order_app.TABLES]))
+            connection.execute(";".join([*TABLES, TABLE, *order_app.TABLES, *family_app.TABLES]))
         self.progress.log("starting the members")
         if not self.crew.start_all(self._clocks()) or not self.reaches(self._working, START):
             raise NotReady(f"the members did not start within {START:.0f} s: see {self.kept_logs}")

@@ -1,4 +1,4 @@
-"""Run the state machine on one seed after the other: `make crossings MINUTES=30 SEED=7 STORE=postgres` (all optional).
+"""Run both state machines on one seed after the other: `make crossings MINUTES=30 SEED=7 STORE=postgres` (all optional).
 
 The first finding ends the run, and prints its steps and the command that repeats it.
 """
@@ -21,7 +21,7 @@ sys.path.append(str(Path(__file__).resolve().parents[2]))  # last, or `sched` wo
 from rota.sched.store import open_store
 from servers.databases import create_database, drop_database
 
-from tests.crossings.machine import cross
+from tests.crossings import machine, relatives
 from tests.crossings.model import Finding
 
 if TYPE_CHECKING:
@@ -47,6 +47,7 @@ def postgres() -> Iterator[str]:
 
 
 STORES = {"sqlite": sqlite, "postgres": postgres}
+MACHINES = {"machine": machine.cross, "relatives": relatives.cross}
 
 
 def main() -> int:
@@ -57,14 +58,14 @@ def main() -> int:
     options = parser.parse_args()
     end = time.monotonic() + 60 * options.minutes
     for seed in itertools.count(options.seed):
-        for name in [options.store] if options.store else STORES:
+        for name, each in itertools.product([options.store] if options.store else STORES, MACHINES):
             try:
                 with STORES[name]() as url:
-                    events = cross(url, seed)
+                    events = MACHINES[each](url, seed)
             except Finding as finding:
                 print(finding)
                 return 1
-            print(f"seed {seed} on {name}: no finding in {len(events)} events", flush=True)
+            print(f"seed {seed} of {each} on {name}: no finding in {len(events)} events", flush=True)
         if time.monotonic() >= end:
             break
     return 0

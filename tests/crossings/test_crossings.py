@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.crossings import relatives
 from tests.crossings.machine import cross
 from tests.crossings.model import Finding
 from tests.schedule import repeat
@@ -22,6 +23,16 @@ def test_sqlite_keeps_its_promises(seed, tmp_path):
 @pytest.mark.parametrize("seed", POSTGRES)
 def test_postgres_keeps_its_promises(seed, store_url):
     cross(store_url, seed)
+
+
+@pytest.mark.parametrize("seed", [0, *map(repeat, (1, 2, 3))])
+def test_children_start_signals_and_deadlines_keep_their_promises_on_sqlite(seed, tmp_path):
+    relatives.cross(f"sqlite:///{tmp_path}/jobs.db", seed)
+
+
+@pytest.mark.parametrize("seed", [repeat(100)])
+def test_children_start_signals_and_deadlines_keep_their_promises_on_postgres(seed, store_url):
+    relatives.cross(store_url, seed)
 
 
 def test_a_finding_names_its_seed_and_is_repeated_step_by_step(tmp_path, monkeypatch):

@@ -1,4 +1,4 @@
-"""Handlers with errors, timeouts and races, drawn from a seed. The same code runs in Rota, and once as plain Python.
+"""Handlers with errors, timeouts, races and children, drawn from a seed. The same code runs in Rota, and once as plain Python.
 
 A failing or hanging function *heals* once the handler has acted on its failure. So if Rota calls it again after that,
 the handler takes another path. Each step writes a row that depends on the whole path before it.
@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import signal
 import zlib
 from collections import Counter
 from decimal import Decimal
+from functools import partial
 from itertools import count
 from pathlib import Path
 
-from rota import App, Context, Retry, step
+from rota import App, ChildFailed, Context, Retry, step
 
 from tests.handlers.player import INSERT, finish
 
@@ -23,6 +25,7 @@ app = App("paths")
 RETRY, OWN = Retry(attempts=5, base=0.01, cap=0.01), Retry(attempts=3, base=0.01, cap=0.01)
 SHORT, LONG = 0.03, 20
 SEQUENTIAL = {"ok": 5, "fail": 2, "flaky": 1, "own fail": 1, "sleep": 2, "signal": 1, "again": 0.5, "try": 5}
+SEQUENTIAL |= {"child": 2, "children": 2}
 CONCURRENT = SEQUENTIAL | {"timeout": 2, "patient": 0.5, "race": 2, "signals": 1, "gather": 2, "group": 1, "pause": 1}
 TIMEOUTS = ["timeout", "wait_for", "wait", "shield", "outer", "inner", "anyio"]
 
@@ -32,6 +35,9 @@ def draw(dice, *, concurrent):
 
     def body(depth, least=1):
         return [node(depth + 1) for _ in range(dice.randint(least, 3))]
+
+    def child():
+        return [dice.choice(["effect", "effect", "flaky", "fail"]), next(numbers), dice.random() < 0.5]
 
     def node(depth):
         (kind,) = dice.choices([*kinds], kinds.values())
@@ -43,6 +49,8 @@ def draw(dice, *, concurrent):
             more = [body(depth), body(depth, 0) if caught else None, dice.random() < 0.2, body(depth) if last else []]
         elif kind == "gather":
             more = [[body(depth) for _ in range(2)]]
+        elif kind in {"child", "children"}:
+            more = [child()] if kind == "child" else [[child() for _ in range(dice.randint(0, 3))], dice.random() < 0.5]
         elif kind == "timeout":
             more = [dice.choice(TIMEOUTS), dice.choice(["step", "wait", "sleep", "event"])]
         elif kind == "race":
@@ -68,6 +76,12 @@ class DeclinedError(Exception):
     def __init__(self, n, *, amount):
         super().__init__(f"{n} was declined")
         self.n, self.amount = n, amount
+
+
+def declined(error):
+    """The error of which a child has died. Any other failure of a child stays as it is."""
+    found = re.search(r"(\d+) was declined", error.reason)
+    return DeclinedError(int(found[1]), amount=error.outcome) if found else error
 
 
 class Walk:
@@ -181,6 +195,26 @@ class Walk:
             await self.run([["ok", 100 * n + 10 + turn], ["sleep", 100 * n + 10 + turn]], path)
         return None
 
+    def child(self, path, does, n, awaited):
+        return (child_in_task if awaited else child_in_thread).call(
+            self.program, str(self.folder.parent), does, n, [*path]
+        )
+
+    async def do_child(self, n, path, child):
+        try:
+            return await self.call("call", f"child {n}", self.child(path, *child))
+        except ChildFailed as error:
+            raise declined(error) from error
+
+    async def do_children(self, n, path, children, every):
+        calls = [self.child(path, *child) for child in children]
+        try:
+            ends = await self.call("call_all", f"children {n}", calls, return_exceptions=every)
+        except ChildFailed as error:
+            raise declined(error) from error
+        path += [f"failed {declined(end).n}" for end in ends if isinstance(end, ChildFailed)]
+        return [end.outcome if isinstance(end, ChildFailed) else end for end in ends]
+
     async def do_pause(self, n, path):
         await asyncio.sleep(0.002)
 
@@ -291,6 +325,21 @@ class Plain:
                 return await value if asyncio.iscoroutine(value) else value
         raise AssertionError
 
+    async def acall(self, name, call):
+        return (await self.acall_all(name, [call], return_exceptions=False))[0]
+
+    async def acall_all(self, _, calls, *, return_exceptions):
+        ends = []
+        for call in calls:
+            try:
+                ends.append(await self.astep("own", partial(as_child, self, **call.args)))
+            except DeclinedError as error:
+                ends.append(failed := ChildFailed(str(error)))
+                failed.outcome, failed.reason = "dead", str(error)
+        if not return_exceptions and (errors := [end for end in ends if isinstance(end, ChildFailed)]):
+            raise errors[0]
+        return ends
+
     async def asleep(self, _, seconds):
         await asyncio.sleep(0)
 
@@ -333,6 +382,18 @@ def walk(ctx, program, folder, crashes, *, awaited, dies=False):
 
     own.crash, own.stopped = crash, stopped
     return own
+
+
+def as_child(ctx: Context, program: int, folder: str, does: str, n: int, path: list) -> Decimal:
+    return getattr(Walk(ctx, program, folder, awaited=False), does)(n, path)
+
+
+child_in_thread = app.handler(name="child_in_thread", retry=OWN)(as_child)
+
+
+@app.handler(retry=OWN)
+async def child_in_task(ctx: Context, program: int, folder: str, does: str, n: int, path: list) -> Decimal:
+    return as_child(ctx, program, folder, does, n, path)
 
 
 @app.handler(retry=RETRY)
