@@ -28,6 +28,7 @@ BENCHES = (
     "idle",
     "lateness",
     "latency",
+    "steady",
     "stored",
     "churn",
     "brokers",

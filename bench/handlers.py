@@ -1,4 +1,4 @@
-"""The handlers for the benchmarks. They do almost nothing."""
+"""The handlers for the benchmarks. They do almost nothing. With BENCH_QUEUES=50, the app has 49 more queues, which stay empty."""
 
 from __future__ import annotations
 
@@ -68,3 +68,7 @@ def times(seconds: float) -> list[float]:
     began = time.time()
     time.sleep(seconds)
     return [began, time.time()]
+
+
+for _number in range(1, int(os.environ.get("BENCH_QUEUES", "1"))):
+    app.handler(lambda: None, name=f"unused{_number}", queue=f"unused{_number}")

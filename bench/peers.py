@@ -170,8 +170,8 @@ class Setup:
             yield
 
     @contextmanager
-    def running(self, commands: Sequence[Sequence[str]]) -> Iterator[None]:
-        """Run programs of the system while the context is active, and terminate them at the end."""
+    def running(self, commands: Sequence[Sequence[str]]) -> Iterator[list[int]]:
+        """Run programs of the system while the context is active, and terminate them at the end. Yields their pids."""
         begun: list[subprocess.Popen[bytes]] = []
         self._running.append(begun)
         try:
@@ -182,7 +182,7 @@ class Setup:
                         command, env=self._env, cwd=HERE / "peers", stdout=log, stderr=log, start_new_session=True
                     )
                     begun.append(process)
-            yield
+            yield [process.pid for process in begun]
         finally:
             for process in begun:
                 process.terminate()

@@ -5,12 +5,16 @@ from __future__ import annotations
 import os
 import time
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
 from celery import Celery, group
 from effect import insert_row
 from kombu import Exchange, Queue
 from spread import spread
-from tally import ARGS, handled
+from tally import ARGS, UNUSED, handled
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 THREADS = 16
 """Threads of the producer. Each waits for its own confirms. From 4 threads on, their number makes little difference."""
@@ -29,7 +33,8 @@ app.conf.update(
     worker_pool="prefork" if PROCESSES else "threads",
     # With quorum queues, Celery needs native delayed delivery for eta, which works only with a topic exchange.
     task_queues=[
-        Queue("bench", Exchange("bench", type="topic"), routing_key="bench", queue_arguments={"x-queue-type": "quorum"})
+        Queue(name, Exchange("bench", type="topic"), routing_key=name, queue_arguments={"x-queue-type": "quorum"})
+        for name in ("bench", *UNUSED)
     ],
     task_default_queue="bench",
     task_default_exchange="bench",
@@ -62,6 +67,19 @@ def nap(a: int, b: str) -> None:
     """Wait for 10 ms, as for a service."""
     time.sleep(0.01)
     handled()
+
+
+@app.task
+def ping(sent: float) -> None:
+    """Record how late the task starts."""
+    handled(sent)
+
+
+def sender() -> Callable[[float], object]:
+    """Return a function that submits one `ping`."""
+    with app.producer_or_acquire() as producer:
+        producer.connection.connect()
+    return ping.delay
 
 
 HANDLERS = {"noop": noop, "insert": insert, "nap": nap}

@@ -5,6 +5,7 @@
     peer.py MODULE in_threads|in_groups JOBS
     peer.py MODULE single JOBS
     peer.py MODULE schedule JOBS TIME
+    peer.py MODULE steady JOBS RATE
     peer.py MODULE workers
 
 The result is printed as one JSON object. MODULE is one of the modules in this folder. Each of them has:
@@ -14,6 +15,7 @@ The result is printed as one JSON object. MODULE is one of the modules in this f
     single(jobs)          the same for noop, and stores each job before it submits the next
     schedule(jobs, at)    the same as enqueue, for jobs of noop that are due at one time
     in_threads, in_groups only for Celery's tasks: other producers, with the arguments of enqueue
+    sender()              only for bench/steady.py: returns a function that submits a job, which records how late it starts
     WORKERS               the commands of the workers, with programs of this Python environment
     ENVIRONMENT           optional: environment variables for the workers
     SETTLED               for systems with a store: a query for the number of completed jobs and the time of the last one
@@ -23,8 +25,23 @@ from __future__ import annotations
 
 import importlib
 import json
+import random
 import sys
 import time
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+def steady(send: Callable[[float], object], jobs: int, rate: float) -> float:
+    """Submit jobs at random moments, `rate` a second on average. Returns the CPU time that this has taken."""
+    due, before = time.monotonic(), time.process_time()
+    for _ in range(jobs):
+        due += random.expovariate(rate)
+        time.sleep(max(0, due - time.monotonic()))
+        send(time.time())
+    return time.process_time() - before
 
 
 def main() -> None:
@@ -36,6 +53,9 @@ def main() -> None:
         names = ("WORKERS", "ENVIRONMENT", "SETTLED")
         print(json.dumps({name.lower(): getattr(module, name, None) for name in names}))
         return
+    if verb == "steady":
+        print(json.dumps({"cpu": steady(module.sender(), int(words[0]), float(words[1]))}))
+        return
     if verb == "prepare":
         module.prepare()
     elif verb in {"enqueue", "in_threads", "in_groups"}:
@@ -45,7 +65,9 @@ def main() -> None:
     elif verb == "schedule":
         module.schedule(int(words[0]), float(words[1]))
     else:
-        raise SystemExit(f"peer.py: unknown command {verb!r}: use workers, prepare, enqueue, single or schedule")
+        raise SystemExit(
+            f"peer.py: unknown command {verb!r}: use workers, prepare, enqueue, single, steady or schedule"
+        )
     print(json.dumps({"begun": begun, "ended": time.time()}))
 
 

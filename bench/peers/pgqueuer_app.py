@@ -16,9 +16,11 @@ from effect import ainsert_row
 from pgqueuer import PgQueuer
 from pgqueuer.db import AsyncpgDriver
 from pgqueuer.queries import Queries
-from tally import ARGS, handled
+from tally import ARGS, UNUSED, handled
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pgqueuer.models import Job
 
 BATCH = 500
@@ -44,6 +46,12 @@ async def work() -> None:
     @queuer.entrypoint("ping")
     async def ping(job: Job) -> None:
         print(time.time() - float(job.payload or b""), flush=True)
+
+    async def late(job: Job) -> None:
+        handled(float(job.payload or b""))
+
+    for name in ("late", *UNUSED):
+        queuer.entrypoint(name)(late)
 
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, queuer.shutdown.set)
     await queuer.run(batch_size=BATCH)
@@ -96,6 +104,13 @@ async def _pings(pauses: list[float]) -> None:
 def pings(pauses: list[float]) -> None:
     """Submit a job after each pause. The worker prints how late it starts."""
     uvloop.run(_pings(pauses))
+
+
+def sender() -> Callable[[float], object]:
+    """Return a function that submits one job, which records how late it starts."""
+    asyncio.set_event_loop(loop := uvloop.new_event_loop())
+    queries = Queries(AsyncpgDriver(loop.run_until_complete(asyncpg.connect(os.environ["BENCH_STORE"]))))
+    return lambda sent: loop.run_until_complete(queries.enqueue("late", str(sent).encode()))
 
 
 def enqueue(jobs: int, name: str) -> None:

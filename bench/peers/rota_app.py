@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING
 
 import rota.sched.store.postgres.store  # noqa: F401 - like the peers, import the driver before the clock starts
 from rota import App, Client, Context, at
-from tally import ARGS, handled
+from tally import ARGS, UNUSED, handled
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rota.sched.timing.schedule import When
 
 app = App("bench")
@@ -33,6 +35,23 @@ def insert(ctx: Context, a: int, b: str) -> None:
     """Insert a row."""
     ctx.write("insert into effect values (:a, :b)", {"a": a, "b": b})
     handled()
+
+
+@app.handler
+def ping(sent: float) -> None:
+    """Record how late the job starts."""
+    handled(sent)
+
+
+for _queue in UNUSED:
+    app.handler(handled, name=_queue, queue=_queue)
+
+
+def sender() -> Callable[[float], object]:
+    """Return a function that submits one `ping`."""
+    client = Client.open(os.environ["BENCH_STORE"])
+    client.status()  # connects
+    return lambda sent: client.submit(ping.call(sent))
 
 
 def prepare() -> None:

@@ -16,15 +16,17 @@ BEAT = 0.05
 """Seconds between two writes."""
 ARGS = {"a": 1, "b": "hello"}
 """The arguments of every job, as in the floor."""
+UNUSED = [f"unused{n}" for n in range(1, int(os.environ.get("BENCH_QUEUES", "1")))]
+"""The names of further queues, which stay empty."""
 
 _times: list[float] = []
 _lock = threading.Lock()
 _writers: set[int] = set()
 
 
-def handled() -> None:
+def handled(since: float = 0.0) -> None:
     """Record that a handler was called now, by the wall clock, which all processes of a machine share."""
-    _times.append(time.time())
+    _times.append(time.time() - since)
     if not _writers:
         _start()
 

@@ -108,7 +108,7 @@ PARTS = (
     Part("asyncio.base_events:BaseEventLoop", "_scheduled", None,
          "An async run does not sleep while one of its timeouts is pending."),
     Part("asyncio.tasks:_GatheringFuture", "_children", None,
-         "An async run can sleep while one of its tasks gathers the others."),
+         "An async run can sleep while one of its tasks gathers the others, and its end waits for them."),
     Part("asyncio.tasks", "_todo|as_completed", None,
          "The same, for `as_completed`, whose iterator has `_todo` since Python 3.13."),
     Part("asyncio.taskgroups:TaskGroup", "_tasks", None,

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.base.ids import RunKey
-    from rota.sched.model.job import Call
+    from rota.sched.model.submission import Submission
 
 MOST_CHILDREN = 10_000
 TIMED_OUT = "timed_out"
@@ -53,8 +53,13 @@ def outcome_text(job_id: str, state: str, reason: str | None, result: str | None
     return f"{json.dumps([job_id, state, reason and reason[:1000]], ensure_ascii=False)[:-1]}, {result or 'null'}]"
 
 
-def fingerprints(calls: Sequence[Call]) -> list[int]:
-    return [zlib.crc32(f"{call.handler} {stored_text(call.args)}".encode()) for call in calls]
+def fingerprints(children: Sequence[Submission]) -> list[int]:
+    """A number for each child. Its upper 32 bits stand for the handler and its arguments, and the lower ones for its options."""
+    return [
+        zlib.crc32(f"{each.call.handler} {stored_text(each.call.args)}".encode()) << 32
+        | zlib.crc32(ascii((each.call.queue, each.when, sorted(each.options.items()))).encode())
+        for each in children
+    ]
 
 
 def places(stored: Sequence[int], now: Sequence[int]) -> Sequence[int] | None:
@@ -63,12 +68,22 @@ def places(stored: Sequence[int], now: Sequence[int]) -> Sequence[int] | None:
     A list that comes from a set can have another order at each resume, and an argument such as a time another value.
 
     >>> places([7, 8, 9], [9, 7, 8]), places([7, 8], [7, 5]), places([7, 8], [8, 5]), places([7], [7, 8])
-    ([2, 0, 1], range(0, 2), None, None)
+    ([2, 0, 1], [0, 1], None, None)
     """
-    known = defaultdict(list)
-    for place, each in reversed(list(enumerate(stored))):
-        known[each].append(place)
-    if sorted(stored) == sorted(now):
-        return [known[each].pop() for each in now]
-    in_place = all(new == old or new not in known for old, new in zip(stored, now, strict=False))
-    return range(len(now)) if len(stored) == len(now) and in_place else None
+    found: Sequence[int] = range(len(now))
+    for shift in (0, 32):  # without the options, if these have changed
+        known = defaultdict(list)
+        for place, each in reversed(list(enumerate(stored))):
+            known[each >> shift].append(place)
+        if sorted(each >> shift for each in stored) == sorted(each >> shift for each in now):
+            found = [known[each >> shift].pop() for each in now]
+            break
+    if len(stored) != len(now):
+        return None
+    for shift in (0, 32):  # no call may get the child of another one that it equals
+        former = {each >> shift for each in stored}
+        if any(
+            new >> shift in former and new >> shift != stored[n] >> shift for n, new in zip(found, now, strict=True)
+        ):
+            return None
+    return found

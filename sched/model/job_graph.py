@@ -119,7 +119,7 @@ class JobGraph:
 def check_once(member: NewJob) -> None:
     """Raises UsageError for a member that is a schedule."""
     if isinstance(member.when, Schedule):
-        raise UsageError(f"{member.handler} has a schedule, but needs accepts only jobs that run once")
+        raise UsageError(f"{member.handler} has a schedule, but a job can wait only for jobs that run once")
 
 
 def _digest(parts: list[str | None]) -> str:

@@ -810,7 +810,7 @@ MUTATIONS = (
         (
             Edit(
                 SCHEDULING,
-                "update rota.member m set wakes_at = case when %(asleep)s then next.at end",
+                "update rota.member m set wakes_at = case when %(asleep)s then {HELD} end",
                 "update rota.member m set wakes_at = null",
             ),
         ),
@@ -822,8 +822,8 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/postgres/jobs/pacing.py",
-                "            me.due.lower(datetime.fromisoformat(job_since), (part, queue))\n",
-                "            pass\n",
+                "book.lower(datetime.fromisoformat(since), (part, queue))",
+                "pass",
             ),
         ),
         (CLAIMS + "test_a_job_that_was_locked_when_it_became_due_is_found",),

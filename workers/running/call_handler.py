@@ -26,6 +26,7 @@ from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
 from rota.workers.running.branches import Branches
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
+from rota.workers.runtime.left_threads import cancel_tasks
 from rota.workers.runtime.run_threads import RunThread
 
 if TYPE_CHECKING:
@@ -148,6 +149,7 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
         woken = branches.woken and isinstance(error, CancelledError)
         if branches.calls and (woken or not isinstance(error, CancelledError | GeneratorExit)):
             await branches.finish()
+        cancel_tasks(attempt)
         if woken:
             raise Suspend from None
         raise

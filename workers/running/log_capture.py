@@ -29,7 +29,7 @@ from rota.workers.attempts.log_buffer import LogBuffer
 from rota.workers.runtime import forks
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
+    from collections.abc import Callable, Collection
 
     from rota.workers.attempts.attempt import Attempt
 
@@ -157,7 +157,7 @@ def _wrap_logging() -> None:
                     (attempt.log or _log_of(attempt)).add(record.created, record.levelname, record.name, record.message)
                 else:
                     if not (handling[0] or usual):
-                        _try_out(list(_handlers(logger)), copy(record), handling)
+                        _try_out(_handlers(logger), copy(record), handling)
                     _add(attempt, record, extra, handling)
             except Exception:  # noqa: BLE001, S110 - a record can contain anything, and must not fail a run
                 pass
@@ -205,14 +205,31 @@ def _wrap_handlers() -> None:
                 handling[1].append(text if type(handler).format is format_and_note else _formatted(handler, record))
         return text
 
+    logging.Handler.handle = _apart(logging.Handler.handle)  # type: ignore[method-assign]
     logging.Handler.filter = filter_and_note  # type: ignore[method-assign, assignment]
     logging.Handler.format = format_and_note  # type: ignore[method-assign, assignment]
+
+
+def _apart(handle: Callable[..., bool]) -> Callable[..., bool]:
+    """Keeps Rota's own log handler from reporting to `HANDLING`, if the app has one."""
+
+    @wraps(handle)
+    def handle_apart(handler: logging.Handler, record: logging.LogRecord) -> bool:
+        if not (_is_ours(handler) and HANDLING.get()) or handler in _handlers(logging.getLogger(record.name)):
+            return handle(handler, record)
+        before = HANDLING.set(([], [], []))
+        try:
+            return handle(handler, record)
+        finally:
+            HANDLING.reset(before)
+
+    return handle_apart
 
 
 def _shows_all(handler: logging.Handler, record: logging.LogRecord) -> bool:
     """Whether a log handler shows a whole record. Rota's own counts as showing all fields, because the app has no log then."""
     fields = not _USUAL.issuperset(vars(record).keys() - _NO_FIELDS)
-    return not handler.filters and _hides_nothing(handler) and not (fields and _package(type(handler)) not in _NO_APP)
+    return not handler.filters and _hides_nothing(handler) and (_is_ours(handler) or not fields)
 
 
 def _hides_nothing(handler: logging.Handler) -> bool:
@@ -294,10 +311,18 @@ def _feeds_loguru(handler: logging.Handler) -> bool:
     return "loguru" in sys.modules and not {"opt", "log"}.isdisjoint(type(handler).emit.__code__.co_names)
 
 
-def _handlers(logger: logging.Logger | None) -> Iterator[logging.Handler]:
+def _handlers(logger: logging.Logger | None) -> list[logging.Handler]:
+    """The log handlers of a logger. Rota's own counts only if the app has none."""
+    found: list[logging.Handler] = []
     while logger is not None:
-        yield from logger.handlers
+        found += logger.handlers
         logger = logger.parent if logger.propagate else None
+    of_app = any(not (_is_ours(each) or type(each) is logging.NullHandler) for each in found)
+    return [each for each in found if not (of_app and _is_ours(each))]
+
+
+def _is_ours(handler: logging.Handler) -> bool:
+    return _package(type(handler)) in _NO_APP
 
 
 def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str], handling: Handling) -> None:
@@ -308,7 +333,7 @@ def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str], ha
         if each is not True and isinstance(each, logging.LogRecord):
             record = each
     if not (formatted or printed):
-        handlers = list(_handlers(logging.getLogger(record.name)))
+        handlers = _handlers(logging.getLogger(record.name))
         if any(map(_feeds_loguru, handlers)):
             return
         formatted = [_formatted(each, record) for each in handlers if type(each).format is not logging.Handler.format]

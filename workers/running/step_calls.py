@@ -77,7 +77,7 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
     try:
         check_flags(return_exceptions=every)
         children = _submissions(items, options)
-        prints = fingerprints([each.call for each in children])
+        prints = fingerprints(children)
         length = None if timeout is None else length_of(timeout, "timeout")
     except UsageError as error:
         raise steps.refuse(NoRetry(f"step {name!r} cannot begin: {error}")) from None
@@ -104,7 +104,7 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
         own = [found[place] for place in _places(name, row, prints, len(found))]
     except NoRetry as error:
         raise steps.refuse(error) from None
-    results = [_result(name, each.call, its) for each, its in zip(children, own, strict=True)]
+    results = [_result(name, each, its, final=True) for each, its in zip(children, own, strict=True)]
     if not every and (lost := next((each for each in results if isinstance(each, ChildFailed | ResultLost)), None)):
         steps.failures.note_missed(lost, name)
         raise lost
@@ -178,7 +178,7 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
         call.row, order = done.row, list(_places(call.name, done.row, prints, len(prints)))
         if done.failure:
             place, text = done.failure
-            own = children[order.index(place)].call if place < len(order) else None
+            own = children[order.index(place)] if place < len(order) else None
             yield from _raise(steps, call, _result(call.name, own, outcomes_of(f"[{text}]")[0]))
         steps.give_up_turn(call)
         if done.late:
@@ -231,23 +231,27 @@ def _stop(steps: Steps, call: Call, call_id: str) -> Work[None]:
             yield (asyncio.sleep if call.awaited else time.sleep)(POLL_SECONDS[0])
 
 
-def _result(name: str, call: HandlerCall | None, outcome: Outcome) -> Any:
-    """A child's result with the type of its handler, or the error that stands for it."""
-    job_id, state, reason, result = outcome
+def _result(name: str, own: Submission | None, outcome: Outcome, *, final: bool = False) -> Any:
+    """A child's result with the type of its handler, or the error that stands for it. `final`: the call has ended with it."""
+    (job_id, state, reason, result), call = outcome, own and own.call
     child = f"child {job_id}" + (f" of handler {call.handler}" if call else "")
     error: Any
     if state == "succeeded" and not reason:
         return call.returns.load(result) if call and call.returns else result
     if state == "succeeded":
         error = LostResultError(f"{child} has succeeded, but {reason}")
-    elif state == "dead":
-        error = ChildFailed(f"{child} is dead: {reason}; a redrive of this run also redrives its dead children")
+    elif state == "dead" and not final:
+        error = ChildFailed(
+            f"{child} is dead: {reason}; if this run dies of that at once, its redrive includes the child"
+        )
     else:
         kind, what = (
             (CallTimedOut, "has not ended in time") if state == TIMED_OUT else (ChildFailed, f"has ended as {state}")
         )
         why = f": {reason}" if reason else ""
-        error = kind(f"{child} {what}{why}; to call new children, redrive the run with --from-step {name!r}")
+        keyed = own and own.options.get("key") is not None and own.options.get("on_conflict", "refuse") == "refuse"
+        first = 'pass on_conflict="keep", because the key still names this one, and ' if keyed else ""
+        error = kind(f"{child} {what}{why}; to call new children, {first}redrive the run with --from-step {name!r}")
         vars(error)[DETAILS] = {"step": name, "stored": True}
     error.run, error.job_id, error.outcome, error.reason = job_id, job_id, state, reason
     return error

@@ -2,11 +2,12 @@
 
 Work counts if the handler has waited for it in vain. If the attempt has failed, the other calls that it has given to a
 pool count, too. After a success they do not, because the handler has meant them to run in the background, perhaps for
-ever.
+ever. The other tasks of an `asyncio.gather` that has raised count as well.
 """
 
 from __future__ import annotations
 
+import asyncio
 import sys
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -19,23 +20,51 @@ from rota.sched.handlers.context import CURRENT
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-_WORK: dict[Future[Any] | threading.Thread, tuple[Any, bool]] = {}
-"""Each unfinished call or thread, with its attempt, and whether that has waited for it."""
+    Work = Future[Any] | asyncio.Future[Any] | threading.Thread
+
+_WORK: dict[Work, tuple[Any, bool]] = {}
+"""Each unfinished call, task or thread, with its attempt, and whether that has waited for it."""
+_DONE = Future.done
 
 
 def works_for(attempt: object, *, failed: bool) -> bool:
     own = (work for work, (owner, awaited) in _WORK.copy().items() if owner is attempt and (awaited or failed))
-    return any(not work.done() if isinstance(work, Future) else work.is_alive() for work in own)
+    return any(map(_is_working, own))
 
 
-def count(work: Future[Any] | threading.Thread, *, awaited: bool) -> None:
+def _is_working(work: Work) -> bool:
+    if isinstance(work, asyncio.Future):
+        return not work.done() and work.get_loop().is_running()
+    return work.is_alive() if isinstance(work, threading.Thread) else not _DONE(work)
+
+
+def count(work: Work, *, awaited: bool) -> None:
     if (attempt := getattr(CURRENT.get(), "_whole", None)) is not None and not attempt.over:
         _WORK[work] = attempt, awaited
-        if isinstance(work, Future):
-            work.add_done_callback(lambda done: _WORK.pop(done, None))
-        else:
+        if isinstance(work, threading.Thread):
             for ended in [each for each in _WORK.copy() if isinstance(each, threading.Thread) and not each.is_alive()]:
                 _WORK.pop(ended, None)
+        else:
+            work.add_done_callback(lambda done: _WORK.pop(done, None))
+
+
+def cancel_tasks(attempt: object) -> None:
+    """Cancels the counted tasks of a handler that has failed, as `asyncio.run` would. They may be waiting for the one that failed."""
+    for work, (owner, _) in _WORK.copy().items():
+        if owner is attempt and isinstance(work, asyncio.Future) and work.get_loop() is asyncio.get_running_loop():
+            work.cancel()
+
+
+def _after_gather(_: object, gathering: Any) -> None:
+    for child in getattr(gathering, "_children", ()):
+        if not child.done():
+            count(child, awaited=True)
+
+
+def _after_poll(done: bool, future: Future[Any]) -> None:  # noqa: FBT001 - a result
+    """A handler that has seen an unfinished call may go on without it."""
+    if not done and future in _WORK:
+        _gives_up()
 
 
 def _awaited(*futures: Future[Any]) -> None:
@@ -71,7 +100,7 @@ def _wrap_timed(owner: Any, name: str, works: Callable[[Any], bool]) -> None:
 
 def _future_works(future: Future[Any]) -> bool:
     _awaited(future)
-    return not future.done()
+    return not _DONE(future)
 
 
 def _thread_works(thread: threading.Thread) -> bool:
@@ -122,6 +151,9 @@ def count_threads() -> None:
     _wrap_timed(Future, "result", _future_works)
     _wrap_timed(Future, "exception", _future_works)
     _wrap(Future, "cancel", _after_cancel)
+    _wrap(Future, "done", _after_poll)
+    with suppress(KeyError):
+        _wrap(vars(asyncio.tasks)["_GatheringFuture"], "set_exception", _after_gather)
     _wrap(sys.modules[Future.__module__], "_create_and_install_waiters", _before_wait)
     _wrap_timed(threading.Thread, "join", _thread_works)
     with suppress(KeyError):

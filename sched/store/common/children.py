@@ -17,7 +17,7 @@ from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
 from rota.sched.model.steps import FOREVER, Step
-from rota.sched.store.common.needs.graph import above
+from rota.sched.store.common.needs.graph import above, drop_children
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, summary
 from rota.sched.store.common.older_members import CHILDREN, refuse_older
 from rota.sched.store.common.order import keeping_order
@@ -105,6 +105,8 @@ def decide_call(store: Calling, key: RunKey, fence: int, calls: Calls) -> Steps[
         if row != stored:
             yield from store.write_wait(key, row, renews=False)
         return Called(row, failure, late and found is None)
+    if not all(fine for _, fine, _ in found):
+        yield from drop_children(store, call_id, key.job_id)
     yield from store.forget_steps(key, [row.step_name], give_back=False)
     result = f"[{','.join(text for place, _, text in found if place != ADDED)}]"
     row = row._replace(step_name=wait.name, call_of=None, error=None, attempts=None)
@@ -131,13 +133,15 @@ def _start(store: Calling, parent: RunKey, jobs: Sequence[NewJob]) -> Steps[str]
     yield from store.add_edges(list(edges))
     yield from store.mark_outcomes(parent)
     if not all(job.plain for job in jobs):
-        yield from _refuse_waiting_for_itself(
-            store, parent.job_id, call_id, [each for job in jobs for each in job.family]
-        )
+        new = [each for job in jobs for each in job.family]
+        yield from _refuse_waiting_for_itself(store, parent.job_id, call_id, new, known)
     return call_id
 
 
-def _refuse_waiting_for_itself(store: Any, parent: str, call_id: str, new: Sequence[NewJob]) -> Steps[None]:
+def _refuse_waiting_for_itself(
+    store: Any, parent: str, call_id: str, new: Sequence[NewJob], known: Sequence[str]
+) -> Steps[None]:
+    """known: the children that have existed before the call."""
     waiting, level = {parent}, {parent}
     while level:
         waiters = {edge.waiter for edge in (yield from above(store, level))} - waiting
@@ -149,7 +153,8 @@ def _refuse_waiting_for_itself(store: Any, parent: str, call_id: str, new: Seque
             "the call would wait for itself, because a child needs this job or one that waits for it, or has the key of such a job: "
             "give the child another key, or submit it with ctx.follow"
         )
-    keys = {job.order_key for job in new} - {None}
+    places = (yield from keeping_order(store).places_of(known)) if known else ()
+    keys = {each.order_key for each in (*new, *places)} - {None}
     for place in (yield from keeping_order(store).places_of(sorted(waiting))) if keys else ():
         if place.order_key in keys:
             raise Refused(

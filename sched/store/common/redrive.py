@@ -26,7 +26,7 @@ from rota.sched.model.states import STATES
 from rota.sched.model.steps import repeated
 from rota.sched.store.common.children import reopen_calls
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.needs.graph import after_death, pass_on_end
+from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
 from rota.sched.store.common.order import after_redrive, is_ahead
 from rota.sched.store.common.steps import keeping_steps
@@ -158,7 +158,7 @@ def _take(
         batch.dropped.update(dropped_args(stored, loads(how.args)))
     written = (yield from write(batch.runs)) if batch.runs else {}
     for key in written.keys() & forgotten.keys():
-        yield from keeping_steps(store).forget_steps(key, forgotten[key], give_back=False)
+        yield from _forget(keeping_steps(store), key, forgotten[key])
     for key in written.keys() & back:
         yield from store.give_key_back(key.job_id)
     yield from after_redrive(
@@ -176,6 +176,13 @@ def _take(
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
+
+
+def _forget(store: Any, key: RunKey, names: Sequence[str]) -> Steps[None]:
+    for row in (yield from store.steps_of(key)):
+        if row.call_id and row.step_name in names:
+            yield from drop_children(store, row.call_id, key.job_id, cancel=True)
+    yield from store.forget_steps(key, names, give_back=False)
 
 
 def _after_redrive(store: Any, runs: Collection[RunKey], how: Redrive | None) -> Steps[None]:

@@ -21,6 +21,7 @@ from rota.sched.base.ids import id_range
 from rota.sched.base.storable import loads
 from rota.sched.model.steps import CANCELLED, FOREVER, Step, signalled
 from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.common.needs.graph import drop_children
 from rota.sched.store.optional import KeptSteps, lacks
 from rota.sched.store.transaction import Transaction, transaction
 
@@ -150,6 +151,8 @@ def keep_calls(  # noqa: PLR0913 - one request
             old = row._replace(begun_at=row.begun_at or now, ended_at=ended_at, checkpoint=checkpoint, call_id=call_id)
             old = old if backoff is None else old._replace(until=shifted(now, backoff))
             yield from store.write_wait(key, old, renews=renews)
+            if ends and call_id and old.error:
+                yield from drop_children(store, call_id, key.job_id)
         kept.append(old)
     if cancelled:
         yield from store.forget_steps(key, cancelled, give_back=True)

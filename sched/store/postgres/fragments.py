@@ -346,9 +346,29 @@ MAX_PAUSE = 5.0
 
 
 def sleeps_past(at: str) -> str:
-    """SQL that is true if a scheduler sleeps past the time `at`."""
+    """SQL that is true if a scheduler is asleep, and may not poll before the time `at`."""
     return f"""({at} < clock_timestamp() + interval '{MAX_PAUSE} s' and exists (
     select from rota.member m where m.state = 'live' and m.kind = 'scheduler' and m.wakes_at > {at}))"""
+
+
+JOBS, RUNS, TURNS = "j", "r", "o"
+"""The kinds of notifications that name where to look: for due jobs, for ready runs, or for the next jobs of order keys."""
+
+
+def naming(kind: str, part: str, queue: str, at: str) -> str:
+    """SQL that notifies the schedulers that something is due `at` in a lane. If `part` is null, it is any lane of the queue.
+
+    The payload is `@`, the kind, the partition or `*`, the seconds until then, and the queue. Schedulers of 0.5 poll for it.
+    """
+    seconds = f"round(greatest(0, extract(epoch from {at} - clock_timestamp()))::numeric, 4)"
+    return (
+        f"pg_notify('{WAKE_CHANNEL}', concat('@', {kind}, coalesce({part}::text, '*'), ' ', {seconds}, ' ', {queue}))"
+    )
+
+
+def naming_at_commit(kind: str, queue: str, at: str) -> str:
+    """Like `naming` for a whole queue, in a transaction that may commit much later. Its payload has `+` for the partition."""
+    return f"rota.notify_at_commit(concat('@{kind} ', extract(epoch from {at}), ' ', {queue}))"
 
 
 def late(at: str, condition: str) -> str:

@@ -413,7 +413,7 @@ create table rota.member (                  -- schedulers and workers
   lease_s double precision not null default 15,  -- a member whose last heartbeat is older than this can be declared dead
   ended_at timestamptz,
   watermark bigint not null default 0,      -- the broker has confirmed all its dispatches up to this number
-  wakes_at timestamptz,                     -- asleep until this time; null if awake
+  wakes_at timestamptz,                     -- a time in the future while a scheduler is asleep, so that clients notify it
   stats jsonb not null default '{}',        -- counters, current runs, and reasons why it is degraded
   trends jsonb                              -- a day of a worker's figures for the console, packed (sched/model/trends.py)
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
@@ -732,9 +732,9 @@ begin
   if not rota.leave_line(new.job_id, tg_argv[0] = 'dead') then
     return null;
   elsif new.fence is null then  -- a job that has not begun may end in a user's transaction
-    perform rota.notify_at_commit(floor(extract(epoch from clock_timestamp()))::bigint::text);
+    perform rota.notify_at_commit(concat('@o ', extract(epoch from clock_timestamp()), ' '));
   else
-    perform pg_notify('rota_wake', '');
+    perform pg_notify('rota_wake', '@o* 0 ');
   end if;
   return null;
 end $$;
@@ -785,14 +785,17 @@ execute function rota.tell_end();
 -- NOTIFY holds one lock of the server until the commit is durable, and forbids PREPARE TRANSACTION. So statements that may run in a
 -- user's transaction call notify_at_commit, and a deferred trigger decides at the commit (docs/decisions/0018).
 create unlogged table rota.notice (         -- always empty: rows are inserted only to fire the trigger
-  note text not null,                       -- a notification for the schedulers; a number is the Unix time at which a job is due
+  note text not null,                       -- a notification for the schedulers. A number is the Unix time at which a job is due.
+                                            -- `@KIND TIME QUEUE` also says where (`naming` in fragments.py)
   delays integer not null                   -- how often SET CONSTRAINTS has fired the trigger too early
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0, vacuum_truncate = false);
 
 create function rota.send_notice() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 declare
   moment constant bigint := floor(extract(epoch from clock_timestamp()));
-  due constant bigint := substring(new.note from '^[0-9]+$');
+  named constant text[] := case when starts_with(new.note, '@') then string_to_array(new.note, ' ') end;
+  due constant bigint := floor(coalesce(named[2], substring(new.note from '^[0-9]+$'))::numeric);
+  wait constant numeric := named[2]::numeric - extract(epoch from clock_timestamp())::numeric;
   query_id constant text := extract(epoch from statement_timestamp()) || ' ';
   kind text := split_part(current_setting('rota.query_kind', true), query_id, 2);
 begin
@@ -806,7 +809,11 @@ begin
   elsif kind = 'constraints' and new.delays < 10 then  -- this is no commit yet, unless the same query has one
     perform rota.notify_at_commit(new.note, new.delays + 1);
   elsif due is null or due < moment - 20 then
-    perform pg_notify('rota_wake', new.note);
+    perform pg_notify('rota_wake', coalesce(due::text, new.note));
+  elsif wait > -1 then  -- no claim has passed its time yet
+    if pg_try_advisory_xact_lock(1919906914, hashtext(concat(named[1], wait > 0, named[3]))) then  -- as below
+      perform pg_notify('rota_wake', concat(named[1], '+ ', case when wait > 0 then trunc(wait, 1) + 0.001 else 0 end, ' ', named[3]));
+    end if;
   elsif pg_try_advisory_xact_lock(1919906914, (least(due, moment) % 60)::int) then  -- or another commit is just sending the same
     perform pg_notify('rota_wake', least(due, moment)::text);
   end if;
@@ -970,7 +977,8 @@ begin
     insert into rota.order_note (order_key) values (submit.order_key);
   end if;
   -- A claim may have passed this time before the caller commits. The schedulers then read again from there.
-  perform rota.notify_at_commit(floor(extract(epoch from greatest(case when place is null then due end, moment)))::bigint::text);
+  perform rota.notify_at_commit(case when place is null then concat('@j ', extract(epoch from greatest(due, moment)), ' ', target)
+    else concat('@o ', extract(epoch from moment), ' ') end);
   return job;
 end $$;
 
@@ -1028,6 +1036,7 @@ create index signal_unread on rota.signal (job_id) where follows and taken_by is
 create function rota.wake_for_signal() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 declare
   moment timestamptz;
+  woken text;
 begin
   perform from rota.job where id = new.job_id and new.scheduled_for is null for key share;
   perform from rota.dead where job_id = new.job_id and coalesce(scheduled_for = new.scheduled_for, true) for key share;
@@ -1045,13 +1054,14 @@ begin
       ' was replaced or has ended before this commit, so nothing would receive signal ', quote_literal(new.signal_name), ': see `rota show`');
   end if;
   moment := clock_timestamp();
-  update rota.run r set retry_at = moment, ready_at = moment, claimed_at = moment, due_at = moment
+  for woken in update rota.run r set retry_at = moment, ready_at = moment, claimed_at = moment, due_at = moment
   where r.job_id = new.job_id and coalesce(r.scheduled_for = new.scheduled_for, true) and r.claimed_at = r.retry_at and r.retry_at > moment
     and exists (select from rota.step s
-      where s.job_id = r.job_id and s.scheduled_for = r.scheduled_for and s.ended_at is null and new.signal_name = any(s.signals));
-  if found then
-    perform rota.notify_at_commit(floor(extract(epoch from moment))::bigint::text);
-  end if;
+      where s.job_id = r.job_id and s.scheduled_for = r.scheduled_for and s.ended_at is null and new.signal_name = any(s.signals))
+    returning r.queue
+  loop
+    perform rota.notify_at_commit(concat('@r ', extract(epoch from moment), ' ', woken));
+  end loop;
   return null;
 end $$;
 
@@ -1257,7 +1267,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0604');
+insert into rota.migration values ('0605');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -72,16 +72,11 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
         return (yield from _page(store, which.day, which.after or ""))
     if which.page is not None:
         return (yield from _listed(kind, which))
-    if which.jobs is None:
-        older = []
-        if which.recent and which.job is None and kind == "history":
-            ends = _latest(kind, which).with_only_columns(t.run.c.ended_at)
-            older = yield Query(ends.offset(RECENT).limit(1))
-        return Page((yield from store.rows(kind, which)), since=older[0][0] if older else None)
-    rows = []
-    for job in which.jobs:
-        rows += yield from store.rows(kind, replace(which, job=job))
-    return Page(rows)
+    older = []
+    if which.recent and which.job is None and which.jobs is None and kind == "history":
+        ends = _latest(kind, which).with_only_columns(t.run.c.ended_at)
+        older = yield Query(ends.offset(RECENT).limit(1))
+    return Page((yield from store.rows(kind, which)), since=older[0][0] if older else None)
 
 
 @transaction(reads=True)
@@ -93,7 +88,10 @@ def tenants(kind: RowKind, most: int) -> Steps[list[str]]:
 
 
 def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
-    return (yield from _listed(kind, which)).rows
+    found = []
+    for job in [which.job] if which.jobs is None else which.jobs:
+        found += (yield from _listed(kind, replace(which, job=job))).rows
+    return found
 
 
 def _listed(kind: RowKind, which: Filter) -> Steps[Page]:

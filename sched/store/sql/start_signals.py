@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.model.job import KEY_SECONDS
+from rota.sched.model.states import states_that, takes_slot
 from rota.sched.model.steps import Unread
 from rota.sched.store.common.debounce import Unbegun
 from rota.sched.store.sql import tables as t
@@ -79,7 +80,7 @@ def revive_signals(ids: Sequence[str]) -> Steps[None]:
 def signalled_jobs(store: Base, after: str | None, most: int) -> Steps[list[tuple[str, str, int]]]:
     g = sa.select(_g.job_id).where(*_UNREAD, _g.job_id > (after or "")).order_by(_g.job_id).limit(most).subquery()
     now = yield from store.now()
-    busy = _r.state.in_(["waiting", "running"]) | (_r.retry_at <= now)
+    busy = _r.state.in_(states_that(takes_slot)) | (_r.retry_at <= now)
     run = (
         sa.select(sa.case((busy, "busy"), else_="idle")).where(_r.job_id == g.c.job_id, _r.ended_at.is_(None)).limit(1)
     )

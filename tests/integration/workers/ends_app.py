@@ -39,6 +39,16 @@ def work(name, seconds=None):
         time.sleep(0.02)
 
 
+async def work_in_task(name, times):
+    for _ in range(times):
+        note(name)
+        await asyncio.sleep(0.02)
+
+
+async def fail():
+    raise ConnectionError("later")
+
+
 async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912 - one for each way
     again = noted(name)
     note(name)
@@ -67,6 +77,11 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912 - one for each w
                 raise NoRetry("too slow")
         case "waits-for-calls":
             await blocking(wait, [POOL.submit(work, name, 1.5)], 0.05)
+        case "gathers" | "gathers-and-raises" if blocking is asyncio.to_thread:
+            with suppress(ConnectionError if way == "gathers" else ()):
+                await asyncio.gather(work_in_task(name, 50 if way == "gathers" else 30_000), fail())
+        case "gathers-and-raises":
+            await fail()
         case "starts-a-helper":
             POOL.submit(work, f"helper of {name}")
         case "leaves-a-thread":

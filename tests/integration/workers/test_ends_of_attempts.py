@@ -20,6 +20,8 @@ WAYS = {
     "leaves-a-call-and-raises": "dead",
     "leaves-a-thread": "succeeded",
     "waits-for-calls": "succeeded",
+    "gathers": "succeeded",
+    "gathers-and-raises": "dead",
     "starts-a-helper": "succeeded",
     "times-out": "dead",
     "commits-late": "dead",

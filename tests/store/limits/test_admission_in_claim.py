@@ -6,6 +6,7 @@ import pytest
 from rota import Breaker, Each, Limit
 from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.store.conformance.limits import _Gate
+from rota.sched.store.postgres.jobs import pacing
 
 pytestmark = pytest.mark.tier("core")
 
@@ -22,8 +23,9 @@ def claims(house):
         me = house.store.scheduler(member)
         house.run(house.store.claim(member, (), 0))
         gate.submit(*keys, **job)
-        me.parts, me.limits, me.claimed, me.idle = range(64), limits, BATCH, False
-        me.poll_at, me.tight_until = math.inf, 0.0
+        me.parts, me.held.limits, me.held.claimed, me.held.tight_until = range(64), limits, BATCH, 0.0
+        me.set_lanes(())
+        me.polls, me.load, me.expected_at = pacing.Polls(at=math.inf, asleep=False), pacing.Load(awake=True), 0.0
         return len(house.run(house.store.claim(member, (), BATCH)).dispatches)
 
     return claim

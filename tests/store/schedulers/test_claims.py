@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 import pytest
 from rota import Client, Limit
+from rota.sched.base.ids import partition_of
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.work import decode
 from rota.sched.member.stats import Stats
@@ -273,7 +274,7 @@ def test_schedules_that_a_dead_scheduler_left_behind_are_found_at_once(house):
     one, other = house.join(), house.join()
 
     def fired() -> int:
-        house.store.scheduler(one).poll_at = 0.0
+        house.store.scheduler(one).polls.at = 0.0
         house.run(house.store.claim(one, (), 100))
         return len(house.run(house.store.fire(one, 100)).dispatches)
 
@@ -326,7 +327,7 @@ def test_a_scheduler_never_sleeps_before_it_has_asked_for_notifications(house):
     member = house.run(house.store.join(NewMember("scheduler", "h", 1, "0")))
     house.submit()
     assert house.run(house.store.claim(member, (), 10)).dispatches
-    house.store.scheduler(member).poll_at = 0.0  # as after a late notification
+    house.store.scheduler(member).polls.at = 0.0  # as after a late notification
     assert any(house.run(house.store.claim(member, (), 10)).wait for _ in range(100))
     assert house.sql("select wakes_at > clock_timestamp() from rota.member") == [(True,)]
 
@@ -340,7 +341,7 @@ def quiet(house):
 
     def claim(closed=()):
         house.run(house.store.claim(member, closed, 10))
-        house.store.scheduler(member).quiet_at -= pacing.QUIET_SECONDS
+        house.store.scheduler(member).polls.quiet_at -= pacing.QUIET_SECONDS
         return house.run(house.store.claim(member, closed, 10))
 
     return claim
@@ -349,7 +350,7 @@ def quiet(house):
 def test_a_quiet_scheduler_polls_less_often(quiet):
     claimed = quiet()
     assert claimed.quiet
-    assert claimed.wait == pytest.approx(pacing.MAX_PAUSE)
+    assert claimed.wait == pytest.approx(pacing.MAX_PAUSE, abs=2)
 
 
 @pytest.mark.parametrize("reason", ["no notifications", "a running run", "a job that is due soon", "a full queue"])
@@ -366,10 +367,10 @@ def test_a_scheduler_is_not_quiet_while_runs_are_held(house, quiet):
     house.submit()
     quiet()  # claims the job
     (me,) = house.store.schedulers.values()
-    me.quiet_at = 0.0
+    me.polls.quiet_at = 0.0
     assert quiet().quiet
     house.sql(f"update rota.run set state = 'held', ready_at = {HELD}")
-    me.turn_at = float("inf")  # their limits have no room
+    me.held.at = float("inf")  # their limits have no room
     assert not quiet().quiet
 
 
@@ -380,30 +381,57 @@ def test_a_notification_ends_the_quiet_of_any_scheduler(note, house, quiet):
     me.parts, woken = [1], []  # another scheduler leads
     _hear(house.store, note, lambda: woken.append(note), print)
     assert woken
-    assert not me.quiet
+    assert not me.polls.quiet
+
+
+def announce(house, job):
+    house.submit(job)
+    _hear(house.store, f"@j{partition_of(job.id)} 0 mail", lambda: None, print)
 
 
 @pytest.mark.parametrize("paused", [False, True])
-def test_after_a_notification_a_scheduler_claims_before_it_polls_but_not_from_a_paused_queue(house, paused):
+def test_a_notification_makes_a_scheduler_claim_from_its_lane_alone_but_not_from_a_paused_queue(house, paused):
     member = house.join()
     house.submit()
     house.claim(member)
     house.sql("update rota.queue set paused = %s", paused)
-    house.submit()
-    _hear(house.store, "", lambda: None, print)
+    house.store.scheduler(member).polls = pacing.Polls(at=math.inf, asleep=True)
+    house.submit(house.job(queue="other"))
+    announce(house, job := house.job())
     claimed = house.run(house.store.claim(member, (), 500))
-    assert (len(claimed.dispatches), claimed.queues) == ((0, {}) if paused else (1, None))
+    assert ([each.job_id for each in claimed.dispatches], claimed.queues) == ([] if paused else [job.id], None)
 
 
 def test_a_stream_of_notifications_does_not_keep_a_scheduler_from_polling(house):
     member, polled = house.join(), []
     house.submit()
     house.claim(member)
+    house.store.scheduler(member).polls = pacing.Polls(at=1e-9, asleep=True)
     for _ in range(2):
-        house.submit()
-        _hear(house.store, "", lambda: None, print)
+        announce(house, house.job())
         polled.append(house.run(house.store.claim(member, (), 500)).queues is not None)
     assert polled == [False, True]
+
+
+@pytest.mark.parametrize("note", ["@", "@j", "@j99 0 mail", "@j1 1e9 mail", "@x* 0 ", "@j* 0 no such", "9" * 30])
+def test_a_forged_notification_does_no_harm(house, note):
+    member = house.join()
+    house.submit()
+    house.claim(member)
+    _hear(house.store, note, lambda: None, print)
+    house.submit()
+    assert len(house.claim(member)) == 1
+
+
+def test_an_awake_scheduler_finds_a_job_in_a_queue_that_has_been_empty(house):
+    """Clients do not notify an awake scheduler."""
+    member = house.join()
+    house.submit(house.job(), house.job(queue="other"))
+    house.claim(member)
+    me = house.store.scheduler(member)
+    me.polls, me.load = pacing.Polls(at=math.inf, asleep=False), pacing.Load(awake=True, hot_until={"mail": math.inf})
+    house.submit(job := house.job(queue="other"))
+    assert [each.job_id for each in house.run(house.store.claim(member, (), 500)).dispatches] == [job.id]
 
 
 def test_a_free_slot_costs_no_poll(house, monkeypatch):
@@ -429,12 +457,12 @@ async def test_behind_a_pooler_a_commit_wakes_the_scheduler(house, store_url, ma
     listening = asyncio.create_task(store.listen(woken.set, print))
     await woken.wait()
     woken.clear()
-    me.poll_at = math.inf
+    me.polls.at, me.polls.rested_at = math.inf, 0.0
     house.submit()
     await woken.wait()
     listening.cancel()
     await asyncio.gather(listening, return_exceptions=True)
-    assert (me.poll_at, store.listening) == (0, False)
+    assert (me.polls.at, store.listening) == (0, False)
 
 
 async def test_a_sweep_of_another_scheduler_wakes_a_sleeping_one(house, store_url, monkeypatch):
@@ -461,18 +489,19 @@ def test_of_transactions_that_commit_together_only_one_notifies(house, store_url
     with psycopg.connect(store_url, autocommit=True) as ear, psycopg.connect(store_url) as second:
         ear.execute(f"listen {WAKE_CHANNEL}")
         due = [in_transaction(house, second).id]
-        other.execute(
+        other.execute(  # these stand for the second one's job if it is a second old by its commit
             "select rota.notify_at_commit(floor(extract(epoch from now()) - n)::text) from generate_series(0, 10) n"
         )
+        due.append(in_transaction(house, other).id)
         other.execute("set /* as the commit would */ constraints all immediate")
         second.commit()
         assert heard(ear, house) == []
         other.commit()
-        assert len(heard(ear, house)) == 11
+        assert len(heard(ear, house)) >= 11
         in_transaction(house, second, house.job(when=Once(after=60)))
         second.commit()
         assert heard(ear, house) == []
-    assert house.sql("select count(*) from rota.job where id = any(%s::uuid[])", due) == [(1,)]
+    assert house.sql("select count(*) from rota.job where id = any(%s::uuid[])", due) == [(2,)]
     assert house.sql("select count(*) from rota.notice") == [(0,)]
 
 

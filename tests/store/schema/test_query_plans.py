@@ -99,10 +99,11 @@ def _plans_of_a_claim(house, member, closed=()):
     """The plans of POLL and CLAIM."""
     me = house.store.scheduler(member)
     for _ in range(2):  # the first poll finds the lanes
-        me.idle = True
+        me.polls.at = 0.0
         poll = Plan(house, house.store.claim(member, closed, 500), POLL)
         house.run(house.store.claim(member, closed, 0))
-    me.idle, me.poll_at = False, math.inf
+    me.polls.at, me.polls.of_queue, me.polls.asleep, me.expected_at = math.inf, {}, not me.load.awake, 0.0
+    me.due.sought = set(me.due)
     return poll, Plan(house, house.store.claim(member, closed, 500), CLAIM)
 
 
@@ -383,7 +384,8 @@ def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monk
                 pass
             house.bed.sql("select pg_sleep(2.5)")  # longer than TRAIL
         plans = _plans_of_a_claim(house, member)
-        house.store.scheduler(member).any_ready = True
+        me = house.store.scheduler(member)
+        me.ready.sought = set(me.ready)
         return [plan.buffers for plan in (*plans, Plan(house, house.store.claim(member, (), 500), READY))]
 
     with psycopg.connect(store_url) as old:

@@ -107,12 +107,15 @@ def test_a_redrive_of_the_parent_redrives_its_dead_children_at_all_depths(shop, 
 
 
 @on_two
-def test_a_failure_that_the_parent_has_acted_on_stays_although_the_child_is_redriven(shop, day):
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_failure_that_the_parent_has_acted_on_stays_and_only_a_shared_child_can_be_redriven(shop, day, shared):
     seen = []
+    if shared:
+        shop.client.submit(day.call(1), key="k")
 
     def flow(ctx: Context):
         try:
-            ctx.call("ship", day.call(1))
+            ctx.call("ship", day.call(1), key="k")
         except ChildFailed as error:
             seen.append((error.job_id, error.outcome, "KeyError" in error.reason))
             ctx.sleep("refund", 60)
@@ -123,7 +126,9 @@ def test_a_failure_that_the_parent_has_acted_on_stays_although_the_child_is_redr
     job = shop.submit(flow)
     settle(shop)
     shop.failing.clear()
-    shop.client.redrive(*(own := children(shop, job)))
+    own = children(shop, job)
+    assert len(shop.client.redrive(everything=True).runs) == shared
+    assert shared or "KeyError" in str(shop.client.get(own[0]).history)
     settle(shop)
     settle(shop, 61)
     assert (shop.client.wait(job, 0), seen) == ("refunded", [(own[0], "dead", True)] * 2)
@@ -158,6 +163,7 @@ def test_a_caller_can_get_all_outcomes(shop, day):
     settle(shop)
     settle(shop, 2)
     assert shop.client.wait(job, 0) == [[1, "dead", "cancelled", "succeeded"], True]
+    assert not list(shop.client.dead())
 
 
 @on_every_store
@@ -376,3 +382,59 @@ def test_housekeeping_wakes_a_parent_that_an_older_scheduler_has_not_woken(shop,
         assert settle(shop) == ["sleep", "succeeded"]
     shop.house.keep_house()
     assert settle(shop) == ["succeeded"]
+
+
+@on_two
+@pytest.mark.parametrize(("then", "result"), [("yx", ["y", "x"]), ("xz", ["x", "y"]), ("yz", None)])
+def test_results_follow_calls_that_differ_only_in_their_options(shop, then, result):
+    def who(ctx: Context):
+        return ctx.tenant
+
+    def flow(ctx: Context):
+        return ctx.call_all("all", [Submission(each.call(), tenant=name) for name in next(lists)])
+
+    each, lists = child(shop, who), iter(["xy", then])
+    job = shop.submit(flow)
+    settle(shop)
+    assert shop.client.wait(job, 0) == result if result else "has other calls in this resume" in death(shop, job)
+
+
+@on_two
+def test_a_call_of_a_job_that_waits_behind_the_parent_is_refused(shop, day):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1), key="later", on_conflict="keep")
+
+    job = shop.submit(flow, order_key="o")
+    shop.client.submit(day.call(1), key="later", order_key="o")
+    settle(shop)
+    assert "would wait for itself" in death(shop, job)
+
+
+@on_every_store
+def test_a_redrive_from_an_earlier_step_cancels_the_children_that_it_calls_again(shop, day):
+    async def flow(ctx: Context):
+        await ctx.astep("first", int)
+        await asyncio.gather(ctx.acall("slow", day.call(1), after(60)), ctx.acall("bad", day.call(2)))
+
+    shop.failing = {2}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.failing.clear()
+    shop.client.redrive(job, from_step="first")
+    settle(shop)
+    settle(shop, 61)
+    assert (shop.client.get(job).state, sorted(shop.calls), list(shop.client.dead())) == ("succeeded", [1, 2, 2], [])
+
+
+@on_two
+@pytest.mark.parametrize("caught", [False, True])
+def test_other_dead_runs_are_neither_redriven_nor_discarded(shop, day, caught):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1), return_exceptions=caught)
+
+    shop.failing = {1, 2}
+    other, job = shop.client.submit(day.call(2)), shop.submit(flow)
+    settle(shop)
+    if not caught:
+        shop.client.redrive(job)
+    assert [run["job_id"] for run in shop.client.dead()] == [other.id]

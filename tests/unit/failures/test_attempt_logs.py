@@ -18,6 +18,7 @@ import structlog
 from hypothesis import given
 from hypothesis import strategies as st
 from rota import App, Retry, UsageError
+from rota.cli.logs import _Stderr
 from rota.cli.render.rows import log_line
 from rota.sched.base import masks
 from rota.testing import Sandbox
@@ -407,3 +408,16 @@ def test_a_line_lacks_what_the_own_emit_of_a_log_handler_hides_in_its_file(tmp_p
     log.handlers = [handler := Redacting(tmp_path / "app.log")]
     assert messages(lambda: (log.info("charging %s", CARD), handler.stream.write("other\n"))) == ["charging ***"]
     handler.close()
+
+
+@pytest.mark.parametrize("level", [logging.INFO, logging.ERROR])
+@pytest.mark.parametrize("first", [False, True])
+def test_rotas_own_log_handler_does_not_count_beside_one_of_the_app(level, first):
+    class Redacting(logging.Formatter):
+        def format(self, record):
+            return hide_cards(super().format(record))
+
+    logging_to(level, Redacting())
+    log.handlers.insert(0 if first else 1, _Stderr(shown := io.StringIO()))
+    assert messages(lambda: log.info("charging %s", CARD, extra={"email": "ada"})) == ["charging ***"]
+    assert shown.getvalue() == f"charging {CARD}\n"

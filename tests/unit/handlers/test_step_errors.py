@@ -1058,7 +1058,7 @@ def test_a_step_in_a_thread_that_ended_during_the_handlers_own_step_has_ended_at
     assert seen == [1, 1]
 
 
-@pytest.mark.parametrize("way", ["result", "wait", "join"])
+@pytest.mark.parametrize("way", ["result", "wait", "join", "done"])
 def test_a_wait_for_a_thread_that_has_timed_out_times_out_at_each_resume(start, way):
     timed_out, seen = threading.Event(), []
 
@@ -1067,8 +1067,9 @@ def test_a_wait_for_a_thread_that_has_timed_out_times_out_at_each_resume(start, 
             future = pool.submit(ctx.step, "quote", timed_out.wait, BOUND)
             (thread := threading.Thread(target=future.result)).start()
             until(lambda: ctx._own_steps and ctx._own_steps.occurrences["quote"])
+            ways = {"join": thread.join, "result": future.result, "wait": lambda time: wait([future], time)}
             with suppress(TimeoutError):
-                thread.join(0.2) if way == "join" else future.result(0.2) if way == "result" else wait([future], 0.2)
+                ways.get(way, time.sleep)(0.2)
             seen.append(future.done())
             timed_out.set()
         ctx.step("accept" if seen[-1] else "fall back", int)

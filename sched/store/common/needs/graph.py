@@ -10,12 +10,17 @@ Every store uses this module, and provides the statements.
 from __future__ import annotations
 
 from collections import defaultdict
+from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import Refused
+from rota.sched.base.ids import RunKey
+from rota.sched.model.dead import PORTION, DeadFilter
+from rota.sched.model.edits import Cancel
 from rota.sched.model.needs import ADDED, OpenEdge
 from rota.sched.store.optional import Children
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -151,6 +156,22 @@ def parts_of(store: Edges, batch: str, most: int = MOST_REPLACED) -> Steps[list[
     while shared := {edge.member for edge in edges if edge.waiter in wanted} - wanted:
         wanted |= shared
     return sorted(parts - wanted - {batch})
+
+
+def drop_children(store: Any, call_id: str, parent: str, *, cancel: bool = False) -> Steps[None]:
+    """Discards the dead jobs that exist only for a call whose parent has gone on without them. `cancel` also ends the others.
+
+    A redrive of such a job would do work that its parent has given up, or has given to a new child.
+    """
+    parts, change = (yield from parts_of(store, call_id, 2**30)), Cancel(f"job {parent}", running=True)
+    for part in parts if cancel else ():
+        yield from store.cancel(part, None, replace(change, reason="a redrive repeats its call"))
+    for n in range(0, len(parts), PORTION):
+        runs = yield from store.rows("dead", Filter(jobs=parts[n : n + PORTION], limit=None))
+        keys = [RunKey(run["job_id"], run["scheduled_for"]) for run in runs]
+        which = DeadFilter(keys=keys, limit=len(keys)) if keys else None
+        while which:
+            which = (yield from store.discard(which, f"its parent {parent} has gone on without it").steps()).rest
 
 
 def pass_on_end(store: Edges, ids: Collection[str]) -> Steps[None]:

@@ -207,8 +207,8 @@ def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
 def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
     """Starts held runs whose limits have room."""
     now = yield from store.lock_turns()
-    me.bookmarks.scan_pause = BUSY_SCAN_PAUSE if time.monotonic() < me.busy_until else SCAN_PAUSE
-    turns = yield from look(store, me.bookmarks, {queue for _, queue in me.lanes}, now, most)
+    me.held.bookmarks.scan_pause = BUSY_SCAN_PAUSE if time.monotonic() < me.load.backlog_until else SCAN_PAUSE
+    turns = yield from look(store, me.held.bookmarks, {queue for _, queue in me.schedules}, now, most)
     rows = []
     for statement, probing in ((ADMIT, False), (PROBE, True)):
         if take := {group.limits: n for group, n in turns.take.items() if (group in turns.probes) == probing}:
@@ -219,8 +219,8 @@ def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
     found = [run for run in given if (run.job_id, run.scheduled_for) not in paused]
     if states := turns.states_after(given[run] for run in found):
         yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
-    me.any_held = me.bookmarks.any_held
-    me.turn_at = time.monotonic() + (0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait)
+    me.held.any = me.held.bookmarks.any_held
+    me.held.at = time.monotonic() + (0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait)
     if len(given) < len(rows):  # the limits of some runs have changed, so they are ready again
-        me.any_ready, me.poll_at = True, 0.0
+        me.polls.at = 0.0
     return found

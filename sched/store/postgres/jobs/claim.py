@@ -6,21 +6,21 @@ that lost their worker. CLAIM and READY give each run a *dispatch number*, which
 *hold* the runs that have limits: these wait unpublished until their limits have room (admission.py).
 
 pacing.py decides when to poll. Claims read by *lane*, which is one partition of one queue. A lane's *low watermark* is
-the due time from which they read it (lanes.py). Jobs with the same *order key* run one after the other. While such a
-key is in use, GIVE_TURNS runs first, and makes the next job of each key due (order.py).
+the due time from which they read it (lanes.py). Jobs with the same *order key* run one after the other. When such a
+key has changed, GIVE_TURNS runs first, and makes the next job of each key due (order.py).
 
-Holding a run and starting it later doubles its cost. So a busy scheduler first checks whether the limits of the jobs
+Holding a run and starting it later doubles its cost. So an awake scheduler first checks whether the limits of the jobs
 that it claimed last have room for a whole batch of further jobs. It checks under the lock that guards all starts of
 held runs (`lock_turns`), and CLAIM then starts the runs of these limits in the same transaction.
 
-When a scheduler finds nothing, it stores in `member.wakes_at` when it will claim again. Clients send a NOTIFY only for
-a job that is due earlier, because a NOTIFY locks the whole database at commit. A submit may read `wakes_at` just before
-the scheduler updates it. It then sends no NOTIFY, but the next poll finds the job, usually within a second. After a
-notification, the scheduler claims and publishes first, and polls afterwards.
+A poll stores in `member.wakes_at` whether the scheduler is asleep. Clients send a NOTIFY only then, because a NOTIFY locks
+the whole database at commit. It names the lane of the job, so that a claim costs the same with any number of queues. A
+submit may read `wakes_at` just before the scheduler falls asleep. It then sends no NOTIFY, but the next poll finds the job.
 """
 
 from __future__ import annotations
 
+import math
 import time
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING
@@ -35,6 +35,7 @@ from rota.sched.store.postgres.fragments import (
     HELD,
     IDLE,
     JOB_TO_RUN,
+    JOBS,
     LIVE_MEMBER,
     NO_OWN_RUN,
     SAME_JOB,
@@ -107,12 +108,15 @@ schedule as materialized (
       and j.next_run_at >= lane.low
     order by j.next_run_at limit 1) j
 ),
-next as materialized (select least(min(due), min(ready), (select at from schedule), {HELD}) as at from head),
+soon as materialized (
+  select queue, min(least(case when due > now() then due end, case when ready > now() then ready end)) as at
+  from head where greatest(due, ready) > now() group by queue
+),
 promised as (
-  update rota.member m set wakes_at = case when %(asleep)s then next.at end
-  from me, next where m.id = me.id and m.wakes_at is distinct from case when %(asleep)s then next.at end
+  update rota.member m set wakes_at = case when %(asleep)s then {HELD} end
+  from me where m.id = me.id and m.wakes_at is distinct from case when %(asleep)s then {HELD} end
 )
-select now(), extract(epoch from next.at - clock_timestamp())::float8,
+select now(), (select json_object_agg(queue, extract(epoch from at - clock_timestamp())) from soon),
   extract(epoch from (select at from schedule) - clock_timestamp())::float8,
   exists (select from rota.run where ready_at = {HELD}) or exists ({RENEWAL}),
   exists (
@@ -123,9 +127,8 @@ select now(), extract(epoch from next.at - clock_timestamp())::float8,
   (select json_object_agg(name, cap) from rota.queue where not paused),
   array(select id from rota.member where kind = 'scheduler' and state = 'live'),
   exists (select from rota.member where state = 'live' and stats -> 'running' > '0'),
-  exists (select from rota.order_line), exists (select from rota.order_note where due_at <= now()),
-  exists (select from rota.step where ended_at is null and call_of is null)
-from me, next
+  exists (select from rota.order_line), exists (select from rota.order_note where due_at <= now())
+from me
 """
 
 _HAS_ROOM = f"""cardinality(%(roomy)s::text[]) > 0 and gone.predecessor is null
@@ -197,117 +200,125 @@ select now(), was_ready, limits, {DISPATCH}, false from me left join given on tr
 
 def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Transaction[Claimed]:
     me = store.scheduler(member)
+    if me.set_lanes(closed) or time.monotonic() < me.expected_at:
+        me.polls.at = 0.0
+    me.expected_at = math.inf
     if limit and me.may_find_room:
-        return Transaction("claim", partial(_claim_with_room, store, me, closed, limit), pinned=True, generic=True)
+        return Transaction("claim", partial(_claim_with_room, store, me, limit), pinned=True, generic=True)
     return Transaction("claim", partial(_claim, store, me, closed, limit), pinned=True, generic=True, single=True)
 
 
-def _claim_with_room(store: Base, me: SchedulerState, closed: Collection[str], limit: int) -> Steps[Claimed]:
+def _claim_with_room(store: Base, me: SchedulerState, limit: int) -> Steps[Claimed]:
     """Claims jobs under the lock of limits (`lock_turns`), and publishes at once those whose limits have room.
 
     It does not poll. A poll updates the scheduler's row in `member`, which a change of limits locks, too.
     """
-    me.set_lanes(closed)
-    rooms = yield from free_room(store, me.limits, (yield from store.lock_turns()))
-    roomy = {name: room for name, room in rooms.items() if room >= min(limit, 2 * me.claimed)}
+    rooms = yield from free_room(store, me.held.limits, (yield from store.lock_turns()))
+    roomy = {name: room for name, room in rooms.items() if room >= min(limit, 2 * me.held.claimed)}
     if not roomy:
-        me.tight_until = time.monotonic() + pacing.TIGHT_SECONDS
-    yield from _walk(me, me.due, CLAIM, min([limit, *roomy.values()]), roomy)
-    return _claimed(me, limit, 0.0, busy=True, polled=False)
+        me.held.tight_until = time.monotonic() + pacing.TIGHT_SECONDS
+    moved = yield from _walk(me, me.due, min([limit, *roomy.values()]), roomy)
+    return _claimed(me, limit, moved, polled=False)
 
 
 def _claim(store: Base, me: SchedulerState, closed: Collection[str], limit: int) -> Steps[Claimed]:
-    wait, polled, busy = 0.0, False, True
-    if not me.set_lanes(closed) and (rest := pacing.wait_without_poll(me)) is not None:
-        return Claimed([], rest, firing=not rest, queues=None)  # only slots have become free
-    told, me.told = me.told, False
-    if me.any_line:
-        yield Query(GIVE_TURNS, [array(me.parts)])
-    if told and me.idle and me.next_at and limit:
-        me.next_at = 0.0  # makes the next claim poll, however many notifications follow
-        yield from _walk(me, me.due, CLAIM, limit)
-        if me.any_asleep and not me.moved:  # a signal may have woken a run
-            yield from _walk(me, me.ready, READY, limit)
-        if me.moved:
-            me.moved = max(me.claimed, len(me.taken)) >= limit
-            return _claimed(me, limit, pacing.HEAD_START, busy=False, polled=False)
-    if me.idle or time.monotonic() >= me.poll_at:
-        wait, busy = yield from _poll(me, closed, deaf=not store.listening)
-        polled = True
-    if busy and limit:
-        yield from _take(me, limit)
-    return _claimed(me, limit, wait, busy=busy, polled=polled)
+    polls, asleep, poll = me.polls, not me.load.awake, None
+    if me.any_note or (me.any_line and not asleep):
+        yield from _give_turns(me)
+    due = time.monotonic() >= polls.next_at or polls.asleep is not asleep
+    polls.put_off = due and asleep and bool(me.due.sought or me.ready.sought) and not polls.put_off and polls.at > 0
+    if due and not polls.put_off:
+        poll = yield from _poll(me, closed, deaf=not store.listening)
+    moved = (yield from _walk(me, me.due, limit)) if limit else 0
+    if len(me.taken) < limit:
+        moved += yield from _walk(me, me.ready, limit - len(me.taken))
+    if poll and poll.due:
+        me.poll_again({queue for _, queue, _, ready in poll.due if asleep or ready}, moved=bool(moved))
+    return _claimed(me, limit, moved, polled=poll is not None)
 
 
-def _claimed(me: SchedulerState, limit: int, wait: float, *, busy: bool, polled: bool) -> Claimed:
+def _claimed(me: SchedulerState, limit: int, moved: int, *, polled: bool) -> Claimed:
     dispatches, me.taken = me.taken, []
-    if len(dispatches) >= limit > 0:
-        me.busy_until = time.monotonic() + pacing.BUSY_SECONDS
-    wait = pacing.wait_after_claim(me, wait, busy=busy, firing=me.firing)
-    return Claimed(dispatches, wait, me.firing, me.queues if polled else None, me.quiet)
+    wait = me.after_claim(moved, full=len(dispatches) >= limit > 0)
+    return Claimed(dispatches, wait, me.firing, me.queues if polled else None, me.polls.quiet)
 
 
-def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[tuple[float, bool]]:
-    """Finds due rows and live schedulers. Returns the seconds until the next poll, and whether there is something to claim."""
-    began = time.monotonic()
-    latest = pacing.reads_from(me, began)
+def _give_turns(me: SchedulerState) -> Steps[None]:
+    me.any_note = False
+    for kind, part, queue, seconds, _ in (yield Query(GIVE_TURNS, [array(me.parts)])):
+        me.seek(me.due if kind == JOBS else me.ready, part, queue, seconds)
+
+
+def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[pacing.Poll]:
+    """Finds the due rows of the queues whose poll is due, and the live schedulers."""
+    polls, began, asleep = me.polls, time.monotonic(), not me.load.awake
+    falls_asleep = asleep and polls.asleep is False
+    whole = falls_asleep or began >= polls.at
+    queues = [queue for queue, at in polls.of_queue.items() if whole or at <= began]
+    lanes, latest = (list(me.due), polls.reads_from(began)) if whole else (me.due.of_queues(queues), None)
     names = me.schedules.walk(latest)
     params = {
         "member": me.member,
-        "asleep": me.idle,
+        "asleep": asleep,
         "mine": array(me.parts),
-        **_lanes(Walk(*_columns(tuple(me.lanes)), me.due.lows(me.lanes, latest))),
-        "ready_lows": _times(me.ready.lows(me.lanes, latest)),
+        **_lanes(Walk(*_columns(tuple(lanes)), me.due.lows(lanes, latest))),
+        "ready_lows": _times(me.ready.lows(lanes, latest)),
         "names": quoted(names.queues),
         "schedule_lows": _times(names.lows),
     }
-    rows = yield Query(POLL, params)
+    # A notification that comes during the statement has to cause another poll.
+    polls.of_queue = {} if whole else {queue: at for queue, at in polls.of_queue.items() if at > began}
+    polls.at, rows = math.inf if whole else polls.at, []
+    try:
+        rows = yield Query(POLL, params)
+    finally:
+        polls.at = polls.at if rows else 0.0
     if not rows:
         raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
-    poll, ended = pacing.Poll(*rows[0]), time.monotonic()
-    me.latest, me.any_held, me.any_free = poll.now, poll.any_held, poll.any_free
-    pacing.plan_polls(me, poll, began, ended, deaf=deaf, any_closed=bool(closed))
-    me.any_line, me.any_asleep = poll.any_line or poll.any_note, poll.any_asleep
-    if poll.any_note:  # the next job of an order key may become due in the next claim, which has to poll for it
-        me.poll_at = me.quiet_at = 0.0
-    pacing.move_watermarks(me, poll, names.queues)
+    poll, ended, polls.asleep = pacing.Poll(*rows[0]), time.monotonic(), asleep
+    if whole:
+        nearest = min([*(poll.soon or {}).values(), math.inf if poll.schedule_s is None else poll.schedule_s])
+        active = bool(closed or poll.any_running or poll.any_held or poll.due or nearest < pacing.QUIET_SECONDS)
+        polls.plan(began, ended, deaf=deaf, active=active)
+    if falls_asleep:
+        polls.at = min(polls.at, ended + pacing.AGAIN_SECONDS)
+    me.after_poll(poll, None if whole else lanes, ended)
     me.queues, me.parts = poll.queues or {}, share(me.member, poll.schedulers)
     if me.set_lanes(closed):  # the new lanes have not been read yet
+        polls.at = 0.0
         return (yield from _poll(me, closed, deaf=deaf))
-    return pacing.wait_after_poll(me, poll, ended), bool(poll.due)
+    return poll
 
 
-def _take(me: SchedulerState, limit: int) -> Steps[None]:
-    """Takes due jobs, and ready runs if a poll has found any."""
-    yield from _walk(me, me.due, CLAIM, limit)
-    if me.any_ready and len(me.taken) < limit:
-        yield from _walk(me, me.ready, READY, limit - len(me.taken))
-        me.any_ready = len(me.taken) >= limit
-
-
-def _walk(me: SchedulerState, book: LaneBook, statement: str, limit: int, roomy: Collection[str] = ()) -> Steps[None]:
-    walk = book.walk()
-    if not walk.parts:
-        return
+def _walk(me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str] = ()) -> Steps[int]:
+    """Takes the due jobs or the ready runs of the lanes that may have some. Returns their number, held ones included."""
+    hot, cold = me.lanes_to_claim() if book is me.due else ((), [])
+    sought, book.sought = book.sought, set()
+    if not (sought or hot or cold):
+        return 0
+    walk, rows = book.walk(only=sought.union(hot).difference(cold), first=cold), []
     per_lane = max(16, limit // 8)
     params = {"member": me.member, "limit": limit, "per_lane": per_lane, "roomy": quoted(roomy)}
-    rows = yield Query(statement, params | _lanes(walk))
+    try:
+        rows = yield Query(CLAIM if book is me.due else READY, params | _lanes(walk))
+    finally:
+        book.sought.update(() if rows else sought)
     if not rows:
         raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
     now, *_, full = rows[0]
     taken = [(Dispatch(*run), due_at) for _, due_at, _, *run, _ in rows if due_at is not None]
-    limit = len(taken) if full else limit
-    book.walked(walk, [((partition_of(run.job_id), run.queue), due_at) for run, due_at in taken], now, limit, per_lane)
-    me.moved = me.moved or bool(taken)
+    found = [((partition_of(run.job_id), run.queue), due_at) for run, due_at in taken]
+    left = book.walked(walk, found, now, len(taken) if full else limit, per_lane)
+    book.sought.update(sought.intersection(left))
     me.taken += [run for run, _ in taken if run.dispatch]
-    if statement is CLAIM:
-        me.claimed, me.limits = (
-            len(taken),
-            {name for gates in {row[2] for row in rows} if gates for name, _ in gates_in(gates)},
-        )
+    if book is me.due:
+        me.load.hot_until |= dict.fromkeys({run.queue for run, _ in taken}, time.monotonic() + pacing.HOT_SECONDS)
+        me.held.claimed = len(taken)
+        me.held.limits = {name for gates in {row[2] for row in rows} if gates for name, _ in gates_in(gates)}
     if held := [limits for _, _, limits, number, *_ in rows if number == 0]:
-        me.any_held, me.turn_at = True, 0.0
-        me.bookmarks.note(held)
+        me.held.any, me.held.at = True, 0.0
+        me.held.bookmarks.note(held)
+    return len(taken)
 
 
 def _lanes(walk: Walk) -> dict[str, str]:
@@ -319,7 +330,7 @@ def _names(parts: tuple[int, ...], queues: tuple[str, ...]) -> dict[str, str]:
     return {"parts": array(parts), "queues": quoted(queues)}
 
 
-@lru_cache(maxsize=2)
+@lru_cache(maxsize=4)
 def _columns(lanes: tuple[Lane, ...]) -> tuple[tuple[int, ...], tuple[str, ...]]:
     return tuple(part for part, _ in lanes), tuple(queue for _, queue in lanes)
 

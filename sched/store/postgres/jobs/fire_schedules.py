@@ -167,11 +167,11 @@ where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_c
 @transaction(pinned=True, generic=True)
 def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
     me = store.scheduler(member)
-    renewing = me.any_held and (yield from catch_up(store))
-    admitted = (yield from admit(store, me, limit)) if me.any_held else []
+    renewing = me.held.any and (yield from catch_up(store))
+    admitted = (yield from admit(store, me, limit)) if me.held.any else []
     if renewing:
-        me.any_held, me.turn_at, me.poll_at = True, 0.0, 0.0
-    if not me.advancing:
+        me.held.any, me.held.at, me.polls.at = True, 0.0, 0.0
+    if not me.ticks.due:
         return Fired(sorted(admitted), [], 0, 0)
     walk = me.schedules.walk()
     plan, due = yield from _due(me, walk, limit)
@@ -184,11 +184,11 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
             yield Query(POSTPONE, {"ids": sorted({each.job_id for each in plan.fired} - published)})
     # Update the state last: after a deadlock, everything above runs again.
     me.schedules.walked(walk, due or [], plan.now, limit, limit)
-    me.any_free, me.poll_at = False, 0.0
+    me.ticks.any_free, me.polls.at = False, 0.0
     if len(fired) < len(plan.fired):  # the held ticks may be able to start at once
-        me.any_held, me.turn_at = True, 0.0
-    if due is None and me.fire_at <= time.monotonic():  # other sessions have locked all due rows
-        me.poll_at = me.fire_at = time.monotonic() + POLL_SECONDS
+        me.held.any, me.held.at = True, 0.0
+    if due is None and me.ticks.at <= time.monotonic():  # other sessions have locked all due rows
+        me.polls.at = me.ticks.at = time.monotonic() + POLL_SECONDS
     dispatches = [*admitted, *(Dispatch(*row) for row in fired)]
     return Fired(sorted(dispatches), plan.broken, len(plan.skipped), cancelled)
 
@@ -211,7 +211,7 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
         raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
     now, *_ = rows[0]
     rows = [(queue, *rest) for _, queue, *rest in rows if queue is not None]
-    if me.any_free:
+    if me.ticks.any_free:
         rows += yield Query(FREE, params)
     jobs, plan = [Due(*job) for _queue, _due_at, _held, *job in rows], TickPlan(now)
     live: dict[str, tuple[int, Beside | None]] = {}

@@ -12,6 +12,7 @@ finds a row below the watermark, the watermark moves back to that row.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, NamedTuple
@@ -19,7 +20,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rota.sched.base.ids import PARTITIONS
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Sequence
 
 TRAIL = timedelta(seconds=2)
 START = datetime.min.replace(tzinfo=UTC)
@@ -51,28 +52,46 @@ class LaneBook:
 
     def __init__(self) -> None:
         self._lows: dict[Lane, datetime] = {}
+        self._places: dict[Lane, int] = {}
+        self._of_queue: dict[str, list[Lane]] = {}
         self._first = 0
-        """The index of the lane where the next walk starts."""
+        """The place of the lane where the next walk starts."""
         self._latest = START
         self._lowered = False
         """Whether a notification or a poll has moved a watermark back since the current statement read the watermarks.
 
         That statement has not read from the new watermark, so its result must not move watermarks forward.
         """
+        self.sought: set[Lane] = set()
+        """The lanes that may have due rows, as a notification, a poll or an earlier claim has shown."""
 
-    def __len__(self) -> int:
-        return len(self._lows)
+    def __iter__(self) -> Iterator[Lane]:
+        return iter(self._lows)
 
-    def set(self, lanes: Sequence[Lane]) -> None:
-        """Replaces the lanes. New lanes are read from the start."""
+    def __contains__(self, lane: Lane) -> bool:
+        return lane in self._lows
+
+    def of_queues(self, queues: Iterable[str]) -> list[Lane]:
+        return [lane for queue in queues for lane in self._of_queue.get(queue, ())]
+
+    def set(self, lanes: Sequence[Lane]) -> bool:
+        """Replaces the lanes. Returns whether there are new ones, which are read from the start."""
+        new = not all(map(self.__contains__, lanes))
         if lanes != list(self._lows):
             self._lows = {lane: self._lows.get(lane, START) for lane in lanes}
-            self._first = 0
+            self._places, self._of_queue, self._first = {lane: n for n, lane in enumerate(lanes)}, {}, 0
+            for lane in lanes:
+                self._of_queue.setdefault(lane[1], []).append(lane)
+            self.sought &= self._lows.keys()
+        return new
 
-    def walk(self, latest: datetime | None = None) -> Walk:
-        """The next walk, with no low watermark above `latest`."""
-        lanes = list(self._lows)
-        lanes = lanes[self._first :] + lanes[: self._first]
+    def walk(
+        self, latest: datetime | None = None, only: Iterable[Lane] | None = None, first: Sequence[Lane] = ()
+    ) -> Walk:
+        """The next walk through all lanes or `only` some, with no low watermark above `latest`. The lanes `first` lead."""
+        lanes = sorted(self._lows if only is None else only, key=self._places.__getitem__)
+        n = bisect_left(lanes, self._first, key=self._places.__getitem__)
+        lanes = [*first, *lanes[n:], *lanes[:n]]
         return Walk(tuple(part for part, _ in lanes), tuple(queue for _, queue in lanes), self.lows(lanes, latest))
 
     def lows(self, lanes: Iterable[Lane], latest: datetime | None = None) -> list[datetime]:
@@ -83,29 +102,36 @@ class LaneBook:
 
     def walked(
         self, walk: Walk, found: Iterable[tuple[Lane, datetime]], now: datetime, limit: int, per_lane: int
-    ) -> None:
-        """Updates the watermarks after a walk at `now` that took the rows `found` (lane, due time), ascending in each lane."""
+    ) -> list[Lane]:
+        """Updates the watermarks after a walk at `now` that took the rows `found` (lane, due time), ascending in each lane.
+
+        Returns the lanes that may have more due rows.
+        """
         self._advance(now)
         taken: Counter[Lane] = Counter()
         last: dict[Lane, datetime] = {}
         for lane, at in found:
             taken[lane] += 1
             last[lane] = at
-        lanes = list(zip(walk.parts, walk.queues, strict=True))
+        lanes, left = list(zip(walk.parts, walk.queues, strict=True)), []
         if taken and taken.total() >= limit:  # the walk did not read the lanes after the last served one
             end = max(n for n, lane in enumerate(lanes) if lane in taken)
-            self._first = (self._first + end + 1) % len(self._lows) if self._lows else 0
-            lanes = lanes[:end]
+            self._first = self._places.get(lanes[end], -1) + 1
+            lanes, left = lanes[:end], lanes[end:]
+        emptied = now - TRAIL
         for lane in () if self._lowered else lanes:
-            low = (last[lane] if taken[lane] >= per_lane else now) - TRAIL
+            low = last[lane] - TRAIL if lane in last and taken[lane] >= per_lane else emptied
             if low > self._lows.get(lane, low):
                 self._lows[lane] = low
+        return left + [lane for lane, number in taken.items() if number >= per_lane]
 
-    def polled(self, due: Collection[Lane], now: datetime) -> None:
-        """Updates the watermarks after a poll at `now`, which found due rows only in the lanes `due`."""
+    def polled(self, due: Collection[Lane], now: datetime, lanes: Iterable[Lane] | None = None) -> None:
+        """Updates the watermarks after a poll of some `lanes` or of all, which found due rows only in the lanes `due`."""
         if self._advance(now) and not self._lowered:
-            latest = now - TRAIL
-            self._lows = {lane: low if lane in due else max(low, latest) for lane, low in self._lows.items()}
+            latest, lows = now - TRAIL, self._lows
+            lows.update(
+                {lane: latest for lane in (lows if lanes is None else lanes) if lows[lane] < latest and lane not in due}
+            )
 
     def _advance(self, now: datetime) -> bool:
         """Whether the clock moved forward. If it was set back, rows below the watermarks may be due again, so all start over."""

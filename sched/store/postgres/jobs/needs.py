@@ -13,13 +13,15 @@ from rota.sched.model.states import is_admitted
 from rota.sched.store.postgres.fragments import (
     BEHIND,
     JOB_TO_HISTORY,
+    JOBS,
     NEEDS_NOTE,
     RESULT_MAY_COME,
     SAME_JOB,
     SHOWN_STATE,
+    TURNS,
     UNFINISHED,
     array,
-    late,
+    naming_at_commit,
     quoted,
     state_that,
     text_array,
@@ -183,10 +185,11 @@ RELEASE = f"""
 with due as (
   update rota.job j set needs = null,
     next_run_at = case when j.order_key is null then greatest(j.scheduled_for, clock_timestamp()) else {BEHIND} end
-  from {_IDS} where {SAME_JOB} returning j.next_run_at, j.order_key
+  from {_IDS} where {SAME_JOB} returning j.next_run_at, j.queue, j.order_key
 ),
 noted as (insert into rota.order_note (order_key) select order_key from due where order_key is not null returning due_at)
-select rota.notify_at_commit({late("least(min(next_run_at), (select min(due_at) from noted))", "true")}) from due
+select {naming_at_commit(JOBS, "queue", "min(next_run_at)")} from due group by queue
+union all select {naming_at_commit(TURNS, "''", "min(due_at)")} from noted having count(*) > 0
 """
 
 GIVE_UP = f"""

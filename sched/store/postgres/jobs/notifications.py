@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NoReturn
 
 from rota.sched.store.postgres.connections.listener import AGAIN_SECONDS, Subscription
-from rota.sched.store.postgres.fragments import CANCEL_NOTE, NEEDS_NOTE, SLOT_NOTE, WAKE_CHANNEL
+from rota.sched.store.postgres.fragments import CANCEL_NOTE, JOBS, NEEDS_NOTE, SLOT_NOTE, TURNS, WAKE_CHANNEL
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
     from rota.sched.store.postgres.connections.link import AsyncLink
     from rota.sched.store.postgres.jobs.base import Base
+    from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 log = logging.getLogger(__name__)
 
@@ -32,6 +33,8 @@ ECHO_SECONDS = (0.02, 0.08, 0.3)
 
 If users' transactions commit at the same time, only one of them notifies. The repetitions find the jobs of the others.
 """
+_NAMED = re.compile(r"@(.)([0-9]{1,2}|[*+]) ([0-9]{1,12}(?:\.[0-9]+)?) (.*)")
+"""A notification that names a lane (`naming` in fragments.py)."""
 
 
 async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
@@ -40,11 +43,12 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
         if now:
             _hear(store, "0", wake, cancelled)  # earlier notifications were missed
 
-    def heard(note: str, pauses: Sequence[float] = ECHO_SECONDS) -> None:
-        _hear(store, note, wake, cancelled)
+    def heard(note: str, pauses: Sequence[float] | None = None) -> None:
+        _hear(store, note, wake, cancelled, echo=pauses is not None)
+        pauses = ECHO_SECONDS if pauses is None else pauses
         if former := echoes.pop(note, None):
             former.cancel()
-        if pauses and note.isdecimal():
+        if pauses and (note.isdecimal() or note[:3:2] == "@+"):
             echoes[note] = asyncio.get_running_loop().call_later(pauses[0], heard, note, pauses[1:])
 
     echoes: dict[str, asyncio.TimerHandle] = {}
@@ -62,40 +66,55 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
 
 
 async def _follow_commits(store: Base, link: AsyncLink, wake: Callable[[], None]) -> NoReturn:
-    """Makes schedulers poll after any commit on the server.
+    """Makes schedulers poll their hot queues after any commit on the server, and all queues as often as they can afford.
 
     `pg_current_snapshot()` shows a commit without reading a table.
     """
     seen = None
     while True:
         await asyncio.sleep(PROBE_SECONDS)
-        if any(each.idle and time.monotonic() >= each.rested_at for each in store.schedulers.values()):
+        if not all(each.load.awake for each in store.schedulers.values()):
             connection = await link.connection()
             connection.deadline = time.monotonic() + PATIENCE
             snapshot = await (await connection.execute("select pg_current_snapshot()::text")).fetchone()
             if snapshot != seen:
                 seen = snapshot
                 for scheduler in store.schedulers.values():
-                    scheduler.poll_at = scheduler.turn_at = 0.0
+                    polls, scheduler.held.at, scheduler.expected_at = scheduler.polls, 0.0, 0.0
+                    polls.at = min(polls.at, polls.rested_at)
+                    polls.of_queue |= dict.fromkeys(scheduler.load.hot(), 0.0)
                 wake()
 
 
-def _hear(store: Base, note: str, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+def _hear(
+    store: Base, note: str, wake: Callable[[], None], cancelled: Callable[[str], None], *, echo: bool = False
+) -> None:
     if note.startswith(CANCEL_NOTE):
         cancelled(note.removeprefix(CANCEL_NOTE))
         return
     if note.startswith(NEEDS_NOTE):
         store.on_waiters(re.findall("[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", note))
         return
-    if note == SLOT_NOTE:
-        for scheduler in store.schedulers.values():
-            if scheduler.leads or scheduler.quiet:
-                scheduler.turn_at = scheduler.quiet_at = 0.0
-                wake()
-        return
     for scheduler in store.schedulers.values():
-        scheduler.poll_at = scheduler.turn_at = scheduler.quiet_at = 0.0
-        scheduler.told = True
-        if note.isdecimal():
-            scheduler.lower(datetime.fromtimestamp(int(note), UTC))
-    wake()
+        if _concerns(scheduler, note, echo=echo):
+            scheduler.expected_at = scheduler.polls.quiet_at = 0.0
+            wake()
+
+
+def _concerns(me: SchedulerState, note: str, *, echo: bool) -> bool:
+    """Lets a scheduler take in a notification. Any role can forge one, so it is only a hint of where to look."""
+    if note == SLOT_NOTE:
+        if acts := me.leads or me.polls.quiet:
+            me.held.at = 0.0
+        return acts
+    if not (named := _NAMED.fullmatch(note)):
+        me.polls.at = me.held.at = 0.0
+        if note.isdecimal() and len(note) < 12:
+            me.lower(datetime.fromtimestamp(int(note), UTC))
+        return True
+    kind, part, seconds, queue = named.groups()
+    if kind == TURNS:
+        me.any_note = True
+        return True
+    delay = float(seconds) + 1e-6 * echo  # an echo polls, because the jobs that it is to find may be due later
+    return me.seek(me.due if kind == JOBS else me.ready, int(part) if part.isdecimal() else None, queue, delay)

@@ -12,13 +12,16 @@ from typing import TYPE_CHECKING
 from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
 from rota.sched.store.postgres.fragments import (
     BEHIND,
+    JOBS,
     RESULT_MAY_COME,
+    RUNS,
     SAME_JOB,
     SAME_RUN,
     SHOWN_STATE,
-    WAKE_CHANNEL,
+    TURNS,
     array,
-    late,
+    naming,
+    naming_at_commit,
     quoted,
     text_array,
     tick,
@@ -33,7 +36,7 @@ NOTES = 1000
 """The most notes that a scheduler reads at a time."""
 
 _PLACE = "p.job_id::text, p.order_key, p.position, p.release_on_dead, p.died"
-_WAKE = f"rota.notify_at_commit({late('clock_timestamp()', 'true')})"
+_WAKE = naming_at_commit(TURNS, "''", "clock_timestamp()")
 _ITS_PLACE = "p.job_id >= x.id and p.job_id <= x.id"
 _FIRST = "select * from rota.order_place p where p.order_key = l.order_key order by position, uuid_send(job_id) limit 1"
 
@@ -67,9 +70,9 @@ ADD_REDRIVEN = _add_places(
     f"update rota.run r set ready_at = {BEHIND}, expires_at = null from x where r.job_id >= x.id and r.job_id <= x.id returning x.*"
 )
 
-# Makes the first job of each noted line due. If that is a redriven run, its due time and expiry count from now. This
-# scheduler then claims due jobs, but only those in its own share of all jobs (its *partitions*). So the statement
-# notifies the schedulers if a job of another partition, or a redriven run, has become due.
+# Makes the first job of each noted line due. If that is a redriven run, its due time and expiry count from now. It returns
+# the lanes of these jobs. A scheduler claims only from its own share of all jobs (its *partitions*), so the statement
+# notifies the others of theirs.
 GIVE_TURNS = f"""
 with noted as (
   delete from rota.order_note where ctid = any(array(
@@ -84,7 +87,7 @@ jobs as (
   update rota.job j set next_run_at = greatest(j.scheduled_for, clock_timestamp())
   from (select x.id from first x cross join lateral (
     select from rota.job j where x.job and {SAME_JOB} and j.next_run_at = {BEHIND} for no key update skip locked) locked) x
-  where {SAME_JOB} returning j.id, j.part
+  where {SAME_JOB} returning j.id, j.part, j.queue, j.next_run_at as at
 ),
 runs as (
   update rota.run r set ready_at = x.at, due_at = x.at, claimed_at = x.at,
@@ -92,13 +95,17 @@ runs as (
   from (select x.id, x.tick, locked.at from first x cross join lateral (
     select greatest(r.due_at, clock_timestamp()) as at from rota.run r
     where x.tick is not null and {SAME_RUN} and r.ready_at = {BEHIND} for no key update skip locked) locked) x
-  where {SAME_RUN} returning r.job_id as id
+  where {SAME_RUN} returning r.job_id as id, r.part, r.queue, r.ready_at as at
 ),
 again as (
   insert into rota.order_note select order_key, clock_timestamp() + interval '{RETRY_SECONDS} s' from first
   where (job or tick is not null) and id not in (select id from jobs union all select id from runs)
 )
-select pg_notify('{WAKE_CHANNEL}', '') where exists (select from runs) or exists (select from jobs where part <> all(%s::smallint[]))
+select kind, part, queue, extract(epoch from at - clock_timestamp())::float8,
+  case when not mine then {naming("kind", "part", "queue", "at")} end::text
+from (
+  select kind, case when count(*) = 1 then min(part) end as part, queue, min(at) as at, bool_and(part = any(%s::smallint[])) as mine
+  from (select '{JOBS}' as kind, * from jobs union all select '{RUNS}', * from runs) x group by kind, queue, at > clock_timestamp()) x
 """
 
 FIRST_JOBS = f"""

@@ -1,11 +1,14 @@
-"""When a scheduler polls, how far back the poll reads, and how long the scheduler sleeps.
+"""When a scheduler polls, which lanes it claims from, and how long it sleeps.
 
 A *poll* finds out what is due, and a *claim* takes it (claim.py). A *lane* is one partition of one queue, and its
 *watermark* is the due time from which claims read it (lanes.py). A *held* run waits until its limits have room. A
 *ready* run waits to be published again. A queue's *cap* limits its runs that are published but have not begun. A queue
 that has reached its cap is *closed*, and claims skip it.
 
-The functions update a `SchedulerState`. `began` and `ended` are the start and end of a poll on the monotonic clock.
+A scheduler is *asleep* while little is due. Clients then notify it of each job, and it claims only from the lanes that
+notifications and polls name. Under load it is *awake*: clients stop notifying, and it claims again and again.
+
+All `*_at` and `*_until` are times of the monotonic clock.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
-from rota.sched.base.ids import NAME
+from rota.sched.base.ids import NAME, PARTITIONS
 from rota.sched.store.common.limits.find_turns import Bookmarks
 from rota.sched.store.postgres.fragments import MAX_PAUSE
 from rota.sched.store.postgres.jobs.lanes import START, TRAIL, Lane, LaneBook
@@ -40,104 +43,209 @@ If that poll is slow, the interval grows, so that such polls take at most WHOLE_
 """
 DEAF_SECONDS = 5.0
 """Replaces WHOLE_SECONDS while notifications do not arrive."""
-BUSY_SECONDS = 5.0
-"""A scheduler counts as busy for this long after a claim that took as many runs as it could.
-
-The next claim alone would not show a backlog, because claims pause while a queue is at its cap.
-"""
-HEAD_START = 0.01
-"""After a claim that skipped its poll, the poll waits this many seconds.
-
-An immediate poll would compete for CPU with the delivery of the claimed runs.
-"""
-TIGHT_SECONDS = 0.25
-"""A busy scheduler checks whether limits have room for a whole claim, so that it need not hold those runs.
-
-If no limit had that much room, claims skip the check for this many seconds.
-"""
+AGAIN_SECONDS = 0.05
+"""A scheduler that has just fallen asleep polls again after this time, for the submits that have still seen it awake."""
+HEAD_START = 0.005
+"""A poll that is due waits this long after a notified claim, so that it does not compete with the delivery of the runs."""
+LOCKED_SECONDS = 0.02
+"""The pause before the next claim if other sessions have locked all due rows. It doubles up to the time between polls."""
 LONG_AGO = 86_400.0
 """If a schedule has been due for longer than this many seconds, schedules are read from the start."""
 
+WAKES, SLEEPS, RATE_SECONDS = 300.0, 150.0, 0.1
+"""Schedulers wake above this many runs a second, and fall asleep below that many. The rate covers about RATE_SECONDS."""
+SPIN_SECONDS = 0.002
+"""The pause of an awake scheduler after a claim that has found nothing."""
+HOT_SECONDS, COLD_SECONDS = 2.0, 0.00004
+"""An awake scheduler claims from a queue for HOT_SECONDS after its last run.
 
-LOCKED_SECONDS = 0.02
-"""The pause before the next claim if other sessions have locked all due rows. It doubles up to the time between polls."""
+It reads the other queues only now and then, with a pause of COLD_SECONDS for each of their lanes. That is about ten
+times what a lane costs.
+"""
+BUSY_SECONDS = 5.0
+"""A scheduler has a backlog for this long after a claim that took as many runs as it could.
+
+The next claim alone would not show a backlog, because claims pause while a queue is at its cap.
+"""
+TIGHT_SECONDS = 0.25
+"""An awake scheduler checks whether limits have room for a whole claim, so that it need not hold those runs.
+
+If no limit had that much room, claims skip the check for this many seconds.
+"""
+
+
+class Poll(NamedTuple):
+    """The row that POLL returns.
+
+    now: the store's time.
+    soon: for each queue with a job or run that is due within a minute, the seconds until then.
+    schedule_s: the seconds until a schedule is due. None if the scheduler has none.
+    any_held, any_free: as in `Held` and `Ticks`.
+    due: the partition and queue of each lane that has due rows, and since when a job is due and a run is ready there.
+    queues: the queues that are not paused, with their caps.
+    schedulers: the ids of the live schedulers.
+    any_running: whether a worker executes a run.
+    any_line, any_note: whether an order key is in use, and whether the next job of such a key may have to become due.
+    """
+
+    now: datetime
+    soon: dict[str, float] | None
+    schedule_s: float | None
+    any_held: bool
+    any_free: bool
+    due: list[tuple[int, str, str | None, str | None]] | None
+    queues: dict[str, int] | None
+    schedulers: list[int]
+    any_running: bool
+    any_line: bool = False
+    any_note: bool = False
+
+
+@dataclass
+class Polls:
+    """When a scheduler polls all its queues, and when single ones."""
+
+    at: float = 0.0
+    of_queue: dict[str, float] = field(default_factory=dict)
+    rested_at: float = 0.0
+    """The earliest time at which a mere guess may cause the next poll of all queues. This keeps those within POLL_SHARE."""
+    deep_at: float = 0.0
+    whole_at: float = 0.0
+    quiet_at: float = 0.0
+    """The time from which polls may slow down. 0 if something has happened since the last poll."""
+    put_off: bool = False
+    """Whether the latest claim has gone ahead of a poll that was due."""
+    pause: float = LOCKED_SECONDS
+    asleep: bool | None = None
+    """What the latest poll has told the clients."""
+    latest: datetime = START
+    """The store's time at the latest poll."""
+
+    @property
+    def quiet(self) -> bool:
+        """Whether nothing has happened for `QUIET_SECONDS`."""
+        return 0 < self.quiet_at <= time.monotonic()
+
+    @property
+    def next_at(self) -> float:
+        return min(self.at, min(self.of_queue.values(), default=math.inf))
+
+    def expect(self, queue: str, at: float) -> None:
+        """Plans a poll of one queue."""
+        self.of_queue[queue] = min(at, self.of_queue.get(queue, at))
+
+    def reads_from(self, began: float) -> datetime | None:
+        """The time from which a poll of all queues reads, unless a lane's watermark is earlier. None for the watermarks."""
+        if began >= self.whole_at:
+            return START
+        return self.latest - DEEP if began >= self.deep_at else None
+
+    def plan(self, began: float, ended: float, *, deaf: bool, active: bool) -> None:
+        """Plans the next poll of all queues after one. `deaf` means that notifications do not arrive."""
+        took = ended - began
+        if not self.quiet_at or deaf or active:
+            self.quiet_at = ended + QUIET_SECONDS
+        usual = min(MAX_PAUSE, max(POLL_SECONDS, took / POLL_SHARE))
+        self.at = min(self.at, ended + (MAX_PAUSE if self.quiet_at <= ended else usual))
+        self.rested_at = ended + min(POLL_SECONDS, took / POLL_SHARE)
+        if began >= min(self.deep_at, self.whole_at):
+            self.deep_at = ended + DEEP_SECONDS
+        if began >= self.whole_at:
+            self.whole_at = ended + max(DEAF_SECONDS if deaf else WHOLE_SECONDS, took / WHOLE_SHARE)
+
+
+@dataclass
+class Load:
+    """How many runs a scheduler has lately taken, and from which queues."""
+
+    awake: bool = False
+    rate: float = 0.0
+    """The runs that all schedulers take each second, as of `rate_at`."""
+    rate_at: float = 0.0
+    hot_until: dict[str, float] = field(default_factory=dict)
+    cold_at: float = 0.0
+    """When a claim reads the other queues again."""
+    backlog_until: float = 0.0
+
+    def note(self, runs: float, *, full: bool) -> None:
+        now = time.monotonic()
+        faded = self.rate * math.exp((self.rate_at - now) / RATE_SECONDS)
+        self.rate, self.rate_at = 2 * WAKES if full else min(2 * WAKES, faded + runs / RATE_SECONDS), now
+        self.awake = self.rate > (SLEEPS if self.awake else WAKES)
+        if full:
+            self.backlog_until = now + BUSY_SECONDS
+
+    def hot(self) -> list[str]:
+        now = time.monotonic()
+        self.hot_until = {queue: until for queue, until in self.hot_until.items() if until > now}
+        return list(self.hot_until)
+
+
+@dataclass
+class Held:
+    """When a scheduler lets held runs start."""
+
+    any: bool = False
+    at: float = 0.0
+    bookmarks: Bookmarks = field(default_factory=Bookmarks)
+    limits: Collection[str] = ()
+    claimed: int = 0
+    """The limits of the jobs in the last claim, and the number of these jobs."""
+    tight_until: float = 0.0
+
+    @property
+    def next_at(self) -> float:
+        return self.at if self.any else math.inf
+
+
+@dataclass
+class Ticks:
+    """When a scheduler advances its schedules."""
+
+    at: float = math.inf
+    any_free: bool = False
+    """Whether a schedule that had to wait for its previous run can continue, because that run has ended."""
+
+    @property
+    def due(self) -> bool:
+        return self.any_free or time.monotonic() >= self.at
 
 
 @dataclass
 class SchedulerState:
-    """The store's memory of a scheduler between claims. `*_at` are times of the monotonic clock."""
+    """The store's memory of a scheduler between claims."""
 
     member: int
     parts: Sequence[int] = ()
     queues: Mapping[str, int] = field(default_factory=dict)
     """Queues that are not paused, with their caps."""
-    lanes: list[Lane] = field(default_factory=list)
     due: LaneBook = field(default_factory=LaneBook)
     ready: LaneBook = field(default_factory=LaneBook)
     schedules: LaneBook = field(default_factory=LaneBook)
     """Schedules are few, so each queue has one watermark for all partitions, kept in the lane of partition 0."""
-    idle: bool = True
-    """Whether the last claim found nothing."""
-    moved: bool = False
-    """Whether the current claim has found something."""
-    told: bool = False
-    """Whether a notification has come since the last claim."""
-    any_ready: bool = False
-    any_held: bool = False
-    any_free: bool = False
-    """Whether a schedule that had to wait for its previous run can continue, because that run has ended."""
+    polls: Polls = field(default_factory=Polls)
+    load: Load = field(default_factory=Load)
+    held: Held = field(default_factory=Held)
+    ticks: Ticks = field(default_factory=Ticks)
     any_line: bool = False
-    """Whether an order key is in use."""
-    any_asleep: bool = False
-    """Whether a run may be waiting for a signal."""
-    turn_at: float = 0.0
-    """The time of the next check whether held runs can start."""
-    bookmarks: Bookmarks = field(default_factory=Bookmarks)
-    limits: Collection[str] = ()
-    """The limits of the jobs in the last claim."""
-    claimed: int = 0
-    """The number of jobs in the last claim."""
-    tight_until: float = 0.0
-    busy_until: float = 0.0
-    """The scheduler has a backlog until then, because a claim has published as many runs as it could."""
-    poll_at: float = 0.0
-    next_at: float = 0.0
-    """The time when something is due next, if the scheduler was idle at its last poll. Otherwise 0.
-
-    Such a poll also stores that time in `member.wakes_at`, so that clients notify the scheduler of any earlier job.
-    """
-    admitted: bool = False
-    """Whether the last claim ran no statement, and only let the scheduler start held runs (`wait_without_poll`)."""
-    rested_at: float = 0.0
-    """The earliest time at which a commit may cause the next poll.
-
-    Behind a pooler, any commit on the server causes one (notifications.py). This keeps those polls within POLL_SHARE of
-    the scheduler's time.
-    """
-    deep_at: float = 0.0
-    whole_at: float = 0.0
-    quiet_at: float = 0.0
-    """The time from which polls may slow down. 0 if something has happened since the last poll."""
-    fire_at: float = math.inf
-    """The time when the next schedule is due."""
-    pause: float = LOCKED_SECONDS
-    latest: datetime = START
-    """The store's time at the last poll."""
+    any_note: bool = False
+    """Whether an order key is in use, and whether the next job of one may have to become due."""
+    expected_at: float = 0.0
+    """When the next claim has a known cause: a notification, or the end of its sleep. An earlier one has to poll."""
     taken: list[Dispatch] = field(default_factory=list)
     """The runs that the current claim has taken so far. They are committed, even if a deadlock repeats the claim."""
+    _lanes_of: object = None
 
     def set_lanes(self, closed: Collection[str]) -> bool:
         """Uses the queues that are not closed, in this scheduler's partitions. Returns whether there is a new lane.
 
         Skips queues whose names the broker would refuse. Such a name can only come from a direct insert.
         """
-        names = [name for name in self.queues if name not in closed and NAME.fullmatch(name)]
-        lanes = [(part, name) for part in self.parts for name in names]
-        if lanes == self.lanes:
+        if self._lanes_of == (given := (self.parts, self.queues.keys() - closed)):
             return False
-        new = not set(lanes) <= set(self.lanes)
-        self.lanes, self.quiet_at = lanes, 0.0
-        self.due.set(lanes)
+        self._lanes_of, names = given, sorted(filter(NAME.fullmatch, given[1]))
+        lanes = [(part, name) for part in self.parts for name in names]
+        new, self.polls.quiet_at = self.due.set(lanes), 0.0
         self.ready.set(lanes)
         self.schedules.set([(0, name) for name in names])
         if new:  # another scheduler may have left schedules behind that were due long ago
@@ -149,38 +257,41 @@ class SchedulerState:
 
         Something that was due at `at` has just been committed.
         """
-        self.poll_at = self.turn_at = 0.0
+        self.polls.at = self.held.at = 0.0
         for book in (self.due, self.ready, self.schedules):
             book.lower(at)
+
+    def seek(self, book: LaneBook, part: int | None, queue: str, seconds: float = 0.0) -> bool:
+        """Notes that something is due after `seconds` in a lane, or in any of a queue. Returns whether this scheduler has to act."""
+        if queue not in self.queues:  # it is new, or paused
+            self.polls.at = min(self.polls.at, self.polls.rested_at)
+        elif not (lanes := book.of_queues([queue]) if part is None else [(part, queue)]) or lanes[0] not in book:
+            return False
+        elif seconds > 0:
+            self.polls.expect(queue, time.monotonic() + seconds)
+        else:
+            book.sought.update(lanes)
+        return True
+
+    def lanes_to_claim(self) -> tuple[Collection[Lane], list[Lane]]:
+        """The lanes from which an awake scheduler claims jobs unasked: those of its hot queues, and now and then the others."""
+        if not self.load.awake:
+            return (), []
+        hot, now = self.load.hot(), time.monotonic()
+        cold = self.due.of_queues(self.queues.keys() - hot) if now >= self.load.cold_at else []
+        self.load.cold_at = now + COLD_SECONDS * len(cold) if cold else self.load.cold_at
+        return self.due.of_queues(hot), cold
 
     @property
     def firing(self) -> bool:
         """Whether schedules are due or held runs may start."""
-        return self.advancing or self.admitting
-
-    @property
-    def advancing(self) -> bool:
-        """Whether schedules are due or can continue."""
-        return self.any_free or time.monotonic() >= self.fire_at
-
-    @property
-    def admitting(self) -> bool:
-        """Whether held runs may start."""
-        return self.any_held and time.monotonic() >= self.turn_at
+        return self.ticks.due or time.monotonic() >= self.held.next_at
 
     @property
     def may_find_room(self) -> bool:
         """Whether the next claim is likely to take jobs with limits that have room, and has nothing else to do."""
-        return (
-            bool(self.limits)
-            and not (self.idle or self.any_ready)
-            and self.tight_until <= time.monotonic() < self.poll_at
-        )
-
-    @property
-    def quiet(self) -> bool:
-        """Whether nothing has happened for `QUIET_SECONDS`."""
-        return 0 < self.quiet_at <= time.monotonic()
+        free = self.load.awake and self.polls.asleep is False and not (self.ready.sought or self.any_note)
+        return free and bool(self.held.limits) and self.held.tight_until <= time.monotonic() < self.polls.next_at
 
     @property
     def leads(self) -> bool:
@@ -190,119 +301,45 @@ class SchedulerState:
         """
         return 0 in self.parts
 
+    def after_poll(self, poll: Poll, lanes: Sequence[Lane] | None, ended: float) -> None:
+        """Takes in a poll of some lanes, or of all. Moves the watermarks forward where it found nothing due, and back to what it found."""
+        due = poll.due or ()
+        self.polls.latest, self.held.any, self.ticks.any_free = poll.now, poll.any_held, poll.any_free
+        self.any_line, self.any_note = poll.any_line, self.any_note or poll.any_note
+        self.ticks.at = math.inf if poll.schedule_s is None else ended + poll.schedule_s
+        self.due.polled({(part, queue) for part, queue, since, _ in due if since}, poll.now, lanes)
+        self.ready.polled({(part, queue) for part, queue, _, since in due if since}, poll.now, lanes)
+        if poll.schedule_s is None or poll.schedule_s > 0:
+            self.schedules.polled((), poll.now)
+        else:
+            late = poll.schedule_s > -LONG_AGO
+            self.schedules.lower(poll.now + timedelta(seconds=poll.schedule_s) - TRAIL if late else START)
+        for part, queue, job_since, ready_since in due:
+            for book, since in ((self.due, job_since), (self.ready, ready_since)):
+                if since is not None:
+                    book.lower(datetime.fromisoformat(since), (part, queue))
+                    book.sought.add((part, queue))
+        for queue, seconds in (poll.soon or {}).items():
+            self.polls.expect(queue, ended + max(seconds, AGAIN_SECONDS * self.load.awake))
 
-class Poll(NamedTuple):
-    """The row that POLL returns.
-
-    now: the store's time.
-    next_s: the seconds until anything is due.
-    schedule_s: the seconds until a schedule is due. None if the scheduler has none.
-    any_held, any_free: as in `SchedulerState`.
-    due: the partition and queue of each lane that has due rows, and since when a job is due and a run is ready there.
-    queues: the queues that are not paused, with their caps.
-    schedulers: the ids of the live schedulers.
-    any_running: whether a worker executes a run.
-    any_line, any_note: whether an order key is in use, and whether the next job of such a key may have to become due.
-    any_asleep: as in `SchedulerState`.
-    """
-
-    now: datetime
-    next_s: float
-    schedule_s: float | None
-    any_held: bool
-    any_free: bool
-    due: list[tuple[int, str, str | None, str | None]] | None
-    queues: dict[str, int] | None
-    schedulers: list[int]
-    any_running: bool
-    any_line: bool = False
-    any_note: bool = False
-    any_asleep: bool = False
-
-
-def reads_from(me: SchedulerState, began: float) -> datetime | None:
-    """The time from which a poll reads its lanes, unless a lane's watermark is earlier.
-
-    None if it starts at the watermarks.
-    """
-    if began >= me.whole_at:
-        return START
-    return me.latest - DEEP if began >= me.deep_at else None
-
-
-def plan_polls(me: SchedulerState, poll: Poll, began: float, ended: float, *, deaf: bool, any_closed: bool) -> None:  # noqa: PLR0913 - all that a poll knows
-    """Sets the times of the next polls, and the time at which the next schedule is due.
-
-    deaf: notifications do not arrive.
-    any_closed: the scheduler skips a queue.
-    """
-    took = ended - began
-    if not me.quiet_at or deaf or any_closed or poll.any_running or poll.any_held or poll.next_s < QUIET_SECONDS:
-        me.quiet_at = ended + QUIET_SECONDS
-    usual = min(MAX_PAUSE, max(POLL_SECONDS, took / POLL_SHARE))
-    me.poll_at = ended + (MAX_PAUSE if me.quiet_at <= ended else usual)
-    me.rested_at = ended + min(POLL_SECONDS, took / POLL_SHARE)
-    if began >= min(me.deep_at, me.whole_at):
-        me.deep_at = ended + DEEP_SECONDS
-    if began >= me.whole_at:
-        me.whole_at = ended + max(DEAF_SECONDS if deaf else WHOLE_SECONDS, took / WHOLE_SHARE)
-    me.next_at = ended + poll.next_s if me.idle else 0.0
-    me.fire_at = math.inf if poll.schedule_s is None else ended + poll.schedule_s
-
-
-def move_watermarks(me: SchedulerState, poll: Poll, queues: Iterable[str]) -> None:
-    """Moves the watermarks forward where a poll found nothing due, and back to what it found. `queues` are those that it read."""
-    due = poll.due or ()
-    me.due.polled({(part, queue) for part, queue, since, _ in due if since}, poll.now)
-    me.ready.polled({(part, queue) for part, queue, _, since in due if since}, poll.now)
-    if poll.schedule_s is None or poll.schedule_s > 0:
-        me.schedules.polled((), poll.now)
-    else:
-        late = poll.now + timedelta(seconds=poll.schedule_s) - TRAIL if poll.schedule_s > -LONG_AGO else START
+    def poll_again(self, queues: Iterable[str], *, moved: bool) -> None:
+        """Plans a poll of the queues in which one has found due rows, because these rows have hidden the later ones."""
+        pause = AGAIN_SECONDS * self.load.awake if moved else self.polls.pause
+        self.polls.pause = LOCKED_SECONDS if moved else min(POLL_SECONDS, 2 * pause)
         for queue in queues:
-            me.schedules.lower(late, (0, queue))
-    for part, queue, job_since, ready_since in due:
-        if job_since is not None:
-            me.due.lower(datetime.fromisoformat(job_since), (part, queue))
-        if ready_since is not None:
-            me.ready.lower(datetime.fromisoformat(ready_since), (part, queue))
-            me.any_ready = True
+            self.polls.expect(queue, time.monotonic() + pause)
 
-
-def wait_after_poll(me: SchedulerState, poll: Poll, ended: float) -> float:
-    """The seconds until something is due, held runs may start, or the next poll comes."""
-    turn_s = me.turn_at - ended if me.any_held else math.inf
-    return max(0.0, min(poll.next_s, turn_s, me.poll_at - ended))
-
-
-def wait_without_poll(me: SchedulerState) -> float | None:
-    """The seconds to wait, if the claim can skip its poll because only held runs have woken the scheduler.
-
-    Otherwise None.
-
-    The first such call returns 0, so that the held runs start. The next one returns the rest of the interrupted sleep.
-    """
-    now, admitted = time.monotonic(), me.admitted
-    asleep = me.idle and now < min(me.poll_at, me.next_at)
-    me.admitted = asleep and me.any_held and now >= me.turn_at
-    if me.admitted:
-        return 0.0
-    return min(me.poll_at, me.next_at, me.turn_at if me.any_held else math.inf) - now if asleep and admitted else None
-
-
-def wait_after_claim(me: SchedulerState, wait: float, *, busy: bool, firing: bool) -> float:
-    """Ends a claim, and returns the seconds for which the scheduler sleeps.
-
-    wait: the result of `wait_after_poll`, if the claim has polled.
-    busy: the claim has tried to take rows.
-    firing: schedules are due, or held runs may start.
-    """
-    announced = me.idle  # only the poll of an idle scheduler sets `wakes_at`
-    me.idle, me.moved = not me.moved, False
-    if not me.idle:
-        me.pause, me.quiet_at = LOCKED_SECONDS, 0.0
-    if not me.idle or firing or not announced:
-        return 0.0
-    if busy:  # the poll found due rows, so other sessions must have locked them
-        wait, me.pause = me.pause, min(POLL_SECONDS, me.pause * 2)
-    return wait
+    def after_claim(self, runs: int, *, full: bool) -> float:
+        """Ends a claim that has taken this many jobs and runs. Returns the seconds for which the scheduler sleeps."""
+        self.load.note(runs * PARTITIONS / max(1, len(self.parts)), full=full)
+        now = time.monotonic()
+        if runs:
+            self.polls.quiet_at = 0.0
+        if self.due.sought or self.ready.sought or self.any_note or self.firing or self.polls.asleep is self.load.awake:
+            wait = 0.0
+        elif self.load.awake:
+            wait = 0.0 if runs else SPIN_SECONDS
+        else:
+            wait = max(HEAD_START * self.polls.put_off, min(self.polls.next_at, self.ticks.at, self.held.next_at) - now)
+        self.expected_at = min(self.expected_at, now + wait - 0.002)  # a timer can be a little early
+        return wait

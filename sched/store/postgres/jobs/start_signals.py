@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.job import KEY_SECONDS
+from rota.sched.model.states import takes_slot
 from rota.sched.model.steps import Unread
 from rota.sched.store.common.debounce import Unbegun
-from rota.sched.store.postgres.fragments import text_array, tick
+from rota.sched.store.postgres.fragments import state_that, text_array, tick
 from rota.sched.store.postgres.jobs.steps import waking
 from rota.sched.store.transaction import Query, Steps
 
@@ -45,7 +46,7 @@ REVIVE = (
 )
 SIGNALLED = f"""
 select job_id::text, coalesce(
-  (select case when state in ('waiting', 'running') or retry_at <= now() then 'busy' else 'idle' end from rota.run r where r.job_id = g.job_id limit 1),
+  (select case when {state_that(takes_slot)} or retry_at <= now() then 'busy' else 'idle' end from rota.run r where r.job_id = g.job_id limit 1),
   (select case when next_run_at <= now() and not paused then 'busy' else 'idle' end from rota.job j where j.id = g.job_id), 'ended'), count(*)::int
 from (select job_id from rota.signal g where {_UNREAD} and job_id > %s order by job_id limit %s) g group by job_id order by g.job_id
 """

@@ -15,7 +15,16 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.children import ChildCall
 from rota.sched.model.limits import JOB
 from rota.sched.model.steps import EARLIER, KEPT_KEYS, SHOWN, SHOWN_BYTES, Step
-from rota.sched.store.postgres.fragments import DURABLE, SAME_RUN, WAKE_CHANNEL, late, sleeps_past, text_array, tick
+from rota.sched.store.postgres.fragments import (
+    DURABLE,
+    MAX_PAUSE,
+    RUNS,
+    SAME_RUN,
+    naming,
+    naming_at_commit,
+    text_array,
+    tick,
+)
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
 
@@ -75,9 +84,10 @@ dormant as (
 asleep as (
   update rota.run r set retry_at = x.at, ready_at = x.at, claimed_at = x.at, due_at = x.at, expires_at = null, attempt = 0, losses = 0,
     limits = case when strpos(r.limits, '["{JOB}') > 0 then r.limits end
-  from x where {SAME_RUN} and r.state = 'retrying' returning x.at
+  from x where {SAME_RUN} and r.state = 'retrying' returning r.part, r.queue, x.at
 )
-select pg_notify('{WAKE_CHANNEL}', '') from (select min(at) as at from asleep) w where {sleeps_past("w.at")}
+select {naming(repr(RUNS), "(case when count(*) = 1 then min(part) end)", "queue", "min(at)")} from asleep
+where at < clock_timestamp() + interval '{MAX_PAUSE} s' group by queue
 """
 
 
@@ -87,9 +97,9 @@ def waking(runs: str) -> str:
 with woken as (
   update rota.run r set retry_at = x.at, ready_at = x.at, claimed_at = x.at, due_at = x.at
   from (select job_id as id, scheduled_for as tick, statement_timestamp() as at from {runs}) x
-  where {SAME_RUN} and r.claimed_at = r.retry_at and r.retry_at > x.at returning x.at
+  where {SAME_RUN} and r.claimed_at = r.retry_at and r.retry_at > x.at returning r.queue, x.at
 )
-select rota.notify_at_commit({late("min(at)", "true")}) from woken having count(*) > 0
+select {naming_at_commit(RUNS, "queue", "min(at)")} from woken group by queue
 """
 
 

@@ -22,10 +22,13 @@ from rota.sched.model.needs import NEVER
 from rota.sched.model.order import BEHIND
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
+    JOBS,
     WAKE_CHANNEL,
     array,
     columns,
     late,
+    naming,
+    naming_at_commit,
     quoted,
     quoted_or_null,
     sleeps_past,
@@ -99,19 +102,19 @@ def _given(*, keyed: bool, recurring: bool) -> dict[str, str]:
     return {**_PLAIN, **(_KEYED if keyed else {}), **(_RECURRING if recurring else {})}
 
 
-def _wake(at: str, *, always: bool) -> str:
-    """SQL that notifies the schedulers of a job that is due `at`.
+def _wake(part: str, queue: str, at: str, *, always: bool) -> str:
+    """SQL that notifies the schedulers of jobs that are due `at` in a lane.
 
     `always` is for a job in the caller's transaction, which may commit much later. The SQL then leaves the notification
-    to the trigger `rota.send_notice`, which runs at the commit. Otherwise the SQL notifies only if a scheduler would
-    sleep past that time, because NOTIFY locks the whole database at commit.
+    to the trigger `rota.send_notice`, which runs at the commit. Otherwise the SQL notifies only if a scheduler is
+    asleep, because NOTIFY locks the whole database at commit.
 
     `always` changes the SQL text instead of being a bound parameter. With a parameter, a custom plan would look cheaper
     than the prepared one, so Postgres would plan every submit again.
     """
     if always:
-        return f"rota.notify_at_commit({late(at, 'true')})"
-    return f"case when {sleeps_past(at)} then pg_notify('{WAKE_CHANNEL}', '') end"
+        return naming_at_commit(JOBS, queue, at)
+    return f"case when {sleeps_past(at)} then {naming(repr(JOBS), part, queue, at)} end"
 
 
 def _times(tick: str, delay: str, due: str = "") -> str:
@@ -140,14 +143,23 @@ select {values["id"]}, {_PART.format(values["id"])}, {_times(values["tick"], val
 where exists (select from rota.queue q where q.name = {values["queue"]})
 on conflict do nothing"""
     if not many:
-        return f"{insert} returning id::text, {_wake('job.next_run_at', always=always_wake)}"
-    return f"with stored as ({insert} returning id, next_run_at) {_stored(always_wake=always_wake)}"
+        return f"{insert} returning id::text, {_wake('job.part', 'job.queue', 'job.next_run_at', always=always_wake)}"
+    return f"with stored as ({insert} returning id, part, queue, next_run_at) {_stored(always_wake=always_wake)}"
 
 
-def _stored(*, always_wake: bool) -> str:
-    """SQL that returns the ids in `stored` as one text, and wakes the schedulers."""
-    found = "select string_agg(id::text, ' ') as ids, min(next_run_at) as at from stored"
-    return f"select w.ids, {_wake('w.at', always=always_wake)} from ({found}) w"
+def _stored(*, always_wake: bool, recurring: bool = False) -> str:
+    """SQL that returns the ids in `stored`, as one text for each queue, and wakes the schedulers."""
+    found = f"""select string_agg(id::text, ' ') as ids, case when count(*) = 1 then min(part) end as part, queue,
+      min(next_run_at) as at{", bool_or(schedule is not null) as polled" * recurring} from stored group by queue"""
+    wake = _wake("w.part", "w.queue", "w.at", always=always_wake)
+    if recurring:  # only a poll finds schedules
+        poll = (
+            f"rota.notify_at_commit({late('w.at', 'true')})"
+            if always_wake
+            else f"case when {sleeps_past('w.at')} then pg_notify('{WAKE_CHANNEL}', '') end"
+        )
+        wake = f"case when w.polled then {poll} else {wake} end"
+    return f"select w.ids, {wake} from ({found}) w"
 
 
 @cache
@@ -176,9 +188,9 @@ with input as materialized (
   {"where i.key is null or exists (select from keyed k where k.job_id = i.id)" if keyed else ""}
   order by {'i.name collate "C", ' if recurring else ""}i.id
   on conflict do nothing
-  returning id, next_run_at
+  returning id, part, queue, next_run_at, schedule
 )
-{_stored(always_wake=always_wake)}
+{_stored(always_wake=always_wake, recurring=recurring)}
 """
 
 
@@ -321,7 +333,7 @@ def _store_alike(jobs: Sequence[NewJob], *, always_wake: bool) -> Steps[list[str
 
 def _ids(rows: Rows) -> list[str]:
     """The ids that a statement has stored."""
-    return rows[0][0].split() if rows and rows[0][0] else []
+    return [job_id for ids, _ in rows for job_id in ids.split()]
 
 
 def _store(
