@@ -171,7 +171,8 @@ def test_only_an_earlier_job_wakes_a_sleeping_scheduler(house, store_url):
         ear.execute(f"listen {WAKE_CHANNEL}")
         house.submit(house.job(when=Once(after=40)))
         house.submit(house.job(when=Once(after=3)))
-        assert heard(ear, house) == [""]
+        ((lane, seconds, queue),) = map(str.split, heard(ear, house))
+        assert (lane[:2], 0 < float(seconds) <= 3, queue) == ("@j", True, "mail")
 
 
 def test_schedulers_are_notified_of_members_that_join_and_leave(house, store_url):

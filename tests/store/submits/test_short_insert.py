@@ -89,7 +89,7 @@ def test_a_submit_is_one_statement_with_a_plan_that_postgres_keeps(client, db, s
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_a_submit_in_a_transaction_tells_the_schedulers_from_where_to_read(client, db, store_url, size):
+def test_a_submit_that_commits_late_tells_the_schedulers_from_where_to_read(client, db, store_url, size):
     db.execute(f"listen {WAKE_CHANNEL}")
     with psycopg.connect(store_url) as connection:
         refs = client.submit_many([CALL] * size, connection=connection)
@@ -97,6 +97,7 @@ def test_a_submit_in_a_transaction_tells_the_schedulers_from_where_to_read(clien
             "select floor(extract(epoch from min(next_run_at)))::bigint::text from rota.job where id = any(%s::uuid[])"
         )
         (due,) = connection.execute(first, [[ref.id for ref in refs]]).fetchone()
+        connection.execute("select pg_sleep(1)")
     assert [note.payload for note in db.notifies(timeout=60, stop_after=1)] == [due]
 
 

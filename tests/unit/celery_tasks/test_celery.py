@@ -314,7 +314,7 @@ def test_celery_repeats_a_batch_by_its_policy_and_no_task_runs_twice(celery, sta
     group(notes(celery, 1, 2, 3)).apply_async(retry_policy={"max_retries": 5, "interval_step": 0})
     box.run_due()
     assert (batches.sizes, noted(celery)) == ([3] * 6, [1, 2, 3])
-    advice = plans._how_to_repeat([mock.Mock(key="k", on_conflict="refuse")])
+    advice = plans._how_to_repeat([mock.Mock(key="k", on_conflict="refuse", signal=None)])
     batches.failures.append(Unreachable(f"the store is away: {advice}"))
     with pytest.raises(OperationalError, match=r"the store is away: look for the task .* may run twice"):
         group(notes(celery, 4, 5, 6)).apply_async(retry=False)

@@ -31,7 +31,7 @@ class Attempt:
     timed_out = attempts_module.Attempt.timed_out
 
     def __init__(self, call, *, is_async=False, timeout=None):
-        self.call = call
+        self.invoke = call
         self.handler = SimpleNamespace(is_async=is_async)
         self.timeout, self.in_loop, self.variables = timeout, is_async, None
 
