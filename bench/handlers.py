@@ -6,7 +6,7 @@ import os
 import time
 from functools import cache
 
-from rota import App
+from rota import App, Context
 
 app = App("bench")
 
@@ -68,6 +68,20 @@ def times(seconds: float) -> list[float]:
     began = time.time()
     time.sleep(seconds)
     return [began, time.time()]
+
+
+@app.handler
+def calls_all(ctx: Context, children: int) -> None:
+    """Call empty children together."""
+    ctx.call_all("all", [anoop.call(a=1, b="hello") for _ in range(children)])
+
+
+@app.handler
+def calls_one(ctx: Context) -> float:
+    """Return the seconds that the call of an empty child takes."""
+    began = ctx.step("began", time.time)
+    ctx.call("one", anoop.call(a=1, b="hello"))
+    return time.time() - began
 
 
 for _number in range(1, int(os.environ.get("BENCH_QUEUES", "1"))):

@@ -1,4 +1,4 @@
-"""Measure jobs that wait for jobs: a large batch, the steps of a chain, and plain jobs next to many waiting batches.
+"""Measure jobs that wait for jobs: a large batch, the steps of a chain, plain jobs next to many waiting batches, and children.
 
 One scheduler and one worker run no-op handlers. Each case has its counterpart with plain jobs in the same round, on a new store.
 A rate counts from the first claim to the last end. The idle load is that of both members and Postgres.
@@ -15,23 +15,24 @@ from itertools import pairwise, product
 from typing import TYPE_CHECKING
 
 from common import Bench, Report, Size, chosen, open_bench, own_postgres, parse, server_pids, spread
-from handlers import anoop, live, times
+from handlers import anoop, calls_all, calls_one, live, times
 from rota import Client, Submission, after
 from usage import usage
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
-    from rota import Call
+    from rota import Call, JobRef
 
-CASES = ("batch", "chain", "beside")
+CASES = ("batch", "chain", "beside", "children")
 RATE = "select count(*) / extract(epoch from max(ended_at) - min(claimed_at))::float8 from rota.history where handler = 'anoop'"
 LAST_STEP = """
 select extract(epoch from max(begun_at) filter (where handler = 'live') - max(ended_at) filter (where handler = 'anoop'))::float8
 from rota.history
 """
 QUIET_SECONDS = 20.0
+CHILDREN = 1000
 
 
 @contextmanager
@@ -127,6 +128,30 @@ def beside(options: argparse.Namespace) -> dict[str, float]:
     return figures | {"of_stored": figures["waiting_per_s"] / figures["stored_per_s"]}
 
 
+def children(options: argparse.Namespace) -> dict[str, float]:
+    """Compare `call_all` with a batch, each from its submit to its result. Compare one `ctx.call` with a submit and its `wait`."""
+    with open_bench() as bench, Client.open(bench.store) as client, members(bench):
+
+        def seconds(submit: Callable[[], JobRef]) -> float:
+            began = time.monotonic()
+            client.wait(submit(), 300)
+            return time.monotonic() - began
+
+        shapes = {
+            "batch": lambda: client.submit(live.call(), needs=[call() for _ in range(CHILDREN)]),
+            "call_all": lambda: client.submit(calls_all.call(CHILDREN)),
+        }
+        turns = [[seconds(submit) for submit in shapes.values()] for _ in range(4)][1:]
+        of_batch, of_call = map(statistics.median, zip(*turns, strict=True))
+        pairs = [
+            (seconds(lambda: client.submit(call())), client.wait(client.submit(calls_one.call())))
+            for _ in range(options.steps)
+        ]
+    waited, called = map(statistics.median, zip(*pairs, strict=True))
+    rates = {"children_per_s": CHILDREN / of_call, "of_batch": of_batch / of_call}
+    return rates | {"call_ms": 1000 * called, "call_by_wait": called / waited}
+
+
 def main() -> None:
     """Measure the cases in rounds."""
     every = ",".join(CASES)
@@ -142,7 +167,7 @@ def main() -> None:
     for name in chosen("--cases", options.cases, CASES):
         results = []
         for _ in range(options.rounds):
-            results.append({"batch": batch, "chain": chain, "beside": beside}[name](options))
+            results.append({"batch": batch, "chain": chain, "beside": beside, "children": children}[name](options))
             report.log(f"{name}: {results[-1]}")
         report.add(name, **{figure: spread((each[figure] for each in results), 2) for figure in results[0]})
     report.show()

@@ -244,7 +244,8 @@ def settings_page() -> Iterator[str]:
 # Python.
 
 PYTHON = """
-`import rota` gives these names, and `__version__`. Importing it connects to nothing and reads no environment variables.
+`import rota` gives these names, and `__version__`. Importing it connects to nothing and reads no environment variables. `Sandbox` and `Ran`
+come from `rota.testing`. `Handler`, `RunKey`, `Gap`, `Applied` and `Reason` are types of results, which `rota` does not export.
 
 A `Duration` is a number of seconds, a `timedelta`, or [text](../explanation/time.md#durations-and-times-as-text) such as `90s`.
 `When` is the result of `at`, `after`, `cron` or `every`.
@@ -533,9 +534,9 @@ def private_parts_page() -> Iterator[str]:
     """From the table that the check at the start uses."""
     yield "# Private parts of libraries"
     yield PRIVATE_PARTS.strip()
-    for library, parts in groupby(PARTS, lambda part: part.library):
+    for library in dict.fromkeys(part.library for part in PARTS):
         yield f"## {library}"
-        yield table(("in", "part", "reason"), map(part_row, parts))
+        yield table(("in", "part", "reason"), (part_row(part) for part in PARTS if part.library == library))
 
 
 PAGES = {

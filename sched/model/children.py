@@ -65,25 +65,17 @@ def fingerprints(children: Sequence[Submission]) -> list[int]:
 def places(stored: Sequence[int], now: Sequence[int]) -> Sequence[int] | None:
     """For each call of a resume, the place of its child. None if the calls have changed too much to tell.
 
-    A list that comes from a set can have another order at each resume, and an argument such as a time another value.
+    A list that comes from a set can have another order at each resume. A single call may change, as a step's arguments may.
+    Options may change, such as a time, unless only they tell two calls apart.
 
-    >>> places([7, 8, 9], [9, 7, 8]), places([7, 8], [7, 5]), places([7, 8], [8, 5]), places([7], [7, 8])
-    ([2, 0, 1], [0, 1], None, None)
+    >>> places([7, 8, 9], [9, 7, 8]), places([7], [5]), places([7, 8], [7, 5]), places([7], [7, 8])
+    ([2, 0, 1], [0], None, None)
     """
-    found: Sequence[int] = range(len(now))
-    for shift in (0, 32):  # without the options, if these have changed
-        known = defaultdict(list)
-        for place, each in reversed(list(enumerate(stored))):
-            known[each >> shift].append(place)
-        if sorted(each >> shift for each in stored) == sorted(each >> shift for each in now):
-            found = [known[each >> shift].pop() for each in now]
-            break
-    if len(stored) != len(now):
-        return None
-    for shift in (0, 32):  # no call may get the child of another one that it equals
-        former = {each >> shift for each in stored}
-        if any(
-            new >> shift in former and new >> shift != stored[n] >> shift for n, new in zip(found, now, strict=True)
-        ):
-            return None
-    return found
+    for shift in (0, 32, *[64] * (len(stored) == 1)):
+        old, new = ([each >> shift for each in prints] for prints in (stored, now))
+        if sorted(old) == sorted(new) and len({*old}) == len({*stored}) == len({*now}):
+            known = defaultdict(list)
+            for place, each in reversed(list(enumerate(old))):
+                known[each].append(place)
+            return [known[each].pop() for each in new]
+    return None

@@ -8,6 +8,7 @@ under the same lock before it sleeps. So it either sees that the call is over, o
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.base.durations import rfc3339, seconds_between, shifted
@@ -182,6 +183,29 @@ def _outcomes(store: Calling, call_id: str, calls: Calls, *, late: bool) -> Step
         if len(rows) < RESULT_PAGE:
             return found
         after = (call_id, rows[-1][0], rows[-1][1])
+
+
+def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = False) -> Steps[dict[RunKey, str]]:
+    """Says why dead runs must stay dead because of their parents, or because of their own calls."""
+    if not runs or lacks(store, Children):
+        return {}
+    found, below = {}, {key.job_id: {key} for key in runs}
+    for call in (yield from store.calls_of(sorted(below))) if new_args else ():
+        if call.open and call.run in runs:
+            found[call.run] = f"its children would keep their old arguments: add --from-step {call.name!r}"
+    while below:
+        edges = yield from store.edges_to(sorted(below))
+        waiters, own, above_these = Counter(edge.member for edge in edges), defaultdict(set), defaultdict(set)
+        for edge in (edge for edge in edges if edge.own and waiters[edge.member] == 1):
+            own[edge.waiter] |= below[edge.member]
+        for call in (yield from store.callers(sorted(own))) if own else ():
+            which = Filter(jobs=[call.run.job_id], tick=call.run.scheduled_for, limit=1)
+            if (yield from store.rows("dead", which)):
+                above_these[call.run.job_id] |= own[call.id]
+            elif any(row.call_id == call.id and row.error for row in (yield from store.steps_of(call.run))):
+                found |= dict.fromkeys(own[call.id], f"job {call.run.job_id} has gone on without it: discard it")
+        below = above_these
+    return found
 
 
 def reopen_calls(store: Any, runs: Collection[RunKey]) -> Steps[list[RunKey]]:

@@ -51,7 +51,8 @@ def with_deadline(store: Any, job: NewJob, *, repeated: bool) -> Steps[NewJob | 
     job = job._replace(
         policy=replace(job.policy, first_submit=first), when=Once(at=deadline) if deadline < due else job.when
     )
-    if not (waiting and deadline <= now and waiting[3:] == (job.handler, job.queue, job.tenant, False)):
+    alike = waiting and waiting[3:] == (job.handler, job.queue, job.tenant, False)
+    if not (waiting and alike and deadline <= now) or stored_field(waiting.policy, "expires"):
         return job
     yield from store.rewrite(former, waiting.tick, job.args, to_columns(job.policy.to_json())["policy"])
     yield from store.reserve_keys([own])

@@ -24,7 +24,7 @@ from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
 from rota.sched.model.steps import repeated
-from rota.sched.store.common.children import reopen_calls
+from rota.sched.store.common.children import reopen_calls, unfit_for_redrive
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
@@ -123,6 +123,7 @@ def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
         took_effect = has_failed_after_commit(run["errors"])
         rows.append(DeadRow(*key, died_at, run["handler"], True, 0, key in live, took_effect))
     _choose(rows, DeadFilter(), batch, {}, (yield from store.replacements(ids)), alive=False)
+    yield from _leave_unfit(store, batch, Redrive(""))
     lost = yield from store.key_holders(ids)
     for key in batch.runs:
         yield from _one_of_each_key(store, DeadResult([key], batch.left), lost)
@@ -149,6 +150,7 @@ def _take(
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
     _choose(rows, which, batch, misfits, replaced, alive=alive)
+    yield from _leave_unfit(store, batch, how)
     forgotten = (yield from _steps_to_repeat(store, batch, how.from_step)) if how and how.from_step else {}
     ids = [] if alive else sorted({key.job_id for key in batch.runs})
     back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)) if ids else {})
@@ -176,6 +178,13 @@ def _take(
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
+
+
+def _leave_unfit(store: Any, batch: DeadResult, how: Redrive | None) -> Steps[None]:
+    if how:
+        new_args = bool((how.args or how.arg) and not how.from_step)
+        batch.left |= yield from unfit_for_redrive(store, set(batch.runs), new_args=new_args)
+        batch.runs = [key for key in batch.runs if key not in batch.left]
 
 
 def _forget(store: Any, key: RunKey, names: Sequence[str]) -> Steps[None]:

@@ -137,6 +137,8 @@ def _passes_after(store: Any, job_id: str, unread: Unread) -> Steps[str | None]:
     outcome = rows[0].get("outcome", "dead") if rows else "succeeded"
     if outcome == "cancelled" and rows[0]["fence"] is None:  # whoever has cancelled it has meant its signals, too
         return rows[0]["ended_at"] if unread.sent_at > rows[0]["ended_at"] else None
+    if outcome == "expired":  # it has had no chance to take them
+        return "1970-01-01T00:00:00.000000Z"
     return None if unread.ignored and outcome != "succeeded" else ""
 
 

@@ -5,7 +5,7 @@ from contextlib import suppress
 from datetime import date
 
 import pytest
-from rota import Call, CallTimedOut, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
+from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.values import NewMember
 from rota.workers.running import step_calls
@@ -288,7 +288,7 @@ def test_a_parent_frees_the_limit_that_it_shares_with_its_children(shop):
 
 @on_two
 @pytest.mark.parametrize(
-    ("then", "result"), [([3, 1, 2], [3, 1, 2]), ([1, 2, 9], [1, 2, 3]), ([2, 9, 1], None), ([1, 2], None)]
+    ("then", "result"), [([3, 1, 2], [3, 1, 2]), ([1, 2, 9], None), ([7, 8, 9], None), ([1, 2], None)]
 )
 def test_results_follow_their_calls_if_the_list_has_changed_by_the_resume(shop, day, then, result):
     lists = iter([[1, 2, 3], then])
@@ -385,7 +385,7 @@ def test_housekeeping_wakes_a_parent_that_an_older_scheduler_has_not_woken(shop,
 
 
 @on_two
-@pytest.mark.parametrize(("then", "result"), [("yx", ["y", "x"]), ("xz", ["x", "y"]), ("yz", None)])
+@pytest.mark.parametrize(("then", "result"), [("yx", ["y", "x"]), ("xz", None), ("uv", None)])
 def test_results_follow_calls_that_differ_only_in_their_options(shop, then, result):
     def who(ctx: Context):
         return ctx.tenant
@@ -438,3 +438,52 @@ def test_other_dead_runs_are_neither_redriven_nor_discarded(shop, day, caught):
     if not caught:
         shop.client.redrive(job)
     assert [run["job_id"] for run in shop.client.dead()] == [other.id]
+
+
+@on_two
+def test_options_that_change_at_each_resume_do_not_hide_the_order_of_the_calls(shop, day):
+    def flow(ctx: Context):
+        numbers = next(lists)
+        return [each.day for each in ctx.call_all("days", map(day.call, numbers), meta={"first": numbers[0]})]
+
+    lists = iter([[1, 2, 2], [2, 1, 2]])
+    job = shop.submit(flow)
+    settle(shop)
+    assert shop.client.wait(job, 0) == [2, 1, 2]
+
+
+@on_every_store
+@pytest.mark.parametrize("end", ["returns", "cancels", "is discarded"])
+def test_no_redrive_runs_the_children_of_a_parent_that_has_ended_without_them(shop, day, end):
+    def middle(ctx: Context):
+        ctx.call("day", day.call(1))
+
+    def flow(ctx: Context):
+        with suppress(() if end == "is discarded" else ChildFailed):
+            ctx.call("middle", inner.call())
+        if end == "cancels":
+            raise Cancel("no trip")
+
+    inner, shop.failing = child(shop, middle), {1}
+    job = shop.submit(flow)
+    settle(shop)
+    if end == "is discarded":
+        shop.client.discard(job)
+    done = shop.client.redrive(everything=True)
+    assert (done.runs, ["has gone on without it" in why for why in done.left.values()]) == ([], [True] * 2)
+    assert shop.client.explain(children(shop, job)[0])[0].remedy.startswith("rota discard")
+    assert len(shop.client.discard(everything=True).runs) == 2
+
+
+@on_two
+def test_a_redrive_with_new_arguments_does_not_run_a_child_with_the_old_ones(shop, day):
+    def flow(ctx: Context, n: int = 1):
+        return ctx.call("day", day.call(n)).day
+
+    shop.failing = {1}
+    job = shop.submit(flow)
+    settle(shop)
+    assert "--from-step 'day'" in str(*shop.client.redrive(job, args={"n": 2}).left.values())
+    shop.client.redrive(job, args={"n": 2}, from_step="day")
+    settle(shop)
+    assert (shop.client.wait(job, 0), shop.calls) == (2, [1, 2])

@@ -184,6 +184,7 @@ def test_the_sql_function_has_the_same_rules(shop, say):
         ({"needs": ["other"]}, "a job with needs"),
         ({"max_delay": 5}, 'give on_conflict="replace"'),
         ({"max_delay": 5, "on_conflict": "replace", "order_key": "o"}, "no order_key"),
+        ({"max_delay": 5, "on_conflict": "replace", "expires": 60}, "give no expires"),
     ],
 )
 @on("sqlite")
@@ -250,3 +251,12 @@ def test_a_repeated_submit_does_not_bring_older_arguments_back(shop, change):
         shop.client.run(submit_jobs(shop.place.store, [job], repeated=repeated))
         repeated or change(3, most=1e-6)
     assert (shop.run(), shop.calls) == (["succeeded"], [3])
+
+
+@on_two
+def test_the_signals_of_a_job_that_expires_go_to_the_next(shop, say):
+    say("a", expires=60)
+    shop.house.bed.pass_time(300)
+    say("b")
+    settle(shop)
+    assert shop.calls == ["a", "b"]

@@ -23,6 +23,7 @@ import re
 import selectors
 import threading
 import time
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
@@ -258,7 +259,7 @@ class _Link:
                 self._connection.watch.request = ""
                 yield from self._hosts.examine(self._connection)
                 self._session = Session(self._connection, self._purpose)
-                self._cursor, self._incoming = self._connection.cursor(), Selector()
+                self._cursor, self._incoming = _Cursors(self._connection), Selector()
                 self._incoming.register(self._connection.fileno(), selectors.EVENT_READ)
                 if (setup := self._session.setup()) is not None:
                     yield self._connection.execute(setup, prepare=False)
@@ -374,6 +375,35 @@ def driving(connection: Any, steps: Steps[T], watch: Watch | None = None) -> Wor
         return value
     finally:
         steps.close()
+
+
+class _Cursors:
+    """Runs statements. It numbers the placeholders of those above 4 kB, because psycopg would parse these again at each call."""
+
+    def __init__(self, connection: Any) -> None:
+        kind = psycopg.RawCursor if isinstance(connection, psycopg.Connection) else psycopg.AsyncRawCursor
+        self._usual, self._raw = connection.cursor(), kind(connection)
+
+    def execute(self, sql: str, params: Any) -> Any:
+        if params is None or len(sql) <= 4096:
+            return self._usual.execute(sql, params)
+        text, names = _numbered(sql)
+        return self._raw.execute(text, [params[name] for name in names])
+
+
+@lru_cache(maxsize=256)
+def _numbered(sql: str) -> tuple[str, list[str | int]]:
+    """A statement with numbered placeholders, and the name or place of each.
+
+    >>> _numbered("select %(a)s, %(b)s %% %(a)s"), _numbered("select %s, %s")
+    (('select $1, $2 % $1', ['a', 'b']), ('select $1, $2', [0, 1]))
+    """
+    numbers: dict[str | int, int] = {}
+
+    def number(found: re.Match[str]) -> str:
+        return "%" if found[0] == "%%" else f"${numbers.setdefault(found[1] or len(numbers), len(numbers) + 1)}"
+
+    return re.sub(r"%%|%(?:\((\w+)\))?[sb]", number, sql), list(numbers)
 
 
 class PlainRows:
