@@ -221,7 +221,7 @@ class Scheduler:
 
     def _settled(self, done: Settled) -> None:
         self._stats.ended("cancelled", len(done.cancelled))
-        if done.released:
+        if done.released and not getattr(self._store, "listening", False):  # or else a notification names their queues
             self._wake()
 
     def _broadcast_cancel(self, job_id: str) -> None:

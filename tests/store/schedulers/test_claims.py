@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import time
 from contextlib import asynccontextmanager, closing, nullcontext
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
@@ -31,6 +32,7 @@ from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs import notifications, pacing
 from rota.sched.store.postgres.jobs.lanes import TRAIL, LaneBook
 from rota.sched.store.postgres.jobs.notifications import _hear
+from rota.sched.store.postgres.jobs.order import NOTES
 from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -382,6 +384,7 @@ def test_a_notification_ends_the_quiet_of_any_scheduler(note, house, quiet):
     _hear(house.store, note, lambda: woken.append(note), print)
     assert woken
     assert not me.polls.quiet
+    assert me.polls.at <= me.polls.usual_at < time.monotonic() + pacing.MAX_PAUSE
 
 
 def announce(house, job):
@@ -432,6 +435,26 @@ def test_an_awake_scheduler_finds_a_job_in_a_queue_that_has_been_empty(house):
     me.polls, me.load = pacing.Polls(at=math.inf, asleep=False), pacing.Load(awake=True, hot_until={"mail": math.inf})
     house.submit(job := house.job(queue="other"))
     assert [each.job_id for each in house.run(house.store.claim(member, (), 500)).dispatches] == [job.id]
+
+
+def test_a_batch_announces_its_later_jobs_too(house, store_url):
+    member = house.join()
+    house.submit()
+    house.claim(member)
+    with psycopg.connect(store_url, autocommit=True) as ear:
+        ear.execute(f"listen {WAKE_CHANNEL}")
+        house.submit(house.job(), house.job(when=Once(after=4)))
+        assert sorted(float(note.split()[1]) > 0 for note in heard(ear, house)) == [False, True]
+
+
+def test_a_scheduler_does_not_sleep_while_notes_of_order_keys_are_left(house):
+    member = house.join()
+    house.submit()
+    house.claim(member)
+    house.sql("insert into rota.order_note (order_key) select n::text from generate_series(0, %s) n", NOTES)
+    _hear(house.store, "@o* 0 ", lambda: None, print)
+    house.store.scheduler(member).polls = pacing.Polls(at=math.inf, asleep=True)
+    assert house.run(house.store.claim(member, (), 10)).wait == 0
 
 
 def test_a_free_slot_costs_no_poll(house, monkeypatch):

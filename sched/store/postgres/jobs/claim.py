@@ -40,6 +40,7 @@ from rota.sched.store.postgres.fragments import (
     NO_OWN_RUN,
     SAME_JOB,
     SAME_RUN,
+    TURNS,
     alone,
     array,
     gates,
@@ -246,7 +247,10 @@ def _claimed(me: SchedulerState, limit: int, moved: int, *, polled: bool) -> Cla
 def _give_turns(me: SchedulerState) -> Steps[None]:
     me.any_note = False
     for kind, part, queue, seconds, _ in (yield Query(GIVE_TURNS, [array(me.parts)])):
-        me.seek(me.due if kind == JOBS else me.ready, part, queue, seconds)
+        if kind == TURNS:
+            me.any_note = True
+        else:
+            me.seek(me.due if kind == JOBS else me.ready, part, queue, seconds)
 
 
 def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[pacing.Poll]:

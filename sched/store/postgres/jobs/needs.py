@@ -188,7 +188,7 @@ with due as (
   from {_IDS} where {SAME_JOB} returning j.next_run_at, j.queue, j.order_key
 ),
 noted as (insert into rota.order_note (order_key) select order_key from due where order_key is not null returning due_at)
-select {naming_at_commit(JOBS, "queue", "min(next_run_at)")} from due group by queue
+select {naming_at_commit(JOBS, "queue", "min(next_run_at)")} from due group by queue, next_run_at > clock_timestamp()
 union all select {naming_at_commit(TURNS, "''", "min(due_at)")} from noted having count(*) > 0
 """
 

@@ -97,7 +97,8 @@ def _hear(
         return
     for scheduler in store.schedulers.values():
         if _concerns(scheduler, note, echo=echo):
-            scheduler.expected_at = scheduler.polls.quiet_at = 0.0
+            scheduler.expected_at = 0.0
+            scheduler.polls.stir()
             wake()
 
 

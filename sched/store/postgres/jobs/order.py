@@ -71,7 +71,8 @@ ADD_REDRIVEN = _add_places(
 )
 
 # Makes the first job of each noted line due. If that is a redriven run, its due time and expiry count from now. It returns
-# the lanes of these jobs. A scheduler claims only from its own share of all jobs (its *partitions*), so the statement
+# the lanes of these jobs, and a row of the kind TURNS if more notes may be left.
+# A scheduler claims only from its own share of all jobs (its *partitions*), so the statement
 # notifies the others of theirs.
 GIVE_TURNS = f"""
 with noted as (
@@ -106,6 +107,7 @@ select kind, part, queue, extract(epoch from at - clock_timestamp())::float8,
 from (
   select kind, case when count(*) = 1 then min(part) end as part, queue, min(at) as at, bool_and(part = any(%s::smallint[])) as mine
   from (select '{JOBS}' as kind, * from jobs union all select '{RUNS}', * from runs) x group by kind, queue, at > clock_timestamp()) x
+union all select '{TURNS}', null, null, null, null from noted having count(*) = {NOTES}
 """
 
 FIRST_JOBS = f"""

@@ -52,7 +52,7 @@ LOCKED_SECONDS = 0.02
 LONG_AGO = 86_400.0
 """If a schedule has been due for longer than this many seconds, schedules are read from the start."""
 
-WAKES, SLEEPS, RATE_SECONDS = 300.0, 150.0, 0.1
+WAKES, SLEEPS, RATE_SECONDS = 300.0, 150.0, 0.25
 """Schedulers wake above this many runs a second, and fall asleep below that many. The rate covers about RATE_SECONDS."""
 SPIN_SECONDS = 0.002
 """The pause of an awake scheduler after a claim that has found nothing."""
@@ -109,6 +109,8 @@ class Polls:
     of_queue: dict[str, float] = field(default_factory=dict)
     rested_at: float = 0.0
     """The earliest time at which a mere guess may cause the next poll of all queues. This keeps those within POLL_SHARE."""
+    usual_at: float = math.inf
+    """When that poll comes at the latest, unless the scheduler is quiet."""
     deep_at: float = 0.0
     whole_at: float = 0.0
     quiet_at: float = 0.0
@@ -130,6 +132,10 @@ class Polls:
     def next_at(self) -> float:
         return min(self.at, min(self.of_queue.values(), default=math.inf))
 
+    def stir(self) -> None:
+        """Notes that something has happened, which ends a quiet time."""
+        self.at, self.quiet_at = min(self.at, self.usual_at), 0.0
+
     def expect(self, queue: str, at: float) -> None:
         """Plans a poll of one queue."""
         self.of_queue[queue] = min(at, self.of_queue.get(queue, at))
@@ -145,8 +151,8 @@ class Polls:
         took = ended - began
         if not self.quiet_at or deaf or active:
             self.quiet_at = ended + QUIET_SECONDS
-        usual = min(MAX_PAUSE, max(POLL_SECONDS, took / POLL_SHARE))
-        self.at = min(self.at, ended + (MAX_PAUSE if self.quiet_at <= ended else usual))
+        self.usual_at = ended + min(MAX_PAUSE, max(POLL_SECONDS, took / POLL_SHARE))
+        self.at = min(self.at, ended + MAX_PAUSE if self.quiet_at <= ended else self.usual_at)
         self.rested_at = ended + min(POLL_SECONDS, took / POLL_SHARE)
         if began >= min(self.deep_at, self.whole_at):
             self.deep_at = ended + DEEP_SECONDS
@@ -334,7 +340,7 @@ class SchedulerState:
         self.load.note(runs * PARTITIONS / max(1, len(self.parts)), full=full)
         now = time.monotonic()
         if runs:
-            self.polls.quiet_at = 0.0
+            self.polls.stir()
         if self.due.sought or self.ready.sought or self.any_note or self.firing or self.polls.asleep is self.load.awake:
             wait = 0.0
         elif self.load.awake:

@@ -87,7 +87,7 @@ asleep as (
   from x where {SAME_RUN} and r.state = 'retrying' returning r.part, r.queue, x.at
 )
 select {naming(repr(RUNS), "(case when count(*) = 1 then min(part) end)", "queue", "min(at)")} from asleep
-where at < clock_timestamp() + interval '{MAX_PAUSE} s' group by queue
+where at < clock_timestamp() + interval '{MAX_PAUSE} s' group by queue, at > clock_timestamp()
 """
 
 

@@ -148,9 +148,10 @@ on conflict do nothing"""
 
 
 def _stored(*, always_wake: bool, recurring: bool = False) -> str:
-    """SQL that returns the ids in `stored`, as one text for each queue, and wakes the schedulers."""
+    """SQL that returns the ids in `stored`, in a few texts, and wakes the schedulers for the first due job and the first later one of each queue."""
     found = f"""select string_agg(id::text, ' ') as ids, case when count(*) = 1 then min(part) end as part, queue,
-      min(next_run_at) as at{", bool_or(schedule is not null) as polled" * recurring} from stored group by queue"""
+      min(next_run_at) as at{", bool_or(schedule is not null) as polled" * recurring} from stored
+      group by queue, next_run_at > (select clock_timestamp())"""
     wake = _wake("w.part", "w.queue", "w.at", always=always_wake)
     if recurring:  # only a poll finds schedules
         poll = (
