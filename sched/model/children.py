@@ -65,13 +65,13 @@ def fingerprints(children: Sequence[Submission]) -> list[int]:
 def places(stored: Sequence[int], now: Sequence[int]) -> Sequence[int] | None:
     """For each call of a resume, the place of its child. None if the calls have changed too much to tell.
 
-    A list that comes from a set can have another order at each resume. A single call may change, as a step's arguments may.
+    A list that comes from a set can have another order at each resume.
     Options may change, such as a time, unless only they tell two calls apart.
 
-    >>> places([7, 8, 9], [9, 7, 8]), places([7], [5]), places([7, 8], [7, 5]), places([7], [7, 8])
-    ([2, 0, 1], [0], None, None)
+    >>> places([7, 8, 9], [9, 7, 8]), places([7, 8], [7, 5]), places([7], [7, 8])
+    ([2, 0, 1], None, None)
     """
-    for shift in (0, 32, *[64] * (len(stored) == 1)):
+    for shift in (0, 32):
         old, new = ([each >> shift for each in prints] for prints in (stored, now))
         if sorted(old) == sorted(new) and len({*old}) == len({*stored}) == len({*now}):
             known = defaultdict(list)

@@ -144,9 +144,7 @@ def _of_key(options: Options, on_conflict: OnConflict) -> dict[str, Any]:
             'max_delay limits how long submits can postpone a job: give on_conflict="replace", and no order_key'
         )
     if delay is not None and options.get("expires") is not None:
-        raise UsageError(
-            "with max_delay, the latest submit would expire with the first: give no expires, also in the handler"
-        )
+        raise UsageError("with max_delay, the latest submit would expire with the first: give no expires")
     if signal is None:
         if key is not None:
             raise UsageError(f"signal_key {quoted(key)} identifies a signal: give signal, too, or leave it out")

@@ -57,7 +57,7 @@ class LostResultError(ResultLost, NoRetry):
 
 
 def call_one(steps: Steps, name: str, item: Any, when: Any, options: dict[str, Any], **how: Any) -> Work[Any]:
-    (result,) = yield from call_all(steps, name, [item if when is None else (item, when)], options, **how)
+    (result,) = yield from call_all(steps, name, [item if when is None else (item, when)], options, single=True, **how)
     return result
 
 
@@ -71,13 +71,14 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
     inheriting: Callable[..., Any],
     handled: BaseException | None,
     awaited: bool,
+    single: bool = False,
 ) -> Work[list[Any]]:
     """inheriting: calls a function so that its new jobs inherit from the run."""
     timeout = options.pop("timeout", None)
     try:
         check_flags(return_exceptions=every)
         children = _submissions(items, options)
-        prints = fingerprints(children)
+        prints = [0] if single else fingerprints(children)  # a single call may change, as a step's arguments may
         length = None if timeout is None else length_of(timeout, "timeout")
     except UsageError as error:
         raise steps.refuse(NoRetry(f"step {name!r} cannot begin: {error}")) from None
@@ -123,6 +124,8 @@ def _submissions(items: Any, options: Mapping[str, Any]) -> list[Submission]:
             found.append(Submission(call, *when, **options))
         if not isinstance(found[-1].call, HandlerCall):
             raise UsageError(f"{quoted(call)} is not a call of a handler: give handler.call(...), or Call(NAME, ARGS)")
+    for option in (name for each in found for name in ("signal", "max_delay") if each.options.get(name) is not None):
+        raise UsageError(f"with {option}, another job may do the child's work: submit it with ctx.follow instead")
     if len(found) > MOST_CHILDREN:
         raise UsageError(
             f"it has more than {MOST_CHILDREN} calls, which is the limit: let each child call a part of them"

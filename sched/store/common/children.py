@@ -31,6 +31,7 @@ from rota.sched.store.views import Filter
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
+    from rota.sched.model.children import ChildCall
     from rota.sched.model.job import NewJob
     from rota.sched.model.steps import Wait
     from rota.sched.store.transaction import Steps
@@ -200,12 +201,21 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
             own[edge.waiter] |= below[edge.member]
         for call in (yield from store.callers(sorted(own))) if own else ():
             which = Filter(jobs=[call.run.job_id], tick=call.run.scheduled_for, limit=1)
-            if (yield from store.rows("dead", which)):
-                above_these[call.run.job_id] |= own[call.id]
-            elif any(row.call_id == call.id and row.error for row in (yield from store.steps_of(call.run))):
+            dead = yield from store.rows("dead", which)
+            if (dead or (yield from store.rows("run", which))) and (yield from _is_awaited(store, call)):
+                above_these[call.run.job_id] |= own[call.id] if dead else set()
+            else:
                 found |= dict.fromkeys(own[call.id], f"job {call.run.job_id} has gone on without it: discard it")
-        below = above_these
+        below = {parent: runs for parent, runs in above_these.items() if runs}
     return found
+
+
+def _is_awaited(store: Any, call: ChildCall) -> Steps[bool]:
+    """Whether a parent may still want a call. It may not if it has meanwhile acted on another failure, as of the same `gather`."""
+    rows = (yield from store.steps_of(call.run)) if call.open else []
+    own = next((row for row in rows if row.call_id == call.id), None)
+    others = (row for row in rows if own and row.error and (row.ended_at or "") >= own.begun_at)
+    return own is not None and bool(own.error or not any(others))
 
 
 def reopen_calls(store: Any, runs: Collection[RunKey]) -> Steps[list[RunKey]]:

@@ -487,3 +487,58 @@ def test_a_redrive_with_new_arguments_does_not_run_a_child_with_the_old_ones(sho
     shop.client.redrive(job, args={"n": 2}, from_step="day")
     settle(shop)
     assert (shop.client.wait(job, 0), shop.calls) == (2, [1, 2])
+
+
+@on_two
+def test_a_redrive_of_the_parent_leaves_out_the_other_child_of_a_gather_that_it_has_undone(shop, day):
+    async def flow(ctx: Context):
+        with suppress(ChildFailed):
+            await asyncio.gather(ctx.acall("a", day.call(1)), ctx.acall("b", day.call(2), after(60)))
+        await ctx.acall("mail", day.call(3))
+
+    shop.failing = {1, 2, 3}
+    job = shop.submit(flow)
+    settle(shop)
+    settle(shop, 61)
+    shop.failing.clear()
+    shop.client.redrive(job)
+    settle(shop)
+    assert shop.calls == [1, 3, 2, 3]
+
+
+@on_two
+def test_a_child_can_be_redriven_while_its_parent_waits_for_a_retry(shop, day):
+    def flow(ctx: Context):
+        try:
+            ctx.call("day", day.call(1))
+        except ChildFailed as error:
+            raise RuntimeError from error
+
+    shop.failing = {1}
+    job = shop.submit(flow)
+    settle(shop)
+    assert len(shop.client.redrive(*children(shop, job)).runs) == 1
+
+
+@on("sqlite")
+@pytest.mark.parametrize("option", [{"signal": "go"}, {"max_delay": 5}])
+def test_a_call_refuses_options_with_which_another_job_may_do_the_work(shop, day, option):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1), key="k", on_conflict="replace", **option)
+
+    job = shop.submit(flow)
+    settle(shop)
+    assert "submit it with ctx.follow" in death(shop, job)
+
+
+@on("sqlite")
+@pytest.mark.parametrize("single", [False, True])
+def test_only_the_arguments_of_a_single_call_may_change(shop, day, single):
+    def flow(ctx: Context):
+        call = day.call(next(numbers))
+        ctx.call("day", call) if single else ctx.call_all("days", [call])
+
+    numbers = iter([1, 2])
+    job = shop.submit(flow)
+    settle(shop)
+    assert shop.client.get(job).state == ("succeeded" if single else "dead")
