@@ -318,8 +318,9 @@ class SchedulerState:
         if poll.schedule_s is None or poll.schedule_s > 0:
             self.schedules.polled((), poll.now)
         else:
-            late = poll.schedule_s > -LONG_AGO
-            self.schedules.lower(poll.now + timedelta(seconds=poll.schedule_s) - TRAIL if late else START)
+            low = poll.now + timedelta(seconds=poll.schedule_s) - TRAIL if poll.schedule_s > -LONG_AGO else START
+            for lane in self.schedules:
+                self.schedules.lower(low, lane)
         for part, queue, job_since, ready_since in due:
             for book, since in ((self.due, job_since), (self.ready, ready_since)):
                 if since is not None:
