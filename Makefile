@@ -80,8 +80,8 @@ test-upgrade: setup ## run the previous release's integration tests on this sche
 	@$(VENV)/python tests/previous.py .rota/previous
 	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(SERVICES) run -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
 
-chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=120 JOBS= SEED= FAULTS=kill_worker,cut,... RABBITMQ=4 STACK=embedded|postgres POOLER=1)
-	@$(VENV)/python tests/chaos/$(if $(filter embedded,$(STACK)),embedded,run).py $(if $(SECONDS),--seconds $(SECONDS)) $(if $(JOBS),--jobs $(JOBS)) \
+chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=120 JOBS= SIGNALS= SEED= FAULTS=kill_worker,cut,... RABBITMQ=4 STACK=embedded|postgres POOLER=1)
+	@$(VENV)/python tests/chaos/$(if $(filter embedded,$(STACK)),embedded,run).py $(if $(SECONDS),--seconds $(SECONDS)) $(if $(JOBS),--jobs $(JOBS)) $(if $(SIGNALS),--signals $(SIGNALS)) \
 	  $(if $(SEED),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(filter 4,$(RABBITMQ)),--rabbitmq4) \
 	  $(if $(filter postgres,$(STACK)),--postgres-alone) $(if $(POOLER),--pooler)
 

@@ -1,4 +1,4 @@
-"""The parents, children and chats of a chaos run (families.py, chats.py). Their tables have no unique keys."""
+"""The parents, children and chats of a chaos run (families.py, start_signals.py). Their tables have no unique keys."""
 
 import asyncio
 import secrets

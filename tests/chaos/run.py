@@ -23,7 +23,7 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     out_of_order            effects that overtook an earlier commit. They fail the run, as does keys_blocked
     ordered_lost, _twice    effects of those jobs. They fail the run, as does ordered_unwanted: effects of jobs that rolled back
     relatives               parents and children (families.py). children_lost, _twice and _misheard fail the run, as does parents_asleep
-    signals                 signals of start-or-signal submits (chats.py), and `chats` the jobs that have handled them
+    signals                 signals of start-or-signal submits (start_signals.py), and `chats` the jobs that have handled them
     signals_lost, _twice    they fail the run, as do signals_unsent, and signals_unwanted: those of submits that rolled back
     faults                  for each kind, the number of faults (n), and of those that hit runs in flight (in_flight)
     most_limited            the most runs that were active at a time under a limit of three
@@ -64,7 +64,6 @@ sys.path.append(str(ROOT))  # last, or `sched` would hide the standard library's
 from accounts import Accounts, Acknowledged  # noqa: E402 - found by the line above, as are the others
 from app import service  # noqa: E402
 from batches import Batches  # noqa: E402
-from chats import SENDERS, SIGNALS, Chats  # noqa: E402
 from families import Families  # noqa: E402
 from faults import Faults  # noqa: E402
 from flows import Flows  # noqa: E402
@@ -77,6 +76,7 @@ from rota import Client, Unreachable  # noqa: E402
 from servers import signals  # noqa: E402
 from servers.errors import ServerError  # noqa: E402
 from servers.process import wait_until  # noqa: E402
+from start_signals import SENDERS, SIGNALS, Chats  # noqa: E402
 from versions import BONUS, MOST  # noqa: E402
 from world import World, open_world  # noqa: E402
 

@@ -5,11 +5,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-import chats
 import families
 import flows
 import ordering
 import pytest
+import start_signals
 from batches import FAILURES
 from plan import SHORTEST, USUAL
 from servers import process as processes
@@ -65,7 +65,7 @@ def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds, alone):
     assert [name for name in (*FAILURES, *flows.FAILURES, *ordering.FAILURES) if figures[name]] == []
     assert figures["waits_signalled"] + figures["waits_timed_out"] == figures["flows"] > 0
     assert figures["ordered"] > 0
-    assert [name for name in (*families.FAILURES, *chats.FAILURES) if figures[name]] == []
+    assert [name for name in (*families.FAILURES, *start_signals.FAILURES) if figures[name]] == []
     assert figures["relatives"] > 0
     assert figures["signals"] == SIGNALS
     assert figures["last_steps"] > 0

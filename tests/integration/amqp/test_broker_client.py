@@ -167,7 +167,9 @@ def test_every_option_of_a_submit_reaches_the_command():
     options |= {"needs": [CALL], "regardless": True, "order_key": "o", "release_on_dead": True}
     once = client_requests.submit(CALL, after(1), {**options, "on_conflict": "keep", "meta": {"a": 1}})
     schedule = client_requests.submit(CALL, every(1), {"name": "n", "expect": 1})
-    assert once.body.keys() | schedule.body.keys() == {"handler", "args", "when", *Options.__annotations__}
+    options = {"key": "k", "on_conflict": "replace", "signal": "go", "signal_key": "1", "max_delay": 1}
+    signalling = client_requests.submit(CALL, after(1), options)
+    assert {*once.body, *schedule.body, *signalling.body} == {"handler", "args", "when", *Options.__annotations__}
 
 
 @pytest.mark.tier("core")

@@ -48,6 +48,7 @@ OWN = {
     "_rota_data",
     "_rota_refuse",
     "_rows",
+    "_gives_up",
     "_whole",
     "_with_connection",
 }

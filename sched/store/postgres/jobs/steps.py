@@ -96,7 +96,7 @@ def waking(runs: str) -> str:
     return f"""
 with woken as (
   update rota.run r set retry_at = x.at, ready_at = x.at, claimed_at = x.at, due_at = x.at
-  from (select job_id as id, scheduled_for as tick, statement_timestamp() as at from {runs}) x
+  from (select job_id as id, scheduled_for as tick, (select clock_timestamp()) as at from {runs}) x
   where {SAME_RUN} and r.claimed_at = r.retry_at and r.retry_at > x.at returning r.queue, x.at
 )
 select {naming_at_commit(RUNS, "queue", "min(at)")} from woken group by queue
