@@ -296,7 +296,7 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[p
 
 def _walk(me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str] = ()) -> Steps[int]:
     """Takes the due jobs or the ready runs of the lanes that may have some. Returns their number, held ones included."""
-    hot, cold = me.lanes_to_claim() if book is me.due else ((), [])
+    began, (hot, cold) = time.monotonic(), (me.lanes_to_claim(), me.cold_lanes()) if book is me.due else ([], [])
     sought, book.sought = book.sought, set()
     if not (sought or hot or cold):
         return 0
@@ -315,6 +315,9 @@ def _walk(me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str]
     left = book.walked(walk, found, now, len(taken) if full else limit, per_lane)
     book.sought.update(sought.intersection(left))
     me.taken += [run for run, _ in taken if run.dispatch]
+    if cold:  # the claim's other work counts by its share of the lanes and rows
+        took = (time.monotonic() - began) * len(cold) / (len(walk.parts) + pacing.LANES_A_JOB * len(taken))
+        me.load.cold_at = began + min(pacing.MAX_COLD_SECONDS, took / pacing.COLD_SHARE)
     if book is me.due:
         me.load.hot_until |= dict.fromkeys({run.queue for run, _ in taken}, time.monotonic() + pacing.HOT_SECONDS)
         me.held.claimed = len(taken)

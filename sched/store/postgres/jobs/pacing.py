@@ -56,12 +56,13 @@ WAKES, SLEEPS, RATE_SECONDS = 300.0, 150.0, 0.25
 """Schedulers wake above this many runs a second, and fall asleep below that many. The rate covers about RATE_SECONDS."""
 SPIN_SECONDS = 0.002
 """The pause of an awake scheduler after a claim that has found nothing."""
-HOT_SECONDS, COLD_SECONDS = 2.0, 0.00004
+HOT_SECONDS, COLD_SHARE = 2.0, 0.1
 """An awake scheduler claims from a queue for HOT_SECONDS after its last run.
 
-It reads the other queues only now and then, with a pause of COLD_SECONDS for each of their lanes. That is about ten
-times what a lane costs.
+It reads the other queues only now and then, so that they take at most COLD_SHARE of its time.
 """
+LANES_A_JOB, MAX_COLD_SECONDS = 10, 2.0
+"""Claiming a job takes about as long as reading this many empty lanes. No queue goes unread for longer than those seconds."""
 BUSY_SECONDS = 5.0
 """A scheduler has a backlog for this long after a claim that took as many runs as it could.
 
@@ -279,14 +280,14 @@ class SchedulerState:
             book.sought.update(lanes)
         return True
 
-    def lanes_to_claim(self) -> tuple[Collection[Lane], list[Lane]]:
-        """The lanes from which an awake scheduler claims jobs unasked: those of its hot queues, and now and then the others."""
-        if not self.load.awake:
-            return (), []
-        hot, now = self.load.hot(), time.monotonic()
-        cold = self.due.of_queues(self.queues.keys() - hot) if now >= self.load.cold_at else []
-        self.load.cold_at = now + COLD_SECONDS * len(cold) if cold else self.load.cold_at
-        return self.due.of_queues(hot), cold
+    def lanes_to_claim(self) -> list[Lane]:
+        """The lanes from which an awake scheduler claims jobs unasked: those of its hot queues."""
+        return self.due.of_queues(self.load.hot()) if self.load.awake else []
+
+    def cold_lanes(self) -> list[Lane]:
+        """The other lanes, if an awake scheduler has to read them now."""
+        due = self.load.awake and time.monotonic() >= self.load.cold_at
+        return self.due.of_queues(self.queues.keys() - self.load.hot()) if due else []
 
     @property
     def firing(self) -> bool:
