@@ -3,6 +3,7 @@
 One sender submits empty jobs at random moments, and one worker runs them. All jobs go to one queue, and the app's other queues
 stay empty. PgQueuer has no queues, so it gets that many entry points.
 
+    per_s            the rate that the sender has reached
     cpu_ms           the CPU time for each job, of the sender, the workers and the servers together
     p50_ms, p99_ms   the time from the call of the submit to the start of the handler
     p50_of_first     the p50 divided by that with the first number of queues, and likewise p99_of_first
@@ -38,11 +39,16 @@ def measure(system: System, rate: int, queues: int, seconds: float) -> dict[str,
         setup.wait(1 + rate)
         time.sleep(0.5)
         warm_up, before = set(setup.times()), sum(usage(pid).cpu for pid in (*pids, *servers))
-        sender = setup.call("steady", jobs := round(rate * seconds), rate)["cpu"]
+        sender = setup.call("steady", jobs := round(rate * seconds), rate)
         setup.wait(1 + rate + jobs)
-        used = sender + sum(usage(pid).cpu for pid in (*pids, *servers)) - before
+        used = sender["cpu"] + sum(usage(pid).cpu for pid in (*pids, *servers)) - before
         cuts = statistics.quantiles((each for each in setup.times() if each not in warm_up), n=100)
-    return {"cpu_ms": used / jobs * 1000, "p50_ms": cuts[49] * 1000, "p99_ms": cuts[98] * 1000}
+    return {
+        "per_s": sender["per_s"],
+        "cpu_ms": used / jobs * 1000,
+        "p50_ms": cuts[49] * 1000,
+        "p99_ms": cuts[98] * 1000,
+    }
 
 
 def main() -> None:

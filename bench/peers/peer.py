@@ -34,14 +34,15 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-def steady(send: Callable[[float], object], jobs: int, rate: float) -> float:
-    """Submit jobs at random moments, `rate` a second on average. Returns the CPU time that this has taken."""
-    due, before = time.monotonic(), time.process_time()
+def steady(send: Callable[[float], object], jobs: int, rate: float) -> dict[str, float]:
+    """Submit jobs at random moments, `rate` a second on average. Returns the CPU time, and the rate that it has reached."""
+    began = due = time.monotonic()
+    before = time.process_time()
     for _ in range(jobs):
         due += random.expovariate(rate)
         time.sleep(max(0, due - time.monotonic()))
         send(time.time())
-    return time.process_time() - before
+    return {"cpu": time.process_time() - before, "per_s": jobs / (time.monotonic() - began)}
 
 
 def main() -> None:
@@ -54,7 +55,7 @@ def main() -> None:
         print(json.dumps({name.lower(): getattr(module, name, None) for name in names}))
         return
     if verb == "steady":
-        print(json.dumps({"cpu": steady(module.sender(), int(words[0]), float(words[1]))}))
+        print(json.dumps(steady(module.sender(), int(words[0]), float(words[1]))))
         return
     if verb == "prepare":
         module.prepare()
