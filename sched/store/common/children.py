@@ -196,7 +196,8 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
             found[call.run] = f"its children would keep their old arguments: add --from-step {call.name!r}"
     while below:
         edges = yield from store.edges_to(sorted(below))
-        waiters, own, above_these = Counter(edge.member for edge in edges), defaultdict(set), defaultdict(set)
+        waiters = Counter(edge.member for edge in edges)
+        own, above_these = defaultdict[str, set[RunKey]](set), defaultdict[str, set[RunKey]](set)
         for edge in (edge for edge in edges if edge.own and waiters[edge.member] == 1):
             own[edge.waiter] |= below[edge.member]
         for call in (yield from store.callers(sorted(own))) if own else ():
