@@ -85,4 +85,4 @@ def calls_one(ctx: Context) -> float:
 
 
 for _number in range(1, int(os.environ.get("BENCH_QUEUES", "1"))):
-    app.handler(lambda: None, name=f"unused{_number}", queue=f"unused{_number}")
+    app.handler(name=f"unused{_number}", queue=f"unused{_number}")(lambda: None)

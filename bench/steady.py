@@ -64,7 +64,8 @@ def main() -> None:
     shapes = list(product(common.chosen("--systems", options.systems, list(SYSTEMS)), options.rates, options.queues))
     if not all(SYSTEMS[name].ours for name, _, _ in shapes):
         venv.ensure_tools(PEERS_PYTHON.parent.parent, REQUIREMENTS)
-    report, results = common.Report("steady", options), {shape: [] for shape in shapes}
+    report = common.Report("steady", options)
+    results: dict[tuple[str, int, int], list[dict[str, float]]] = {shape: [] for shape in shapes}
     for _ in common.rounds(options, report):
         for name, rate, queues in shapes:
             results[name, rate, queues].append(figures := measure(SYSTEMS[name], rate, queues, options.seconds))
