@@ -63,10 +63,10 @@ def fingerprints(children: Sequence[Submission]) -> list[int]:
 
 
 def places(stored: Sequence[int], now: Sequence[int]) -> Sequence[int] | None:
-    """For each call of a resume, the place of its child. None if the calls have changed too much to tell.
+    """For each call of a resume, the place of its child. None if the calls no longer match the stored ones.
 
     A list that comes from a set can have another order at each resume.
-    Options may change, such as a time, unless only they tell two calls apart.
+    Options such as a time may change, unless two calls differ only in their options.
 
     >>> places([7, 8, 9], [9, 7, 8]), places([7, 8], [7, 5]), places([7], [7, 8])
     ([2, 0, 1], None, None)

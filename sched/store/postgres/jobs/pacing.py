@@ -120,7 +120,7 @@ class Polls:
     """Whether the latest claim has gone ahead of a poll that was due."""
     pause: float = LOCKED_SECONDS
     asleep: bool | None = None
-    """What the latest poll has told the clients."""
+    """Whether the latest poll has stored that the scheduler is asleep. None before the first poll."""
     latest: datetime = START
     """The store's time at the latest poll."""
 
