@@ -77,6 +77,7 @@ class Call:
 
     def __post_init__(self) -> None:
         self._cancels = self.task.cancelling() if self.task else 0
+        self.began = time.monotonic()
 
     @property
     def cancelled(self) -> int:

@@ -5,6 +5,9 @@ Threads do not show what they wait for. So each wait here has a bound, which it 
 A handler *gives up* on a thread if its wait for it times out or ends with another thread, or if it cancels a future. Rota
 stores that like a fired timer. A resume holds back the later steps of other threads until the handler has given up again.
 That is a guess, so the resume is refused if it leaves out a stored step.
+
+Rota cannot see other ways to give up, such as `queue.get(timeout=...)`. It sees only that a step *overtakes* that of
+another thread, and stores that in the same way. A resume holds the other threads back until this step has begun again.
 """
 
 from __future__ import annotations
@@ -30,8 +33,10 @@ if TYPE_CHECKING:
     from rota.workers.running.step_order import Call
     from rota.workers.running.step_state import StepState
 
-_RACE, _TIMEOUT = "race of threads", "timeout of a thread"
+_RACE, _TIMEOUT, _OVERTAKES = "race of threads", "timeout of a thread", "overtakes a thread"
 """The kinds of the stored timers that stand for giving up."""
+_AT_ONCE = 0.02
+"""A pool's thread that begins a step this soon after another begin or return has not waited for a clock."""
 
 
 class Threads:
@@ -48,12 +53,18 @@ class Threads:
         self._kinds: set[str] = set()
         self._latest: Failure | None = None
         self._held: set[Call] = set()
+        self._overtakers: list[tuple[int, str, float]] = []
+        """For each step that has overtaken others: the turn before it, its name, and how long those had been running."""
+        self._changed = 0.0
+        """When a call has last begun or returned."""
 
     def replay(self, rows: Sequence[Step]) -> None:
         self._turns = sorted((row.turn, str(row.ended_at)) for row in rows if row.turn and not row.is_timer)
         for row in (row for row in rows if row.is_timer):
-            _, kind, count, _, age = json.loads(str(row.result))
-            if kind in {_RACE, _TIMEOUT}:
+            name, kind, count, _, age = json.loads(str(row.result))
+            if kind == _OVERTAKES:
+                self._overtakers.append((row.seen_at, name, age))
+            elif kind in {_RACE, _TIMEOUT}:
                 self._kinds.add(kind)
                 insort(self._stored, (row.seen_at, count, age))
 
@@ -78,19 +89,33 @@ class Threads:
         own = threading.get_ident() == steps.thread
         if not own and not (call.order and steps.branches and steps.branches.main):
             self._hold(call)
+        self._note_overtaking(call, own=own)
         if call.outcome and not call.task:
             self._follow(call.outcome)
         elif own and not (call.outcome or call.task) and _TIMEOUT in self._kinds and (error := self.left_out(1.0)):
             raise error
 
+    def _note_overtaking(self, call: Call, *, own: bool) -> None:
+        steps, now = self._steps, time.monotonic()
+        after_pause, self._changed = now - self._changed > _AT_ONCE, now
+        if (own or after_pause) and not (call.outcome or call.stored or call.row):
+            begins = (each.began for each in steps.calls.copy() if not each.task and each is not call)
+            if (began := min(begins, default=math.inf)) < (now if own else now - _AT_ONCE):
+                fired(steps, json.dumps([call.name, _OVERTAKES, 0, 0, now - began]))
+
     def _hold(self, call: Call) -> None:
-        turn = call.outcome.seen_at if call.outcome else math.inf
+        steps, turn = self._steps, call.outcome.seen_at if call.outcome else math.inf
+        self._held.add(call)
         if place := bisect_left(self._stored, turn, key=itemgetter(0)):
             _, count, age = self._stored[place - 1]
-            self._held.add(call)
-            while time.monotonic() < (self._at + 0.1 if self._count >= count else self._steps.attempt.began + age + 2):
+            while time.monotonic() < (self._at + 0.1 if self._count >= count else steps.attempt.began + age + 2):
                 time.sleep(LOOK_SECONDS)
-            self._held.discard(call)
+        self._overtakers = [each for each in self._overtakers if each[1] not in steps.occurrences]
+        for overtaker in [each for each in self._overtakers if each[0] < turn]:
+            while overtaker[1] not in steps.occurrences and time.monotonic() < call.began + overtaker[2] + 2:
+                time.sleep(LOOK_SECONDS / 5)
+        self._overtakers = [each for each in self._overtakers if each[0] >= turn]
+        self._held.discard(call)
 
     def left_out(self, seconds: float = 0.0) -> NoRetry | None:
         """The error for a run that has given up on a thread, if it does not come to a stored step within `seconds`."""
@@ -124,3 +149,4 @@ class Threads:
             while any(each.settling and each.turn < call.turn for each in calls.copy()):
                 time.sleep(LOOK_SECONDS / 5)
             time.sleep(LOOK_SECONDS / 5)
+        self._changed = time.monotonic()

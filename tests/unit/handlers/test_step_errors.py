@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import json
+import queue
 import sqlite3
 import threading
 import time
@@ -1078,6 +1079,43 @@ def test_a_wait_for_a_thread_that_has_timed_out_times_out_at_each_resume(start, 
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box), seen) == (["sleep", "succeeded"], [False, False])
+
+
+@pytest.mark.parametrize("way", ["the step ends", "the step is left", "in a thread"])
+def test_a_thread_that_was_given_up_by_any_clock_is_given_up_at_each_resume(start, way):
+    ended, seen, calls = threading.Event(), [], []
+
+    def quote():
+        calls.append(1)
+        return len(calls) > 1 or ended.wait(BOUND)
+
+    def ask(ctx, answers):
+        with suppress(rota.RotaError):
+            answers.put(ctx.step("quote", quote))
+
+    def flow(ctx: Context):
+        (thread := threading.Thread(target=ask, args=[ctx, answers := queue.SimpleQueue()])).start()
+        until(lambda: ctx._own_steps and ctx._own_steps.occurrences["quote"])
+        path = "fall back"
+        with suppress(queue.Empty):
+            path = answers.get(timeout=1.5) and "accept"
+        seen.append(path)
+        with ThreadPoolExecutor() as pool:
+            pool.submit(ctx.step, path, int).result() if way == "in a thread" else ctx.step(path, int)
+        if way != "the step is left":
+            ended.set()
+            thread.join()
+        elif len(seen) == 1:
+            raise OSError
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    try:
+        box.advance("1h")
+    finally:
+        ended.set()
+    assert (outcomes(box)[-1], set(seen)) == ("succeeded", {"fall back"})
+    assert len(seen) > 1
 
 
 @pytest.mark.parametrize("way", ["race", "race whose loser is left", "timeout", "wait_for"])
