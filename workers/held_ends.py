@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.attempts import End
     from rota.sched.store.protocol import AsyncLink, Store
+    from rota.sched.store.transaction import Transaction
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
 
@@ -84,7 +85,7 @@ class HeldEnds:
         seconds = 0.05
         while not await until(stopped, seconds, 0.025):
             with suppress(RotaError):  # the heartbeat reports an outage
-                if not await self.link.run(keeps_others_out(self.store, attempt.run.key, attempt.run.order_key)):
+                if not await self.link.run(_others_wait(self.store, attempt)):
                     break
             if seconds < 1:
                 seconds, attempt.progress = 1.0, PROGRESS
@@ -92,14 +93,18 @@ class HeldEnds:
         self.pass_on(attempt, self.ends.pop(attempt), error)
 
 
+def _others_wait(store: Store, attempt: Attempt) -> Transaction[bool]:
+    """After the commit of `ctx.transaction()`, the store no longer shows the run's limits, so each of them counts."""
+    run = attempt.run
+    return keeps_others_out(store, run.key, surely=run.order_key is not None or (run.limited and attempt.completed))
+
+
 def outlast_here(attempt: Attempt, pools: Pools, *, failed: bool) -> None:
     """Waits as `HeldEnds` does, in a process that runs an attempt for a worker."""
     for tenths in takewhile(lambda _: works_for(attempt, failed=failed), count()):
         time.sleep(0.1)
         with suppress(RotaError):
-            if tenths % 10 == 0 and not pools.run(
-                keeps_others_out(pools.store, attempt.run.key, attempt.run.order_key)
-            ):
+            if tenths % 10 == 0 and not pools.run(_others_wait(pools.store, attempt)):
                 return
         if tenths == 0:
             attempt.progress = PROGRESS

@@ -13,6 +13,7 @@ import threading
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache, wraps
+from multiprocessing.pool import ApplyResult
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
@@ -20,7 +21,7 @@ from rota.sched.handlers.context import CURRENT
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    Work = Future[Any] | asyncio.Future[Any] | threading.Thread
+    Work = Future[Any] | asyncio.Future[Any] | threading.Thread | ApplyResult[Any]
 
 _WORK: dict[Work, tuple[Any, bool]] = {}
 """Each unfinished call, task or thread, with its attempt, and whether that has waited for it."""
@@ -35,17 +36,20 @@ def works_for(attempt: object, *, failed: bool) -> bool:
 def _is_working(work: Work) -> bool:
     if isinstance(work, asyncio.Future):
         return not work.done() and work.get_loop().is_running()
+    if isinstance(work, ApplyResult):  # a pool that is terminated gives no results, but its threads work on
+        workers = getattr(getattr(work, "_pool", None), "_pool", ())
+        return not work.ready() and any(worker.is_alive() for worker in workers)
     return work.is_alive() if isinstance(work, threading.Thread) else not _DONE(work)
 
 
 def count(work: Work, *, awaited: bool) -> None:
     if (attempt := getattr(CURRENT.get(), "_whole", None)) is not None and not attempt.over:
         _WORK[work] = attempt, awaited
-        if isinstance(work, threading.Thread):
-            for ended in [each for each in _WORK.copy() if isinstance(each, threading.Thread) and not each.is_alive()]:
-                _WORK.pop(ended, None)
-        else:
+        if isinstance(work, Future | asyncio.Future):
             work.add_done_callback(lambda done: _WORK.pop(done, None))
+        else:
+            for ended in [each for each in _WORK.copy() if not (asyncio.isfuture(each) or _is_working(each))]:
+                _WORK.pop(ended, None)
 
 
 def cancel_tasks(attempt: object) -> None:
@@ -103,10 +107,10 @@ def _future_works(future: Future[Any]) -> bool:
     return not _DONE(future)
 
 
-def _thread_works(thread: threading.Thread) -> bool:
-    if alive := thread.is_alive():
-        count(thread, awaited=True)
-    return alive
+def _still_works(work: Work) -> bool:
+    if works := _is_working(work):
+        count(work, awaited=True)
+    return works
 
 
 def _after_cancel(_: object, future: Future[Any]) -> None:
@@ -155,7 +159,8 @@ def count_threads() -> None:
     with suppress(KeyError):
         _wrap(vars(asyncio.tasks)["_GatheringFuture"], "set_exception", _after_gather)
     _wrap(sys.modules[Future.__module__], "_create_and_install_waiters", _before_wait)
-    _wrap_timed(threading.Thread, "join", _thread_works)
+    _wrap_timed(threading.Thread, "join", _still_works)
+    _wrap_timed(ApplyResult, "wait", _still_works)
     with suppress(KeyError):
         run_sync = (to_thread := sys.modules["anyio.to_thread"]).run_sync
 

@@ -7,9 +7,10 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
+from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
-from rota import App, Cancel, Context, NoRetry, Retry, Snooze
+from rota import App, Cancel, Context, Limit, NoRetry, Retry, Snooze
 
 from tests.handlers.player import finish
 
@@ -84,6 +85,12 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912 - one for each w
             await fail()
         case "starts-a-helper":
             POOL.submit(work, f"helper of {name}")
+        case "commits-and-leaves-a-call":
+            await blocking(commit, ctx)
+            await blocking(wait, [POOL.submit(work, name, 1.5)], 0.05)
+        case "leaves-a-call-of-a-thread-pool":
+            with ThreadPool(1) as pool:
+                await blocking(pool.apply_async(work, (name, 1.5)).wait, 0.2)
         case "leaves-a-thread":
             (thread := threading.Thread(target=work, args=(name, 1.5))).start()
             await blocking(thread.join, 0.05)
@@ -118,3 +125,8 @@ HANDLERS = {
 @app.handler
 def follows(name: str) -> None:
     note(name)
+
+
+@app.handler(limit=Limit("one", running=1))
+def limited(ctx: Context, way: str, name: str) -> None:
+    finish(act(ctx, way, name, in_place))

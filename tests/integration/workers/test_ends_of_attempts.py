@@ -7,7 +7,8 @@ import pytest
 from rota import Client
 
 from tests.integration.conftest import fleet_on
-from tests.integration.workers.ends_app import HANDLERS, follows
+from tests.integration.workers.ends_app import HANDLERS, follows, limited
+from tests.waiting import BOUND
 
 WAYS = {
     "returns": "succeeded",
@@ -19,6 +20,8 @@ WAYS = {
     "leaves-a-call": "succeeded",
     "leaves-a-call-and-raises": "dead",
     "leaves-a-thread": "succeeded",
+    "leaves-a-call-of-a-thread-pool": "succeeded",
+    "commits-and-leaves-a-call": "succeeded",
     "waits-for-calls": "succeeded",
     "gathers": "succeeded",
     "gathers-and-raises": "dead",
@@ -113,3 +116,13 @@ def test_the_outcome_is_that_of_a_plain_job_and_no_effect_follows_the_next_job(j
         assert worker.wait() == (0 if by == "a drain" else -9)
     for way, outcome in ways.items():
         jobs.check(way, outcome)
+
+
+@pytest.mark.parametrize("jobs", ["thread"], indirect=True)
+def test_a_limit_waits_for_a_thread_that_was_left_after_the_commit(jobs):
+    jobs.fleet.start("worker", "--concurrency", "4")
+    jobs.client.submit(limited.call("commits-and-leaves-a-call", "first"))
+    jobs.until_noted("first")
+    jobs.client.wait(jobs.client.submit(limited.call("works-after-its-commit", "second")), timeout=BOUND)
+    notes = jobs.notes.read_text().splitlines()
+    assert "first" not in notes[notes.index("second") :]

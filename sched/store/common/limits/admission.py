@@ -114,9 +114,9 @@ def next_turns(
 
 
 @transaction(reads=True)
-def keeps_others_out(store: Any, run: RunKey, order_key: str | None = None) -> Steps[bool]:
-    """Whether a run can make others wait: the jobs of its order key, its replacement, or through `overlap` or a limit on running runs."""
-    if order_key is not None or (yield from store.replacements([run.job_id])):
+def keeps_others_out(store: Any, run: RunKey, *, surely: bool = False) -> Steps[bool]:
+    """Whether a run can make others wait: its replacement, or through `overlap` or a limit on running runs. `surely`: the caller knows that it can."""
+    if surely or (yield from store.replacements([run.job_id])):
         return True
     rows = yield from store.rows("run", Filter(job=run.job_id, tick=run.scheduled_for))
     texts = [json.dumps(row["limits"]) for row in rows if row["limits"]]
