@@ -78,6 +78,7 @@ _SECRETS = [
             |\b(?:sshpass|docker[ '",]+login|redis-cli)\b[^\n]{0,200}?[ '"](?-i:-p(?![ '",]+\d+\b)|-a)[ '",]{1,4}
             |\bcurl\b[^\n]{0,200}?[ '"](?:-u|--user)[ '",=]{1,4}[^\s:'"]{0,100}:)[^\s'"]+""",
         # These show by their form that they are secrets.
+        r"(?P<keep>(?:token|password|secret|api[_ -]?key)[ ](?:is[ ])?['\"]?)(?=[\w+/-]{0,40}\d)(?=[\d+/_-]{0,40}[a-z])(?![\w-]{1,60}[=:][^=\s])[\w+/-]{16,}[\w.+/=-]*(?<!\.)",
         r"""(?P<keep>\bbearer[ ])(?=[\w.~+/-]{0,40}\d)[\w.~+/=-]{16,}
             |(?<![\w-])(?-i:eyJ[\w-]{8,}\.eyJ|[sr]k_(?:live|test)_|gh[opsur]_|github_pat_|whsec_|glpat-|xox[abprs]-|AIza|sk-(?=[\w-]{30}))[\w.-]{16,}""",
     )

@@ -128,6 +128,7 @@ def test_no_spelling_of_a_secret_reaches_the_store(seed):
         "the bearer of bad news",
         "risk_test_results_of_the_year and task-runner-for-the-nightly-export-of-invoices",
         "cannot refresh token: connection refused",
+        "token 2026-12-31 of secret rotation_policy_name, token request_identifier_2=7",
         "tests: pass=12 {'pass': 12} auth: user 7, oauth: redirecting CACHE_KEY=eu-7 /items?key=blue tokens={'in': 12}",
         "InvalidToken: Signature has expired",
         "https://example.com:8080?email=ann@example.com",
@@ -145,6 +146,8 @@ def test_an_ordinary_line_stays_as_it_is(line):
         ("connect(password=b'abc', user='me')", "connect(password=***, user='me')"),
         ('{"token":123,"user":7}', '{"token":***,"user":7}'),
         ("user=me;pwd=abc;host=db", "user=me;pwd=***;host=db"),
+        ("Using token 9f8a7c6b5d4e3f2a1b0c.", "Using token ***."),
+        ("the API key is 'Zx81kQ-77aaBc_09zzP' now", "the API key is '***' now"),
         ("['login', '--token', 'abc', 'me']", "['login', '--token', ***, 'me']"),
     ],
 )
