@@ -1,4 +1,4 @@
-"""Writes the pages of docs/reference that come from the code: cli.md, settings.md, python.md and private-parts.md.
+"""Writes the pages of docs/reference that come from the code: cli.md, settings.md, python.md, explain.md and private-parts.md.
 
 reference.py           write the pages
 reference.py --check   exit with 1 if a page is out of date
@@ -28,7 +28,8 @@ from rota.sched.apps.app import ScheduleOptions
 from rota.sched.base.durations import duration_text
 from rota.sched.base.ids import RunKey
 from rota.sched.base.private_parts import PARTS, Part
-from rota.sched.client.explain.reasons import Reason
+from rota.sched.client.explain.codes import CODES
+from rota.sched.client.explain.reasons import TROUBLE, Reason
 from rota.sched.gateway.client import TIMEOUT
 from rota.sched.handlers.handler import Handler, HandlerOptions
 from rota.sched.member.settings import Settings
@@ -40,6 +41,7 @@ from rota.sched.model.filters import JobKeywords, RunKeywords, Which
 from rota.sched.model.request import Options
 from rota.sched.model.submission import KeywordOptions
 from rota.sched.store.protocol import PATIENCE
+from rota.sched.store.status import DEGRADED
 from rota.sched.store.views import JobView
 from rota.sched.timing.schedule import Schedule
 
@@ -539,7 +541,17 @@ def private_parts_page() -> Iterator[str]:
         yield table(("in", "part", "reason"), (part_row(part) for part in PARTS if part.library == library))
 
 
+def explain_page() -> Iterator[str]:
+    """The codes of `rota explain`."""
+    yield "# Codes of `rota explain`"
+    yield "Each reason of `rota explain --json` and `client.explain` has a `code`, a `text` and a `remedy`. Let scripts read only the code, because the words may change."
+    yield table(("code", "meaning"), ((f"`{code}`", meaning) for code, meaning in CODES.items()))
+    yield "If a [problem of the system](status.md) can delay the job, the explanation names that, too:"
+    yield table(("code", "meaning"), ((f"`{code}`", DEGRADED[code][0]) for code in TROUBLE))
+
+
 PAGES = {
+    "explain.md": explain_page,
     "cli.md": cli_page,
     "settings.md": settings_page,
     "python.md": python_page,

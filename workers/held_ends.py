@@ -25,8 +25,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError
+from rota.sched.base.stored_words import WORKS_ON
 from rota.sched.member.lifecycle import EXIT_SECONDS, until
-from rota.sched.model.attempts import WORKS_ON
 from rota.sched.store import open_store
 from rota.sched.store.common.limits.admission import keeps_others_out
 from rota.workers.runtime.left_threads import works_for

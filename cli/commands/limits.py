@@ -9,7 +9,7 @@ from rota.cli.common import add_group, command
 from rota.cli.options import MAY_BE_EMPTY, REASON, count, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text, seconds
-from rota.sched.model.limits import EnforceLimits, PauseLimit, SetLimit, UnsetLimit
+from rota.sched.model.limits import NEVER, EnforceLimits, PauseLimit, SetLimit, UnsetLimit
 
 if TYPE_CHECKING:
     from rota.sched.client.client import Client
@@ -116,6 +116,6 @@ def _state(row: Row) -> str:
         if keys := row.get("paused_keys"):
             return f"{count_text(len(keys), 'key')} paused"
         return "testing whether the service is back" if row["trying"] else "holds runs" if row["held"] else "open"
-    until = "until it is resumed" if row["paused_until"] > "9999" else f"until {output.when(row['paused_until'])}"
+    until = "it is resumed" if row["paused_until"] == NEVER else output.when(row["paused_until"])
     who = f" by {row['paused_by']}" if row["paused_by"] else ""
-    return f"paused {until}{who}" + (f": {row['paused_reason']}" if row["paused_reason"] else "")
+    return f"paused until {until}{who}" + (f": {row['paused_reason']}" if row["paused_reason"] else "")

@@ -30,15 +30,14 @@ from rota.cli.options import (
     when_of,
 )
 from rota.cli.render import output
-from rota.sched.base.durations import rfc3339, seconds
+from rota.sched.base.durations import seconds
 from rota.sched.base.errors import ResultLost, RunFailed, TimedOut, UsageError
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.filters import split_pairs
 from rota.sched.model.job import Call
 from rota.sched.model.names import find_handler
-from rota.sched.model.needs import NEVER
-from rota.sched.model.order import BEHIND
+from rota.sched.model.waits import due_waits_for
 from rota.sched.timing.advice import advice
 from rota.sched.timing.schedule import Schedule
 
@@ -283,10 +282,10 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
 def _edited(done: Edited) -> Iterator[str]:
     yield f"version {done.version}" if done.changed else f"nothing to change, version {done.version}"
     waits = {
-        rfc3339(NEVER): "waits for other jobs",
-        BEHIND: f"waits for its turn, and runs at {done.next} at the earliest",
+        "jobs": "waits for other jobs",
+        "turn": f"waits for its turn, and runs at {done.next} at the earliest",
     }
-    yield waits.get(done.due, f"next at {done.next}")
+    yield waits.get(due_waits_for(done.due), f"next at {done.next}")
     if done.runs or done.skipped:
         yield f"ticks that were already due: {done.runs} run" + (", the others are skipped" if done.skipped else "")
     if done.run:

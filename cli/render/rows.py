@@ -18,9 +18,9 @@ from rota.sched.client.explain.reasons import is_sleep
 from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.limits.held import is_paused
-from rota.sched.model.needs import is_waiting
-from rota.sched.model.order import COUNTED, is_behind
+from rota.sched.model.order import COUNTED
 from rota.sched.model.policy import stored_field
+from rota.sched.model.waits import waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -59,7 +59,7 @@ def _policy(name: str, value: object) -> str:
 
 def awaited_text(job: Row) -> str:
     """Names what a job without a due time waits for. Empty for all other jobs."""
-    return "other jobs" if is_waiting(job["policy"]) else "its turn" if is_behind(job) else ""
+    return {"jobs": "other jobs", "turn": "its turn"}.get(waits_for(job), "")
 
 
 def next_run(job: Row) -> str:

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING
 from rota.cli.render.output import brief, duration, when
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.client.explain.reasons import is_sleep
-from rota.sched.model.steps import CANCELLED, EARLIER, FOREVER, SHOWN, SHOWN_BYTES
+from rota.sched.model.steps import CANCELLED, EARLIER, SHOWN, SHOWN_BYTES
+from rota.sched.model.waits import waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -41,7 +42,7 @@ def whole_duration(run: Row) -> float | None:
 
 def wakes_at(run: Row) -> str | None:
     """The time at which a sleeping run wakes. None if only a signal wakes it."""
-    return None if run["retry_at"] == FOREVER else str(run["retry_at"])
+    return None if waits_for(run) == "signal" else str(run["retry_at"])
 
 
 def step_took(step: Row) -> str:

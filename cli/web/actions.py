@@ -25,7 +25,7 @@ from rota.sched.client.members import dead_below
 from rota.sched.model.celery_tasks import handler_text, is_editable
 from rota.sched.model.filters import RUN_FILTERS, one_line
 from rota.sched.model.limits.held import is_untouched
-from rota.sched.model.needs import is_waiting
+from rota.sched.model.waits import waits_for
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -104,7 +104,7 @@ async def _current(desk: Desk, target: str) -> tuple[str, dict[str, str]]:
         known = {"tz": "UTC", "misfire": "run_latest", "overlap": "allow", **schedule}
         names = ("cron" if "cron" in schedule else "every", "tz", "misfire", "overlap")
         values |= {name: str(known.get(name, "")) for name in names}
-    elif not is_waiting(row["policy"]):
+    elif waits_for(row) != "jobs":
         values["at"] = row["scheduled_for"]
     return str(row.get("version") or ""), values
 

@@ -32,6 +32,7 @@ from rota.sched import watchdog
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
 from rota.sched.base.stalls import SILENT
 from rota.sched.model.filters import RUN_FILTERS
+from rota.sched.model.limits import NEVER
 from rota.sched.store import open_store
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -60,7 +61,7 @@ _TEMPLATES = jinja2.Environment(
     lstrip_blocks=True,
 )
 _TEMPLATES.filters |= WORDS
-_TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS, screens=SCREENS, actions=ACTIONS)
+_TEMPLATES.globals.update(NEVER=NEVER, RUN_FILTERS=RUN_FILTERS, screens=SCREENS, actions=ACTIONS)
 
 
 def console(settings: Settings, access: Access) -> Starlette:

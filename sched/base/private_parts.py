@@ -178,6 +178,8 @@ PARTS = (
          "A worker starts this helper early, because its start would unblock the signals that a new process must not get yet."),
     Part("concurrent.futures._base", "_create_and_install_waiters(fs,when)", (_WORKER,),
          "Rota notes the calls for which a handler waits with `wait` or `as_completed`, because the next job must not overtake them."),
+    Part("multiprocessing.pool:ApplyResult", "_pool", None,
+         "The next job must not overtake a call that a handler has left in a pool, even if that pool gives no more results."),
     Part("logging:Formatter", "_fmt", None,
          "The log of an attempt has no more of a message than the app's format shows."),
     Part("threading:Thread", "_target", (_WORKER,),

@@ -10,7 +10,7 @@ from rota.sched.base.ids import RunKey, short
 from rota.sched.client import plans
 from rota.sched.client.redrive import judging
 from rota.sched.client.show import naming
-from rota.sched.model.order import is_behind
+from rota.sched.model.waits import waits_for
 
 if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
@@ -47,7 +47,7 @@ def _instead(view: JobView, name: str, *, of_run: bool) -> str:
         return f"it is dead, and `rota redrive {name}` runs it again"
     if view.job and not (of_run and view.history):
         job = short(view.id)
-        if view.needs or is_behind(view.job):
+        if waits_for(view.job) in {"jobs", "turn"}:
             return f"it waits for other jobs, and `rota explain {job}` says which ones"
         start = f"rota trigger {job}" if view.job["schedule"] else f"rota update {job} --in 0s"
         return f"its next run has not started, and `{start}` starts a run now"

@@ -15,16 +15,16 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import shifted
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
+from rota.sched.base.stored_words import SERIES, Skip
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.job import JobRef
-from rota.sched.model.steps import SLEEPING
+from rota.sched.model.states import SLEEPING
 from rota.sched.store.common.children import family
 from rota.sched.store.common.order import keeping_order, place_in_line
 from rota.sched.store.common.steps import keeping_steps, shown
 from rota.sched.store.optional import Children, KeptSteps, lacks
 from rota.sched.store.views import Filter, JobView
 from rota.sched.timing.edit import RULES
-from rota.sched.timing.plan import SERIES, series_end
 from rota.sched.timing.ticks import next_tick
 
 if TYPE_CHECKING:
@@ -83,11 +83,11 @@ def _skipped(store: Store, view: JobView, tick: str) -> Plan[Row | None]:
         until = None if seconds is None else datetime.fromisoformat(shifted(tick, seconds))
         which = Filter(job=view.id, state="skipped", error=SERIES, since=since, until=until, limit=None)
         for row in (yield store.find("history", which)).rows:
-            first, last = row["scheduled_for"], series_end(row["reason"])
+            first, last = row["scheduled_for"], (skip := Skip.of(row["reason"])).last
             if last and first < tick <= last:
                 if not _in_series(view.job, first, tick, last):
                     return None
-                reason = row["reason"].replace("from this one", f"from {first}")
+                reason = f"{skip.policy}: {skip.said_from(first)}"
                 return {**row, "scheduled_for": tick, "due_at": tick, "reason": reason}
         since = until or since
     return None

@@ -117,11 +117,6 @@ NO_RESULT = "null"
 It cannot be confused with a result of None, which the store keeps as no text at all.
 """
 
-WORKS_ON = "its handler works on after its timeout or cancel"
-"""The progress note of an attempt that has an outcome, but whose code is still running (`workers/held_ends.py`).
-
-Until the code stops, the run stays `running`. So it keeps its order key, and counts toward `overlap` and limits.
-"""
 AFTER_COMMIT = SPOILED = "after_commit"
 """The key that marks an error which the handler raised after its transaction had already completed the run."""
 

@@ -18,10 +18,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import rfc3339, shifted, utc
 from rota.sched.base.errors import UsageError
+from rota.sched.base.stored_words import Skip
 from rota.sched.model.states import STATES
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.edit import RULES
-from rota.sched.timing.plan import SERIES, Skipped, series_end
+from rota.sched.timing.plan import Skipped
 from rota.sched.timing.ticks import ticks_after
 from rota.sched.timing.zones import instant_in
 
@@ -231,7 +232,7 @@ def find_gaps(
 
 
 def _last_of(row: Recorded) -> str | None:
-    return series_end(row.reason or "") if row.state == "skipped" else None
+    return Skip.of(row.reason).last if row.state == "skipped" else None
 
 
 def _series_with(series: Sequence[Recorded], tick: str) -> Recorded | None:
@@ -241,11 +242,11 @@ def _series_with(series: Sequence[Recorded], tick: str) -> Recorded | None:
 
 def _gap(tick: str, row: Recorded, changes: Sequence[Mapping[str, Any]]) -> Gap:
     if row.state != "skipped":
-        return Gap(tick, row.state, (row.reason or row.state).removeprefix("expired: "))
-    policy, _, why = (row.reason or "skipped").partition(": ")
-    if policy == "misfire" and (pause := pause_at(changes, tick)):
+        return Gap(tick, row.state, (row.reason or row.state).removeprefix(f"{row.state}: "))
+    skip = Skip.of(row.reason)
+    if skip.policy == "misfire" and (pause := pause_at(changes, tick)):
         return Gap(tick, "pause", f"{pause['by']} had paused the job at {pause['at']}")
-    return Gap(tick, policy, why.replace("from this one", f"from {row.tick}"))
+    return Gap(tick, skip.policy, skip.said_from(row.tick))
 
 
 def fills(gaps: Iterable[Gap], how: Backfill, now: datetime) -> list[Fill]:
@@ -277,10 +278,10 @@ def rest_of_series(schedule: Schedule, first: str, reason: str, taken: Collectio
     A store with one row per tick needs this. There, the backfilled run of the first tick replaces the row of the whole
     series, so the remaining ticks need a new row.
     """
-    start, last = datetime.fromisoformat(first), datetime.fromisoformat(series_end(reason) or first)
+    start, last = datetime.fromisoformat(first), datetime.fromisoformat(Skip.of(reason).last or first)
     later = takewhile(lambda tick: tick <= last, ticks_after(schedule, start, start))
     tick = next((each for each in later if rfc3339(each) not in taken), None)
     if tick is None:
         return None
-    policy, why = reason.partition(": ")[0], reason.partition(SERIES)[2].partition(" (")[2][:-1]
+    policy, _, _, why = Skip.of(reason)
     return rfc3339(tick), Skipped(tick, last, Backlog(schedule, tick, last).count(), policy, why).text()

@@ -12,6 +12,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import NotFound, Refused
+from rota.sched.base.stored_words import AMBIGUOUS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -84,7 +85,7 @@ def unambiguous(name: str, row: HandlerRow | None) -> HandlerRow:
         raise NotFound(f"no worker has announced handler {name!r}: check the name, or start a worker that has it first")
     if row.rivals:
         full = _full(row.name, [row.app, *row.rivals])
-        raise Refused(f"handler {name!r} is in more than one app: give its full name, {full}")
+        raise Refused(f"handler {name!r} {AMBIGUOUS}: give its full name, {full}")
     return row
 
 

@@ -1,6 +1,6 @@
 """Jobs that wait for other jobs. Pure.
 
-A *waiter* is an ordinary job that has `Policy.needs` and the due time NEVER. The jobs that it waits for are its
+A *waiter* is an ordinary job that has `Policy.needs` and the due time NEEDS (`waits.py`). The jobs that it waits for are its
 *members*, and one row, an *edge*, ties it to each of them. An edge is *open* until a scheduler has recorded the
 member's outcome on it. There is no counter: the waiter becomes due when it has no open edge.
 """
@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from graphlib import CycleError, TopologicalSorter
 from itertools import islice
 from typing import Any, NamedTuple
@@ -17,12 +16,10 @@ from typing import Any, NamedTuple
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import loads
+from rota.sched.base.stored_words import NEEDS_JOB, through_chain
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT, result_of
-from rota.sched.model.states import STATES
-from rota.sched.model.steps import SLEEPING
+from rota.sched.model.states import SLEEPING, STATES
 
-NEVER = datetime(9999, 12, 30, tzinfo=UTC)
-"""The due time of a waiter."""
 MOST_MEMBERS = 100_000
 """The most members in one submit, at all depths together."""
 DEEPEST = 50
@@ -34,7 +31,6 @@ UNKNOWN = "unknown"
 OPEN = ("scheduled", "paused", SLEEPING, *STATES)
 """The states of a member that has neither ended nor died."""
 MEMBER_STATES = (*OPEN, "succeeded", "dead", "cancelled", "expired", "discarded", UNKNOWN)
-_NEEDS, _THROUGH = "it needs job ", ", which cannot run, because "
 
 
 class Edge(NamedTuple):
@@ -101,12 +97,12 @@ class Failure(NamedTuple):
     def why(self) -> str:
         """The reason that history records for the waiter."""
         if self.outcome == UNKNOWN:
-            return f"{_NEEDS}{self.member}, whose outcome is unknown: its history was deleted"
+            return f"{NEEDS_JOB}{self.member}, whose outcome is unknown: its history was deleted"
         reason = self.reason or self.outcome
-        if reason.startswith(_NEEDS):  # along a chain, each reason would repeat all earlier ones
-            return f"{_NEEDS}{self.member}{_THROUGH}{reason.partition(_THROUGH)[2] or reason}"
+        if chain := through_chain(self.member, reason):
+            return chain
         reason = reason if reason.startswith(self.outcome) else f"{self.outcome}: {reason}"
-        return f"{_NEEDS}{self.member}, which {'has' if self.outcome == 'expired' else 'was'} {reason}"
+        return f"{NEEDS_JOB}{self.member}, which {'has' if self.outcome == 'expired' else 'was'} {reason}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,11 +163,6 @@ def check_size(members: int, depth: int = 0) -> None:
     if depth >= DEEPEST:
         remedy = "submit the steps one by one, and give the reference of each in the needs of the next"
         raise UsageError(f"needs is nested more than {DEEPEST} times, which is the limit: {remedy}")
-
-
-def is_waiting(policy: object) -> bool:
-    """Whether the stored policy of a job shows that it still waits for its members."""
-    return isinstance(policy, dict) and "needs" in policy
 
 
 def refuse_cycles(edges: Iterable[Edge]) -> None:

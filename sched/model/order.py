@@ -1,7 +1,7 @@
 """Order keys: the jobs of one key run one at a time, in the order in which their submits have committed. Pure.
 
 The jobs of a key form a *line*, and each job has a *place* in it. A submit locks the line until it commits, so the
-places follow the order of the commits. Every new job gets the due time BEHIND, which is so far away that no scheduler
+places follow the order of the commits. Every new job gets the due time BEHIND (`waits.py`), which is so far away that no scheduler
 claims it. A scheduler makes the first job of a line due, and that job keeps its place until it has ended. So claims,
 retries and limits need to know nothing about order.
 
@@ -17,19 +17,13 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import UsageError
-from rota.sched.model.steps import SLEEPING, check_name
+from rota.sched.model.states import SLEEPING
+from rota.sched.model.steps import check_name
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from rota.sched.timing.schedule import When
 
-BEHIND = "9999-12-29T00:00:00.000000Z"
-"""The due time of a job that waits behind others in its line.
-
-A redriven run that waits in a line has this as its `ready_at`, the time at which a scheduler publishes it.
-"""
 GAP = 1_000_000
 """The distance between the positions of two submits. It leaves room to insert a job (see `Continuing`)."""
 COUNTED = 1000
@@ -156,11 +150,6 @@ def order_fields(order_key: object, release_on_dead: object, when: When) -> dict
         )
     continues = order_key.job_id if isinstance(order_key, Continuing) else None
     return {"order_key": key, "release_on_dead": bool(release_on_dead), "continues": continues}
-
-
-def is_behind(row: Mapping[str, Any]) -> bool:
-    """Whether a job or a live run waits for its turn."""
-    return BEHIND in (row.get("next_run_at"), row.get("ready_at"))
 
 
 def jobs_between(counted: int, low: int, high: int) -> int:

@@ -35,9 +35,9 @@ from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import JOB, only_alone
-from rota.sched.model.order import BEHIND
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import STATES, Outcome, State, is_idle, is_pending, lose
+from rota.sched.model.waits import BEHIND
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping

@@ -21,7 +21,9 @@ MemberKind = Literal["scheduler", "worker"]
 MemberState = Literal["live", "left", "dead"]
 
 STATES: tuple[State, ...] = get_args(State)
-LISTED_STATES = (*STATES, "sleeping")
+SLEEPING = "sleeping"
+"""The state that lists show for a run that is asleep."""
+LISTED_STATES = (*STATES, SLEEPING)
 """The states of live runs in lists. A run that sleeps or waits for a signal is stored as `retrying` (`sched/model/steps.py`)."""
 OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
 

@@ -36,10 +36,6 @@ MOST_STEPS, MOST_SIGNALS, MOST_AWAITED = 10_000, 10_000, 100
 VALUE_LIMIT, RUN_LIMIT = 1024 * 1024, 32 * 1024 * 1024
 """The most bytes of JSON in one step result or signal, and in all step results of a run together."""
 NAME_LIMIT = 200
-FOREVER = "9999-12-01T00:00:00.000000Z"
-"""The end of a wait without a timeout."""
-SLEEPING = "sleeping"
-"""The state that lists show for a run that is asleep."""
 KEPT_KEYS, EARLIER = 200, " earlier job"
 """A successor gets copies of this many signals that its predecessors have taken. EARLIER is their `taken_by`."""
 CANCELLED = "cancelled"

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import short
 from rota.sched.model.job import REPLACED, NewJob
-from rota.sched.model.needs import is_waiting
+from rota.sched.model.waits import waits_for
 from rota.sched.store.first_use import on_first_use
 from rota.sched.store.optional import Capabilities
 from rota.sched.store.transaction import Steps, Transaction, transaction
@@ -186,8 +186,8 @@ class BaseStore(Capabilities):
             name = short(job_id)
             raise NotFound(f"job {name} has no run at {tick}: `rota show {name}` lists its runs")
         needs = None
-        if jobs and is_waiting(policy := jobs[0]["policy"]):
-            needs = yield from progress(cast("Any", self), job_id, regardless=policy["needs"] != "success")
+        if jobs and waits_for(jobs[0]) == "jobs":
+            needs = yield from progress(cast("Any", self), job_id, regardless=jobs[0]["policy"]["needs"] != "success")
         return JobView(job_id, jobs[0] if jobs else None, runs, dead, history, needs)
 
 

@@ -16,6 +16,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.durations import duration_text, rfc3339
+from rota.sched.base.stored_words import SERIES
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.policies import BUFFERS, MISFIRE, MOST_CATCHUP
 from rota.sched.timing.ticks import jitter_of, next_tick
@@ -34,8 +35,6 @@ GRACE = 60.0
 
 Only a policy that can skip late ticks skips them by this default. With any policy, it decides `NewRun.catchup`.
 """
-SERIES = "from this one to"
-"""The words before the last tick in the text for a range of skipped ticks. `series_end` searches for them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,16 +53,11 @@ class Skipped:
     why: str
 
     def text(self) -> str:
-        """Describes the skipped ticks, for people."""
+        """The stored reason of the skipped ticks. `Skip` reads it."""
         if self.count == 1:
             return f"{self.reason}: this tick was skipped ({self.why})"
         many = "all ticks (too many to count)" if self.count is None else f"{self.count} ticks"
         return f"{self.reason}: {many} {SERIES} {rfc3339(self.last)} were skipped ({self.why})"
-
-
-def series_end(text: str) -> str | None:
-    """The last tick of the range that `Skipped.text` describes. None for a single tick."""
-    return text.partition(f" {SERIES} ")[2].partition(" ")[0] or None
 
 
 class NewRun(NamedTuple):

@@ -18,7 +18,7 @@ from rota.sched.client.explain.live import full_gates, of_run, stuck_before
 from rota.sched.client.explain.needs import of_member, of_waiter, with_dead_member
 from rota.sched.client.explain.order import of_blocker, of_turn, with_first
 from rota.sched.client.explain.reasons import Reason as Reason
-from rota.sched.client.explain.reasons import trouble
+from rota.sched.client.explain.reasons import action_of, trouble
 from rota.sched.client.explain.upcoming import blocked, not_due
 from rota.sched.client.plans import Plan, single
 from rota.sched.client.redrive import judging
@@ -26,8 +26,7 @@ from rota.sched.client.show import naming, showing
 from rota.sched.model.celery_tasks import task_of
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.job import KEY_SECONDS
-from rota.sched.model.needs import is_waiting
-from rota.sched.model.order import is_behind
+from rota.sched.model.waits import waits_for
 from rota.sched.store.common.needs.waiters import summary
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
@@ -61,9 +60,12 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     schedule: the row of the job. Pass it if `view` has only one run of the job, and so lacks that row.
     """
     job = view.job
-    behind = view.order is not None and any(map(is_behind, (job or {}, *view.runs)))
+    behind = view.order is not None and "turn" in map(waits_for, (job or {}, *view.runs))
     found = [
-        reason for run in view.runs[:MOST] if not is_behind(run) for reason in of_run(run, job, status, view.steps)
+        reason
+        for run in view.runs[:MOST]
+        if waits_for(run) != "turn"
+        for reason in of_run(run, job, status, view.steps)
     ]
     if len(view.runs) > MOST:
         more = count_text(len(view.runs) - MOST, "more run is", "more runs are")
@@ -108,7 +110,7 @@ def _urgency(reason: Reason) -> float:
     if reason.code in _FIRST:
         return _FIRST.index(reason.code)
     # A paused limit ranks right after a paused job.
-    return 1.5 if reason.remedy.startswith("rota limits resume") else len(_FIRST)
+    return 1.5 if action_of(reason) == "limits_resume" else len(_FIRST)
 
 
 def _key_used(view: JobView, target: str) -> Iterator[Reason]:
@@ -151,7 +153,7 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
     for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
         member = yield from _judged(store, (yield store.show(job_id, None, 1)))
         reasons = [with_dead_member(each, member) for each in reasons]
-    return view, reasons
+    return view, [each._replace(remedy=str(each.remedy)) for each in reasons]
 
 
 def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: list[Reason]) -> Plan[list[Reason]]:
@@ -212,7 +214,7 @@ def _follow(store: Any, member: str) -> Steps[str]:
     """
     for _ in range(FOLLOWED):
         jobs = yield from store.rows("job", Filter(job=member))
-        if not jobs or not is_waiting(jobs[0]["policy"]) or JobView(member, jobs[0]).state == "paused":
+        if not jobs or waits_for(jobs[0]) != "jobs" or JobView(member, jobs[0]).state == "paused":
             break
         needs = summary((yield from store.member_states(member, 1)))
         if not needs["open"] or (needs["dead"] and jobs[0]["policy"]["needs"] == "success"):

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 from rota.sched.base.durations import duration_text, seconds_between, shifted
 from rota.sched.base.ids import short
 from rota.sched.base.shell import word
-from rota.sched.client.explain.reasons import Reason, job_name, run_id, run_text, span_text, time_text
+from rota.sched.base.stored_words import Skip
+from rota.sched.client.explain.reasons import Reason, command, job_name, run_id, run_text, span_text, time_text
 from rota.sched.client.show import is_tick_of
 from rota.sched.model.backfill import pause_at, times_since
 from rota.sched.model.dead import TOOK_EFFECT
 from rota.sched.model.declared_schedules import stored_schedule
-from rota.sched.timing.plan import series_end
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -51,7 +51,7 @@ def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
     if not run.get("refusal"):
         option = f" --from-step={word(step)}" if (step := final_step(run)) else ""
-        remedy = f"rota show {run_id(run)}" if has_acted(run) else f"rota redrive {run_id(run)}{option}"
+        remedy = f"rota show {run_id(run)}" if has_acted(run) else command("redrive", f"{run_id(run)}{option}")
         return Reason("dead", text, remedy)
     if run.get("replaced_by"):
         text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."
@@ -96,13 +96,13 @@ def _missed(run: Row, job: Row | None) -> Iterator[Reason]:
     """Suggests the backfill for a missed tick, or for the skipped series that begins there, if it would work."""
     first, reason = run["scheduled_for"], run["reason"] or ""
     if job and is_tick_of(job, first) and times_since(job["changes"]) <= first:
-        last = series_end(reason) or first
+        last = Skip.of(reason).last or first
         text = f"A backfill runs {'this tick under its' if first == last else 'these ticks under their'} original time."
         yield Reason("missed", text, f"rota backfill {job_name(job)} --from {first} --to {last}")
 
 
 def _skipped(run: Row, view: JobView, job: Row | None) -> Reason:
-    policy, _, why = (run["reason"] or "").partition(": ")
+    policy, why, *_ = Skip.of(run["reason"])
     at = run["ended_at"]
     other = next((each for each in view.history if each["begun_at"] and each["begun_at"] < at < each["ended_at"]), None)
     more = f" {run_text(other)} ended at {time_text(other['ended_at'])}." if other and policy == "overlap" else ""

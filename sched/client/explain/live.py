@@ -12,8 +12,10 @@ from rota.sched.base.durations import count_text, rough_text, seconds_between
 from rota.sched.base.ids import short
 from rota.sched.base.shell import argument, word
 from rota.sched.base.stalls import CONNECTION_LIMIT
+from rota.sched.base.stored_words import WORKS_ON
 from rota.sched.client.explain.reasons import (
     Reason,
+    command,
     is_sleep,
     missing_members,
     queue_of,
@@ -25,7 +27,6 @@ from rota.sched.client.explain.reasons import (
     time_text,
     unserved,
 )
-from rota.sched.model.attempts import WORKS_ON
 from rota.sched.model.limits.held import is_paused, waits_for_resume
 from rota.sched.model.needs import OPEN
 from rota.sched.model.policy import stored_field
@@ -109,7 +110,7 @@ def _paused(run: Row, job: Row | None) -> Iterator[Reason]:
             text = f"{run['paused_by']} paused it at {time_text(run['paused_at'])}{why}."
         if not waits_for_resume(run):
             text += " The current attempt continues, but no retry starts until the job is resumed."
-        yield Reason("paused", text, f"rota resume {short(run['job_id'])}")
+        yield Reason("paused", text, command("resume", short(run["job_id"])))
 
 
 def _held(run: Row) -> Iterator[Reason]:
@@ -140,17 +141,13 @@ def _limit(run: Row, cause: Row) -> Reason:
 
 def _more_room(run: Row, cause: Row) -> str:
     """The command that lets a run pass a limit."""
-    limit, why, key = cause["limit"], cause["why"], cause.get("key")
-    of_key = f" --key={word(key)}" if key is not None else ""
-    if cause.get("paused") or why.startswith(("paused", "its breaker")):
-        return f"rota limits resume {limit}{of_key if cause.get('paused') == 'key' else ''}"
-    if why.startswith("the runs before it"):
-        return f"{serve(run['queue'])} --concurrency N"
-    if why.startswith("its rate"):
-        return f"rota limits set {limit}{of_key if why.startswith('its rate of') else ''} --rate N/s"
-    if why.endswith("are active"):
-        return f"rota limits set {limit}{of_key if ' runs of ' in why else ''} --running N"
-    return "rota limits list"
+    limit = f"{cause['limit']} --key={word(cause['key'])}" if cause.get("of_key") else cause["limit"]
+    return {
+        "paused": command("limits resume", limit),
+        "workers": f"{serve(run['queue'])} --concurrency N",
+        "rate": f"rota limits set {limit} --rate N/s",
+        "running": f"rota limits set {limit} --running N",
+    }.get(cause.get("kind", ""), "rota limits list")
 
 
 # Other runs.
@@ -233,7 +230,7 @@ def full_gates(run: Row) -> list[list[str]]:
     Each is a *gate*: `[limit, key]`, the limit's name and the run's key under that limit, such as its tenant.
     """
     causes = (run["waits"].get("all") or [run["waits"]]) if run["state"] == "held" else []
-    full = {cause["limit"] for cause in causes if (cause["why"] or "").endswith("are active")}
+    full = {cause["limit"] for cause in causes if cause.get("kind") == "running"}
     return [gate for gate in (run["limits"] or [])[1:] if gate[0] in full]
 
 

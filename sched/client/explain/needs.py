@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.ids import short
 from rota.sched.client.explain.ended import dead as of_dead
 from rota.sched.client.explain.ended import final_step, has_acted
-from rota.sched.client.explain.reasons import Reason
+from rota.sched.client.explain.reasons import Reason, action_of, command
 
 if TYPE_CHECKING:
     from rota.sched.store.status import StatusView
@@ -31,7 +31,7 @@ def of_waiter(view: JobView, status: StatusView) -> Reason:
     assert view.needs is not None
     (_, left, dead), job = _counts(view), short(view.id)
     if dead:
-        remedy = f"rota redrive {view.needs['dead'][0]}" if dead == 1 else f"rota redrive --members-of {job}"
+        remedy = command("redrive", view.needs["dead"][0] if dead == 1 else f"--members-of {job}")
         return Reason("dead_member", f"It {waits_text(view)}.", remedy)
     if left:
         deep = view.needs["members"] > view.needs["direct"]["members"]
@@ -46,7 +46,7 @@ def of_waiter(view: JobView, status: StatusView) -> Reason:
 def of_member(view: JobView, member: str, reason: Reason) -> Reason:
     """Rewords the reason that explains a member, so that it explains why the waiter waits."""
     assert view.needs is not None
-    if reason.remedy == f"rota resume {short(member)}" and view.needs["states"].get("paused", 0) > 1:
+    if action_of(reason) == "resume" and view.needs["states"].get("paused", 0) > 1:
         reason = reason._replace(remedy=f"rota resume {short(view.id)} --members")
     return reason._replace(text=f"It needs job {short(member)}: {reason.text}")
 
@@ -54,7 +54,7 @@ def of_member(view: JobView, member: str, reason: Reason) -> Reason:
 def with_dead_member(reason: Reason, member: JobView) -> Reason:
     """If a plain redrive cannot help a dead member, replaces the waiter's remedy with the member's own."""
     refused = next((run for run in member.dead if run["refusal"] or final_step(run) or has_acted(run)), None)
-    if reason.code != "dead_member" or refused is None or not reason.remedy.startswith("rota redrive"):
+    if reason.code != "dead_member" or refused is None or action_of(reason) != "redrive":
         return reason
     own = of_dead(refused)
     return Reason(reason.code, f"{reason.text} {own.text}", own.remedy)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import short
 from rota.sched.base.shell import word
-from rota.sched.client.explain.reasons import Reason
+from rota.sched.client.explain.reasons import Reason, action_of
 from rota.sched.model.order import COUNTED, behind_text
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ def of_blocker(view: JobView, its: Reason) -> Reason:
 
 
 def _way_out(dead: JobView, its: Reason) -> str:
-    redrivable = its.remedy.startswith("rota redrive")
+    redrivable = action_of(its) == "redrive"
     return f"A redrive keeps its place, and `rota discard {short(dead.id)}` lets the next job go." if redrivable else ""
 
 

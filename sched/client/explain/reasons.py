@@ -21,7 +21,7 @@ TROUBLE = ("foreign_vhost", *STALLS, "broker", "lease", "stalled")
 class Reason(NamedTuple):
     """A reason why a job has not run, or a fact about its runs.
 
-    code: a word for scripts, such as `no_worker`.
+    code: a word for scripts, such as `no_worker`. docs/reference/explain.md lists them all.
     text: the explanation, in whole sentences.
     remedy: the command that helps. Empty if there is none.
     """
@@ -34,6 +34,23 @@ class Reason(NamedTuple):
     def title(self) -> str:
         """The code as words: `No worker`."""
         return self.code.replace("_", " ").capitalize()
+
+
+class Command(str):
+    """A remedy that other reasons build on. They read its `action`, such as "redrive", and never its words."""
+
+    __slots__ = ("action",)
+    action: str
+
+
+def command(action: str, rest: str) -> Command:
+    made = Command(f"rota {action} {rest}")
+    made.action = action.replace(" ", "_")
+    return made
+
+
+def action_of(reason: Reason) -> str | None:
+    return getattr(reason.remedy, "action", None)
 
 
 def queue_paused(queue: Row) -> Reason:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import RotaError
 from rota.sched.client.explain.reasons import (
     Reason,
+    command,
     job_name,
     missing_members,
     pause_text,
@@ -30,7 +31,7 @@ def blocked(job: Row, status: StatusView) -> list[Reason]:
     name, queue, found = job_name(job), queue_of(job["queue"], status), []
     if job["paused"]:
         broken = not job["paused_by"] and job["schedule"] is not None and stored_schedule(job["schedule"]) is None
-        remedy = f"rota update {name} --cron EXPRESSION" if broken else f"rota resume {name}"
+        remedy = f"rota update {name} --cron EXPRESSION" if broken else command("resume", name)
         found.append(Reason("paused", pause_text(job, "it"), remedy))
     if job["queue_paused"]:
         found.append(queue_paused(queue))

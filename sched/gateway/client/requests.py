@@ -13,6 +13,7 @@ from rota.sched.base.arguments import check_filled, check_flags, check_text
 from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError, StoreFault, UsageError
 from rota.sched.base.ids import check_target, new_job_id
 from rota.sched.base.sizes import body_limit
+from rota.sched.base.stored_words import AMBIGUOUS
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call, JobRef
 from rota.sched.model.job_graph import check_once
@@ -152,7 +153,7 @@ def use_full_names(request: Request, refusal: Refused) -> None:
         (body, f"{call.app.name}.{call.handler}")
         for body, call in request.calls
         if call.app is not None and body["handler"] == call.handler
-        if f"{call.handler!r} is in more than one app" in str(refusal)
+        if f"{call.handler!r} {AMBIGUOUS}" in str(refusal)
     ]
     if not unclear:
         raise refusal

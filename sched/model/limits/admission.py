@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.chance import CHANCE
 from rota.sched.model.limits import JOB, rules_text
 from rota.sched.model.limits.circuit import KEY_ROW, LEVELS
-from rota.sched.model.limits.gauge import SLACK, measure, wait_of
+from rota.sched.model.limits.gauge import NEXT, SLACK, measure, wait_of
 from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, shared_in, turn_in, turn_place
 from rota.sched.model.limits.pace import rates_of
 
@@ -292,16 +292,16 @@ def held_by(
     """Returns the limit that keeps the runs of a group from starting, and the reason.
 
     `all` lists every limit that blocks them: paused limits first, and then the longest wait first. Each entry has
-    `limit`, `why`, the run's `key`, and `paused`: "limit", "key" or None.
+    `limit`, `why`, the run's `key`, and `paused`: "limit", "key" or None. That of a limit also has the other fields of a `Cause`.
     """
     gauges = measure(limits, slots, [group], now)
     gates = gates_in(group.limits)
     waits = {(name, key): wait for name, key in gates if (wait := gauges[name].wait(group.queue, key))}
     found: list[dict[str, Any]] = []
     for name, key in sorted(waits, key=lambda gate: (not gauges[gate[0]].paused(gate[1]), -waits[gate])):
-        cause = _OVERLAP if name.startswith(JOB) else {"limit": name, "why": gauges[name].why(group.queue, key)}
+        cause = _OVERLAP if name.startswith(JOB) else {"limit": name, **gauges[name].cause(group.queue, key)._asdict()}
         found.append({**cause, "key": key, "paused": gauges[name].paused(key)})
-    first = found[0] if found else _OVERLAP if group.jobs else {"limit": gates[0][0], "why": "its turn comes next"}
+    first = found[0] if found else _OVERLAP if group.jobs else {"limit": gates[0][0], "why": NEXT.why}
     return {"limit": first["limit"], "why": first["why"], "all": found}
 
 

@@ -29,13 +29,14 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import rfc3339
+from rota.sched.model.waits import HELD
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rota.sched.model.limits.gates import StoredLimit
 
-NEVER = "9999-12-31T00:00:00.000000Z"
+NEVER = HELD
 """The end of a pause without an end."""
 LEVELS = 8
 """After its pause, a breaker lets one run through, then two, four, and this many. Then it is closed."""

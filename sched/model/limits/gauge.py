@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from rota.sched.model.limits import JOB, StoredLimit, rate_text
 from rota.sched.model.limits.circuit import KEY_ROW, NEVER, Circuit, circuit_of, key_row
@@ -26,6 +26,17 @@ SLACK = 0.1
 """At most this many seconds' worth of a rate's starts may wait for a worker, so that runs never pile up."""
 EARLY = 0.005
 """Under a high rate, this many seconds' worth of starts are published together, instead of one by one."""
+
+
+class Cause(NamedTuple):
+    """Why a limit holds a run back. `of_key` says that the rule or pause is that of the run's key. `why` is for people."""
+
+    kind: Literal["paused", "running", "workers", "rate", "next"]
+    of_key: bool
+    why: str
+
+
+NEXT = Cause("next", of_key=False, why="its turn comes next")
 
 
 class Gauge:
@@ -147,21 +158,21 @@ class Gauge:
         stopped = (scope for scope in (None, key) if scope in self.circuits and self.circuits[scope].wait())
         return next(("limit" if scope is None else "key" for scope in stopped), None)
 
-    def why(self, queue: str, key: str) -> str:
+    def cause(self, queue: str, key: str) -> Cause:
         """Says why no other run of this key can start."""
         if what := self.paused(key):
-            return (
-                self.circuits[None].why() if what == "limit" else f"{self.limit.key} {key}: {self.circuits[key].why()}"
-            )
+            why = self.circuits[None if what == "limit" else key].why()
+            return Cause("paused", what == "key", why if what == "limit" else f"{self.limit.key} {key}: {why}")
         for scope in (None, key):
-            rule, whose = self.rules(scope), "" if scope is None else f" of {self.limit.key} {scope}"
+            rule, of_key = self.rules(scope), scope is not None
+            whose = f" of {self.limit.key} {scope}" * of_key
             if rule.get("running") is not None and self.used[scope] >= rule["running"]:
-                return f"{self.used[scope]} of {rule['running']} runs{whose} are active"
+                return Cause("running", of_key, f"{self.used[scope]} of {rule['running']} runs{whose} are active")
             if rule.get("rate") and self._ahead(queue, scope, rule["rate"]):
-                return f"the runs before it{whose} wait for a worker of queue {queue}"
+                return Cause("workers", of_key, f"the runs before it{whose} wait for a worker of queue {queue}")
             if self._wait(queue, scope):
-                return f"its rate{whose} is {rate_text(rule['rate'])}"
-        return "its turn comes next"
+                return Cause("rate", of_key, f"its rate{whose} is {rate_text(rule['rate'])}")
+        return NEXT
 
 
 def with_new_rates(old: StoredLimit | None, new: StoredLimit, now: datetime) -> StoredLimit:

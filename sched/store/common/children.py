@@ -17,7 +17,7 @@ from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
-from rota.sched.model.steps import FOREVER, Step
+from rota.sched.model.waits import FOREVER
 from rota.sched.store.common.needs.graph import above, drop_children
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, summary
 from rota.sched.store.common.older_members import CHILDREN, refuse_older
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.children import ChildCall
     from rota.sched.model.job import NewJob
-    from rota.sched.model.steps import Wait
+    from rota.sched.model.steps import Step, Wait
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 

@@ -19,7 +19,8 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.base.storable import loads
-from rota.sched.model.steps import CANCELLED, FOREVER, Step, signalled
+from rota.sched.model.steps import CANCELLED, Step, signalled
+from rota.sched.model.waits import FOREVER
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.common.needs.graph import drop_children
 from rota.sched.store.optional import KeptSteps, lacks

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
+from rota.sched.base.stored_words import Skip
 from rota.sched.model.attempts import End
 from rota.sched.model.backfill import Backfill
 from rota.sched.model.dead import DeadFilter, Redrive
@@ -16,7 +17,6 @@ from rota.sched.model.limits import SetLimit
 from rota.sched.model.policy import NO_POLICY, Policy, policy
 from rota.sched.store.common.backfill import next_batch
 from rota.sched.store.optional import Backfilling, lacks
-from rota.sched.timing.plan import series_end
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
@@ -122,7 +122,7 @@ def test_the_rest_of_a_skipped_series_stays_known_after_a_part_was_backfilled(ou
     assert [gap[:2] for gap in outage.backfill(dry=True).gaps] == [(third, "misfire"), (fourth, "misfire")]
     assert [gap[:2] for gap in outage.backfill(fourth, fourth).gaps] == [(fourth, "misfire")]
     series = outage.house.find("history", job=outage.job.id, state="skipped")
-    assert [series_end(row["reason"]) for row in series] == [fourth]
+    assert [Skip.of(row["reason"]).last for row in series] == [fourth]
 
 
 def test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_cancelled_and_discarded_ones(outage: _Outage) -> None:

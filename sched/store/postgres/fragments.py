@@ -12,12 +12,11 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
-from rota.sched.model import order
+from rota.sched.model import waits
 from rota.sched.model.attempts import AFTER_COMMIT, KEPT, LOG, NO_RESULT, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
-from rota.sched.model.states import STATES, is_idle, is_pending, states_that
-from rota.sched.model.steps import SLEEPING
+from rota.sched.model.states import SLEEPING, STATES, is_idle, is_pending, states_that
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -173,7 +172,7 @@ SHOWN_STATE = f"case when claimed_at = retry_at then '{SLEEPING}' else state end
 A sleeping run is stored as `retrying`, with `claimed_at` equal to `retry_at`.
 """
 
-HELD = "timestamptz '9999-12-31 00:00+00'"
+HELD = f"timestamptz '{waits.HELD}'"
 """The `ready_at` of a held run. That column says when a scheduler publishes the run, and this time never comes."""
 
 IS_HELD = f"""r.ready_at = {HELD}
@@ -186,11 +185,7 @@ changes no result, and its subquery never runs. The planner drops the line for r
 counts its high cost against every other index.
 """
 
-BEHIND = f"timestamptz '{order.BEHIND}'"
-"""A time that never comes, for jobs and runs that wait behind earlier jobs with the same order key.
-
-A job has it as its due time, and a run as its `ready_at`.
-"""
+BEHIND = f"timestamptz '{waits.BEHIND}'"
 
 CANCELLED_FOR = (
     "(select c.reason from rota.cancelled_run c where c.job_id = {0}.job_id and c.scheduled_for = {0}.scheduled_for)"

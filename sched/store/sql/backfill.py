@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.base.ids import RunKey
+from rota.sched.base.stored_words import SERIES, Skip
 from rota.sched.model.attempts import AFTER_COMMIT
 from rota.sched.model.backfill import Recorded, rest_of_series
 from rota.sched.model.limits.gates import gates
@@ -19,7 +20,6 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import limits_of
 from rota.sched.store.sql.steps import mark_outcomes
 from rota.sched.store.transaction import Query, Steps
-from rota.sched.timing.plan import SERIES, series_end
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -77,7 +77,7 @@ def _move_series(store: Base, schedule: Schedule, old: Run) -> Steps[None]:
 
     One row stands for the whole series. This stores the rest of the series under its first tick that has no row.
     """
-    last = series_end(str(old.reason)) if old.state == "skipped" else None
+    last = Skip.of(old.reason).last if old.state == "skipped" else None
     if last is None:
         return
     within = (_r.job_id == old.job_id, _r.scheduled_for.between(old.scheduled_for, last))

@@ -10,9 +10,9 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import FORMER_SECONDS
-from rota.sched.model.order import BEHIND
 from rota.sched.model.policy import from_columns, to_columns
 from rota.sched.model.run import claimed, never_ran
+from rota.sched.model.waits import due_waits_for
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import allowed
@@ -41,7 +41,7 @@ def cancel_job(store: Base, job_id: str, why: str, now: str) -> Steps[bool]:
     rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
     yield from end_jobs([job_id], now)
     for row in rows:
-        tick = row.scheduled_for if row.needs or row.next_run_at == BEHIND else None
+        tick = row.scheduled_for if due_waits_for(row.next_run_at) != "time" else None
         ended = yield from store.add([never_ran(row, "cancelled", why, now, tick)])
         if row.order_key is not None:
             yield from store.after_ends(ended)

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between
-from rota.sched.model.order import BEHIND, COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
+from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
 from rota.sched.model.run import expiry
+from rota.sched.model.waits import BEHIND
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking
 from rota.sched.store.sql.drivers import MYSQL

@@ -9,10 +9,9 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.access import Sender
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, repetition
-from rota.sched.model.needs import NEVER
-from rota.sched.model.order import BEHIND
 from rota.sched.model.planning import first_due
 from rota.sched.model.policy import to_columns
+from rota.sched.model.waits import waiting_due
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
@@ -193,7 +192,7 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
     }
     if isinstance(job.when, Once):
         tick = rfc3339(job.when.at) if job.when.at else shifted(now, job.when.after or 0.0)
-        start = rfc3339(NEVER) if job.policy.needs else BEHIND if job.order_key else max(tick, now)
+        start = waiting_due(needs=job.policy.needs, order_key=job.order_key) or max(tick, now)
         return row | {"recurring": False, "scheduled_for": tick, "next_run_at": start}
     first, due, mark = first_due(job.when, job.id, datetime.fromisoformat(now))
     return row | {

@@ -17,7 +17,8 @@ import sqlalchemy as sa
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
-from rota.sched.model.steps import SLEEPING
+from rota.sched.model.states import SLEEPING
+from rota.sched.model.waits import BEHIND
 from sqlalchemy.dialects.mysql import LONGTEXT
 
 if TYPE_CHECKING:
@@ -319,6 +320,11 @@ RUN = [run.c[name] for name in Run._fields]
 BACKFILLED = run.c.backfill.is_not(None)
 GOES_ON = (run.c.goes_on == sa.true()) & sa.exists().where(member.c.id == run.c.owner, member.c.state == "live")
 """Whether a handler is still running, although its `ctx.transaction()` has completed its run."""
+
+
+def behind(columns: Any) -> sa.ColumnElement[bool]:
+    """The condition that a job waits for its turn."""
+    return sa.and_(columns.next_run_at == BEHIND)
 
 
 def asleep(columns: Any) -> sa.ColumnElement[bool]:

@@ -8,7 +8,8 @@ from typing import get_args
 
 import pytest
 from rota import Client, NotFound, Refused
-from rota.sched.model.attempts import WORKS_ON, End
+from rota.sched.base.stored_words import WORKS_ON
+from rota.sched.model.attempts import End
 from rota.sched.model.job import Call
 from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.model.ways import WAYS, Rule

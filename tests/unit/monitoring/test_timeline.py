@@ -2,7 +2,7 @@
 
 import pytest
 from rota.cli.web.job_screen import timeline
-from rota.sched.model.steps import FOREVER
+from rota.sched.model.waits import FOREVER
 
 
 def at(microseconds):

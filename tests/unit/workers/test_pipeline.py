@@ -9,12 +9,13 @@ import pytest
 from rota import NoRetry, Retry
 from rota.sched.base.errors import Superseded, Unreachable, UsageError
 from rota.sched.base.sizes import FEW, LARGE
+from rota.sched.base.stored_words import WORKS_ON
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.topology import MAX_DELAY, delay_route
 from rota.sched.handlers.handler import Handler
 from rota.sched.member.settings import Settings
 from rota.sched.member.stats import Stats
-from rota.sched.model.attempts import WORKS_ON, Begins, Standing
+from rota.sched.model.attempts import Begins, Standing
 from rota.workers import pipeline as module
 from rota.workers.attempts import slots
 from rota.workers.inbox import messages

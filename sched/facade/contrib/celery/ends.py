@@ -14,6 +14,7 @@ from celery.app.trace import task_has_custom
 from celery.backends.base import DisabledBackend
 from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
 from rota.contrib.celery import sending
+from rota.sched.base.stored_words import DISCARDED, KNOWN_TO_CELERY
 from rota.sched.client import default
 from rota.sched.model.attempts import entry
 from rota.workers.attempts.judge_attempt import FOOTNOTE
@@ -27,10 +28,6 @@ if TYPE_CHECKING:
 
 REPORTED = "Celery has reported this failure."
 """The last line of the stored traceback if Celery has reported the failure, so that Rota does not report it again."""
-DISCARDED = "Celery has discarded the task, because it was revoked or has expired"
-EXPECTED = "the task has raised the expected error"
-_KNOWN = (DISCARDED, EXPECTED, "the task has expired")
-"""If the reason of a cancelled run begins with one of these, Celery has already reported its end."""
 OVERLAP = timedelta(minutes=1)
 """Each search for cancels overlaps the previous search by this much, because a cancel may commit late."""
 
@@ -115,7 +112,7 @@ def find_cancels(ctx: Context, handlers: set[str], queues: set[str]) -> int:
     for state in ("cancelled", "expired"):
         for row in client.runs(state=state, since=since):
             ours = row["handler"] in handlers or row["queue"] in queues
-            known = str(row["reason"]).startswith(_KNOWN) or any(
+            known = str(row["reason"]).startswith(KNOWN_TO_CELERY) or any(
                 each.get("message") == DISCARDED for each in row["errors"] or ()
             )
             if ours and not known and isinstance(row["args"], dict):

@@ -28,9 +28,10 @@ from rota.sched.handlers.context import current_run
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
-from rota.sched.model.order import Continuing, is_behind
+from rota.sched.model.order import Continuing
 from rota.sched.model.policy import given
 from rota.sched.model.submission import Submission
+from rota.sched.model.waits import waits_for
 from rota.sched.timing.schedule import Once, at
 
 if TYPE_CHECKING:
@@ -367,7 +368,9 @@ def purge(queue: str) -> int:
     client, now = default.clients_of(None).blocking, datetime.now(UTC)
     jobs = [job for job in client.jobs(queue=queue) if "id" in messages.headers_of(job["args"])]
     due = [
-        job["id"] for job in jobs if (instant(job["scheduled_for" if is_behind(job) else "next_run_at"]) or now) <= now
+        job["id"]
+        for job in jobs
+        if (instant(job["scheduled_for" if waits_for(job) == "turn" else "next_run_at"]) or now) <= now
     ]
     ended = sum(bool((done := client.cancel(job, reason="purged")).job or done.runs) for job in due)
     with suppress(NotFound):  # nothing has used the queue yet

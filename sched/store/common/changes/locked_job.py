@@ -29,10 +29,10 @@ from rota.sched.model.edits import (
     Triggered,
     Update,
 )
-from rota.sched.model.order import BEHIND
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import stored_text
+from rota.sched.model.waits import due_waits_for
 from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.older_members import refuse_new_features
@@ -263,7 +263,7 @@ class LockedJob:
         if isinstance(new.when, Once):
             at = new.when.at
             assert at is not None
-            stays = at == place.cursor or rfc3339(place.due) == BEHIND
+            stays = at == place.cursor or due_waits_for(rfc3339(place.due)) == "turn"
             return Amended(Advance((), (), at, place.due if stays else max(at, now), place.missed))
         assert new.when is not None
         old = self.old.when

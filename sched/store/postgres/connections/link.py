@@ -35,7 +35,7 @@ from rota.sched.base.sockets import Selector
 from rota.sched.store.common.connection_limit import refusal_in, refused
 from rota.sched.store.postgres.connections.loaders import own_adapters
 from rota.sched.store.postgres.connections.session import Session
-from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection, DeadlineError
+from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection, DeadlineError, NoAnswerError
 from rota.sched.store.postgres.create_history_days import make_days
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import Work, run_awaited, run_now
@@ -106,7 +106,7 @@ def _outage(error: Exception) -> str:  # noqa: PLR0911 - one for each cause
         return f"the store cannot write: {line}; free some disk space"
     if isinstance(error, (TimeoutError, DeadlineError)):
         return "the store does not answer: is its host overloaded, or does a commit wait for a standby?"
-    if line.startswith("the connection got no answer"):
+    if isinstance(error, NoAnswerError):
         return f"{line}: Rota opens a new one"
     return f"the store cannot be reached: {line}; is Postgres running, and is ROTA_STORE right?"
 

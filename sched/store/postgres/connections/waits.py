@@ -51,6 +51,10 @@ class _LostError(psycopg.OperationalError):
     """The connection is dead, or its server is no longer the primary. A new connection may work."""
 
 
+class NoAnswerError(_LostError):
+    """The watch has found that no answer will come."""
+
+
 class _Waiting(psycopg.BaseConnection[Any]):
     deadline = math.inf
     """The end of all waits, in monotonic time."""
@@ -120,7 +124,7 @@ class _Waiting(psycopg.BaseConnection[Any]):
         if (watch := self.watch) is not None:
             if why := watch.silent:
                 watch.give_up()
-                raise _LostError(f"the connection got no answer, and {why}")
+                raise NoAnswerError(f"the connection got no answer, and {why}")
             if now - since >= _WATCH_SECONDS:
                 watch.waits()
         if self.suspect is None or now - since < SUSPECT_SECONDS[0]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
+from rota.sched.base.stored_words import SERIES
 from rota.sched.model.backfill import Fill, Recorded
 from rota.sched.model.job import INHERITED
 from rota.sched.store.postgres.fragments import (
@@ -20,7 +21,6 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.postgres.jobs.claim import expires
 from rota.sched.store.postgres.jobs.steps import mark_outcomes
 from rota.sched.store.transaction import Query, Steps
-from rota.sched.timing.plan import SERIES
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -18,8 +18,7 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, repetition
-from rota.sched.model.needs import NEVER
-from rota.sched.model.order import BEHIND
+from rota.sched.model.waits import waiting_due
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
     JOBS,
@@ -362,7 +361,6 @@ def _arrays(jobs: Sequence[NewJob], names: Iterable[str], now: datetime | None =
     return {name: _WRITTEN.get(name, sparse)(values[name]) for name in names}
 
 
-_BEHIND = datetime.fromisoformat(BEHIND)
 _TIMING = ("recurring", "tick", "delay", "schedule", "due", "zone_data")
 
 
@@ -370,7 +368,8 @@ def _timing(job: NewJob, now: datetime | None) -> tuple[Any, ...]:
     """The columns `_TIMING` of a job. `tick` is None if the store's clock sets it."""
     when = job.when
     if isinstance(when, Once):
-        return False, when.at, when.after or 0, None, NEVER if job.policy.needs else job.order_key and _BEHIND, None
+        waiting = waiting_due(needs=job.policy.needs, order_key=job.order_key)
+        return False, when.at, when.after or 0, None, waiting and datetime.fromisoformat(waiting), None
     from rota.sched.model.planning import first_due
 
     first, due, mark = (None, None, None) if now is None else first_due(when, job.id, now)

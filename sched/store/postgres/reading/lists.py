@@ -14,8 +14,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.attempts import NO_RESULT
-from rota.sched.model.states import STATES
-from rota.sched.model.steps import SLEEPING
+from rota.sched.model.states import SLEEPING, STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.order import blocked_lines, stuck_lines

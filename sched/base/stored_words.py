@@ -1,0 +1,56 @@
+"""The only English that Rota reads back. Earlier releases have stored these words, or expect them, so they are a format: do not reword them.
+
+All other code decides by kinds and codes, so its reasons and remedies may change freely.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+WORKS_ON = "its handler works on after its timeout or cancel"
+"""The progress note of an attempt that has an outcome, but whose code is still running (`workers/held_ends.py`).
+
+Until the code stops, the run stays `running`. So it keeps its order key, and counts toward `overlap` and limits.
+"""
+DISCARDED = "Celery has discarded the task, because it was revoked or has expired"
+EXPECTED = "the task has raised the expected error"
+KNOWN_TO_CELERY = (DISCARDED, EXPECTED, "the task has expired")
+"""The beginnings of the reasons of cancelled tasks that Celery has reported by itself."""
+AMBIGUOUS = "is in more than one app"
+"""Follows a handler's name in a refusal. A client of the broker then tries the full name."""
+NEEDS_JOB, _THROUGH = "it needs job ", ", which cannot run, because "
+SERIES = "from this one to"
+"""The words before the last tick in the reason of a series of skipped ticks."""
+
+
+def through_chain(member: str, its_reason: str) -> str | None:
+    """The reason of a waiter whose member was cancelled as a waiter, too. Otherwise None.
+
+    It names only the two ends of the chain, or each reason would repeat all earlier ones.
+    """
+    root = its_reason.partition(_THROUGH)[2] or its_reason
+    return f"{NEEDS_JOB}{member}{_THROUGH}{root}" if its_reason.startswith(NEEDS_JOB) else None
+
+
+class Skip(NamedTuple):
+    """The parts of a stored reason of skipped ticks (`Skipped.text`).
+
+    policy: `misfire`, `overlap` or `edit`.
+    said: the sentence after the policy.
+    last, why: the last tick of a series, and the event that has skipped it. A single tick has neither.
+    """
+
+    policy: str
+    said: str
+    last: str | None
+    why: str
+
+    @classmethod
+    def of(cls, reason: str | None) -> Skip:
+        policy, _, said = (reason or "skipped").partition(": ")
+        last, _, rest = said.partition(f" {SERIES} ")[2].partition(" ")
+        return cls(policy, said, last or None, rest.partition("(")[2][:-1])
+
+    def said_from(self, first: str) -> str:
+        """The sentence as it reads for a later tick of the series that begins at `first`."""
+        return self.said.replace(SERIES, f"from {first} to")

@@ -1,0 +1,57 @@
+"""Says what a job or a live run waits for. Pure.
+
+A store has no column for that. It keeps a time in the year 9999, which never comes, in the column by which schedulers
+find due rows. So one index serves all kinds of waiting. Only the stores write and compare these times. All other code
+asks `waits_for`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Literal
+
+from rota.sched.model.states import SLEEPING
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+FOREVER = "9999-12-01T00:00:00.000000Z"
+"""The end of a wait without a timeout. A run that sleeps in such a wait has it as its `retry_at`."""
+BEHIND = "9999-12-29T00:00:00.000000Z"
+"""The due time of a job that waits behind others with its order key. A redriven run has it as its `ready_at`."""
+NEEDS = "9999-12-30T00:00:00.000000Z"
+"""The due time of a job that waits for other jobs."""
+HELD = "9999-12-31T00:00:00.000000Z"
+"""The `ready_at` of a run that a limit holds back on Postgres, and the end of a limit's pause that lasts until a resume."""
+
+WaitsFor = Literal["time", "limit", "jobs", "turn", "signal", "nothing"]
+"""What has to happen before a job or run can go on. A pause comes on top of that.
+
+time: its due time, its retry, or the timeout of its wait. A signal or a child may end such a wait earlier.
+limit: room in a limit, or the end of an earlier run that it must not overlap.
+jobs: the end of the jobs that it `needs`.
+turn: the end of the earlier jobs of its order key.
+signal: a signal or the end of a child, without a timeout.
+nothing: it is running, or on its way to a worker.
+"""
+
+
+def waits_for(row: Mapping[str, Any]) -> WaitsFor:
+    """What a job or a live run waits for, given its row in a list."""
+    if "next_run_at" in row:
+        needs = isinstance(row["policy"], dict) and "needs" in row["policy"]
+        return "jobs" if needs else "limit" if row["held"] else due_waits_for(row["next_run_at"])
+    if row.get("ready_at") == BEHIND:
+        return "turn"
+    if row.get("state") in {SLEEPING, "retrying"}:
+        return "signal" if row["retry_at"] == FOREVER else "time"
+    return "limit" if row.get("state") == "held" else "nothing"
+
+
+def due_waits_for(due: str | None) -> WaitsFor:
+    """What a job with this stored due time waits for."""
+    return "jobs" if due == NEEDS else "turn" if due == BEHIND else "time"
+
+
+def waiting_due(*, needs: object, order_key: str | None) -> str | None:
+    """The due time to store for a new one-off job. None if it waits only for its time."""
+    return NEEDS if needs else BEHIND if order_key else None
