@@ -80,7 +80,10 @@ class Stepping(Finding, KeptSteps, Protocol):
         """
 
     def forget_steps(self, key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:
-        """Deletes steps with the signals that they have taken. With `give_back`, other waits can take those instead."""
+        """Deletes steps with the signals that they have taken. With `give_back`, other waits can take those instead.
+
+        A start signal is always given back, because its receipt would keep its sender from sending it again.
+        """
 
 
 def keeping_steps(store: Any) -> Stepping:

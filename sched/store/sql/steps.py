@@ -213,10 +213,12 @@ def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], li
 
 
 def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:
-    change: Any = sa.update(t.signal).values(taken_by=None) if give_back else sa.delete(t.signal)
     for start in range(0, len(names), MOST_KEYS):
         some = names[start : start + MOST_KEYS]
-        yield Query(change.where(*_sent_to(key), _g.taken_by.in_(some)))
+        taken = *_sent_to(key), _g.taken_by.in_(some)
+        if not give_back:
+            yield Query(sa.delete(t.signal).where(*taken, _g.start.is_(None)))
+        yield Query(sa.update(t.signal).where(*taken).values(taken_by=None))
         yield Query(sa.delete(t.step).where(*_of(key), _s.step_name.in_(some)))
 
 

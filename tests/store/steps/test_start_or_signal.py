@@ -244,6 +244,26 @@ def test_a_job_that_is_past_its_deadline_keeps_its_place_and_gets_the_latest_arg
 
 
 @on_two
+def test_a_job_that_another_waits_for_does_not_get_other_arguments(shop, change):
+    first = change(1, most=1e-6)
+    waiter = shop.client.submit(shop.app.handlers["reindex"].call(9), needs=[first])
+    assert change(2, most=1e-6).id != first.id
+    settle(shop)
+    assert (shop.calls, shop.client.get(waiter).state) == ([2], "cancelled")
+
+
+@on_two
+def test_a_redrive_from_a_wait_gives_it_its_start_signal_again(shop, say):
+    shop.most, job = 2, say("a", signal_key="first")
+    say("poison")
+    assert settle(shop) == ["dead"]
+    shop.most = 1
+    shop.client.redrive(job, from_step="message 0")
+    settle(shop)
+    assert (shop.calls, say("a", signal_key="first").duplicate) == (["a", "a"], True)
+
+
+@on_two
 def test_a_repeated_submit_does_not_bring_older_arguments_back(shop, change):
     change(1, most=1e-6)
     job = new_job(shop.app.handlers["reindex"].call(2), after(5), key="index", on_conflict="replace", max_delay=1e-6)

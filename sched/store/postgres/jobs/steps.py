@@ -151,11 +151,12 @@ update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = 
   order by sent_at, key limit 1)
 returning signal_name, value::text
 """
-FORGET_STEPS, GIVE_BACK = (
-    f"""with gone as (delete from rota.step where {_OF_RUN} and step_name = any(%(names)s))
-    {change} where job_id = %(id)s and coalesce(scheduled_for = %(tick)s, true) and taken_by = any(%(names)s)"""
-    for change in ("delete from rota.signal", "update rota.signal set taken_by = null")
-)
+_TAKEN = "job_id = %(id)s and coalesce(scheduled_for = %(tick)s, true) and taken_by = any(%(names)s)"
+FORGET_STEPS = f"""
+with gone as (delete from rota.step where {_OF_RUN} and step_name = any(%(names)s)),
+back as (update rota.signal set taken_by = null where {_TAKEN} and (%(all)s or start is not null))
+delete from rota.signal where {_TAKEN} and not %(all)s and start is null
+"""
 
 
 def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
@@ -268,7 +269,7 @@ def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], li
 
 
 def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:
-    yield Query(GIVE_BACK if give_back else FORGET_STEPS, {**_run(key), "names": list(names)})
+    yield Query(FORGET_STEPS, {**_run(key), "names": list(names), "all": give_back})
 
 
 @transaction(pinned=True)
