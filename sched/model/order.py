@@ -88,6 +88,7 @@ class Head(NamedTuple):
     state: `behind`, `needs` or `scheduled` for a job without a run, and otherwise the state of its run as lists show it.
         Code after a `ctx.transaction()` is `running`. None if the job has ended.
     since: the time of its death, or else of its latest begin. For a job without a run, the time of its submit.
+        For a sleeping run, its scheduled time, because a loop of short sleeps would otherwise never look stuck.
     paused_at: when the job or its queue was paused. None if neither is.
     """
 

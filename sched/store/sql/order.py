@@ -75,7 +75,11 @@ def _heads() -> sa.Executable:
         (t.GOES_ON, "running"),
     )
     due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, BEHIND), _j.scheduled_for, _r.due_at)
-    since = sa.case((_r.state == "dead", _r.ended_at), else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at))
+    since = sa.case(
+        (_r.state == "dead", _r.ended_at),
+        (t.asleep(_r), _r.scheduled_for),
+        else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at),
+    )
     queue = sa.select(q.paused_at).where(q.name == sa.func.coalesce(_j.queue, _r.queue), q.paused).scalar_subquery()
     paused = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at, queue)
     rows = keys.join(t.order_place, _p.job_id == first).outerjoin(t.job, _j.id == _p.job_id)

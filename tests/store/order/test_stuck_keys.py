@@ -1,8 +1,10 @@
 """A key never stands still unseen, and never because of a job that was cancelled or replaced."""
 
+from datetime import UTC, datetime, timedelta
+
 import psycopg
 import pytest
-from rota import after
+from rota import after, at
 from rota.sched.model import order
 from rota.sched.model.limits import SetLimit
 from rota.sched.store.status import summary
@@ -81,6 +83,16 @@ def test_a_sweep_frees_the_key_of_a_job_whose_replacement_shows_only_after_its_d
     line.place.sql(f"insert into {line.table('replaced_job')} values ('{line.jobs[1]}', '{line.jobs[2]}')")
     line.house.recover(line.scheduler)
     assert line.begin() == [2]
+
+
+@on_every_store
+def test_a_job_that_has_just_gone_to_sleep_again_is_stuck_since_its_time(line):
+    line.submit(1, when=at(datetime.now(UTC) - timedelta(days=400)))
+    line.submit(2)
+    line.begin()
+    line.end(1, "retry", seconds=600.0, redispatch=True)
+    line.place.sql(f"update {line.table('run')} set claimed_at = retry_at")
+    assert [each["stuck_s"] > 86_400 for each in line.client.status().stuck_keys] == [True]
 
 
 @on_every_store

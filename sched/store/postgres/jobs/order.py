@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
+from rota.sched.model.states import SLEEPING
 from rota.sched.store.postgres.fragments import (
     BEHIND,
     JOBS,
@@ -149,7 +150,8 @@ cross join lateral ({_FIRST}) p cross join lateral (
   select case when needs is not null then 'needs' when next_run_at = {BEHIND} then 'behind' else 'scheduled' end,
     case when next_run_at = {BEHIND} then scheduled_for else next_run_at end, created_at, case when paused then paused_at end, queue
   from rota.job where id = p.job_id
-  union all select case when ready_at = {BEHIND} then 'behind' else {SHOWN_STATE} end, due_at, coalesce(begun_at, due_at),
+  union all select case when ready_at = {BEHIND} then 'behind' else {SHOWN_STATE} end, due_at,
+    case when {SHOWN_STATE} = '{SLEEPING}' then scheduled_for else coalesce(begun_at, due_at) end,
     coalesce(paused_at, {NOTED.format("r", "paused_at")}), queue from rota.run r where job_id = p.job_id
   union all select 'dead', due_at, died_at, null, queue from rota.dead where job_id = p.job_id
   union all select 'running', due_at, begun_at, null, queue from rota.history where job_id = p.job_id and goes_on and {RESULT_MAY_COME}
