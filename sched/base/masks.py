@@ -42,10 +42,10 @@ _NAME = r"""(?:password|passwd|passphrase|pwd|(?<=[_.-])pass|secret|token|creden
     # These names are often harmless, so a short value or a plain word stays.
     |(?:(?<=['"])pass|\bpass(?==)|auth\b|jwt|(?-i:(?<=[A-Z])_KEY)|(?<=[?&])key)
     (?!['"]?[=:][ ]?(?:[^\s&'"\[({]{1,6}|(?-i:[a-z]{1,20}))(?:[\s&,}]|$))
-    )(?:\d|[_-]?(?:confirm(?:ation)?|hash|value|base))?"""
+    )(?:_{0,2}\d{1,2}|[_-]?(?:confirm(?:ation)?|hash|value|base|string|plain|new|old|prod|dev|test|live|staging))?"""
 """Matches the end of a secret's name."""
 _PROSE = r"""(?:token|secret|credentials?|auth(?:orization)?):[ ](?:access|bad|cannot|connection|could|denied|error|expired|failed
-    |invalid|missing|no|not|ok|permission|refreshed|request|revoked|signature|the|timed|timeout|unable|unknown)(?![^\s,.:]|[,.:]\S)"""
+    |\w{1,30}error|forbidden|invalid|missing|no|not|ok|permission|refreshed|request|revoked|signature|the|timed|timeout|unable|unknown)(?![^\s,.:]|[,.:]\S)"""
 """Matches the start of a sentence that follows such a name, as in `cannot refresh token: connection refused`."""
 _QUOTED = r"""(?:[bru]?(?:'(?:\\.|[^'\\\n])*'?|"(?:\\.|[^"\\\n])*"?)|\\+(?P<quote>['"]).*?(?:\\(?P=quote)|(?=\n)|$))"""
 """Matches a string or bytes, also inside another string, and also if its end was cut off."""
@@ -69,15 +69,18 @@ _SECRETS = [
         r"""(?P<keep>(?:cookie|authorization)\\*['"]?[:,=][ ]?(?:b?\\*['"])?)(?=(?:[\w-]{1,30}[ ])?[\w.-]{1,60}=[^=\s])
             (?:[^\s'"\\]|(?<==)"[^"\n]*"|[ ](?=[\w.-]{1,60}=))+""",
         rf"(?!{_PROSE})(?P<keep>authorization[:=][ ]?)(?-i:[A-Z])[a-z-]{{1,30}}[ ]{_BARE}",  # any scheme
-        rf"""(?!{_PROSE})(?P<keep>{_NAME}(?:\\*['"]\]?)?(?:[ \t]+(?:=[=>]|=(?![=>])|:)[ \t]*|=>|=(?!>)|:[ \t]*))(?!\*\*\*(?!\w)){_VALUE}""",
+        rf"""(?!{_PROSE})(?P<keep>{_NAME}(?:\\*['"]\]?)?(?:[ \t]+(?:=[=>]|=(?![=>])|:)[ \t]*|=>|=(?!>)|:[ \t]*))(?!\*\*\*(?!\w)|%\(\w{{1,60}}\)s){_VALUE}""",
         rf"""(?P<keep>(?<![\w-])--[\w.-]{{0,40}}?{_NAME}(?:[ ]+|['"],[ ]*))(?!['"]?-){_VALUE}""",  # an option
         rf"""(?P<keep>\(b?['"][\w.-]{{0,40}}?{_NAME}['"],[ ]*){_QUOTED}(?=\))""",  # a pair, as in a list of headers
         rf"(?P<keep><[\w:.-]{{0,60}}?{_NAME}>)[^<\n]{{1,500}}(?=</)",
         rf"(?P<keep>\b(?:(?:with|encrypted|login)[ ]password|identified[ ]by)[ ]){_QUOTED}",  # in SQL
         r"""(?P<keep>\b(?:mysql|mariadb)[\w-]{0,10}\b[^\n]{0,200}?[ '"](?-i:-p)
-            |\b(?:sshpass|docker[ '",]+login|redis-cli)\b[^\n]{0,200}?[ '"](?-i:-p(?![ '",]+\d+\b)|-a)[ '",]{1,4}
+            |\b(?:sshpass|(?:docker|az)[ '",]+login|redis-cli|mongo\w{0,10})\b[^\n]{0,200}?[ '"](?-i:-p(?![ '",]+\d+\b)|-a)[ '",]{1,4}
+            |\b(?:sqlcmd|zip)\b[^\n]{0,200}?[ '"](?-i:-P)[ '",]{1,4}
             |\bcurl\b[^\n]{0,200}?[ '"](?:-u|--user)[ '",=]{1,4}[^\s:'"]{0,100}:)[^\s'"]+""",
         # These show by their form that they are secrets.
+        r"""(?P<keep>(?:pass(?:word|wd|code)|[-_ ]pass\b|storepass|secret|token|bearer|api[_ -]key|pw=|(?<!order)[_-]key[=:])[^\n]{0,40}?)
+            (?<![^\s'"=:(])(?-i:(?=\w{0,60}\d\w{0,60}[a-zA-Z])(?=\w{0,60}[a-z][A-Z0-9])(?=\w{0,60}[A-Z])(?!\w{0,60}[a-z]{5}))[a-z0-9]{12,}[\w+/=-]*""",
         r"(?P<keep>(?:token|password|secret|api[_ -]?key)[ ](?:is[ ])?['\"]?)(?=[\w+/-]{0,40}\d)(?=[\d+/_-]{0,40}[a-z])(?![\w-]{1,60}[=:][^=\s])[\w+/-]{16,}[\w.+/=-]*(?<!\.)",
         r"""(?P<keep>\bbearer[ ])(?=[\w.~+/-]{0,40}\d)[\w.~+/=-]{16,}
             |(?<![\w-])(?-i:eyJ[\w-]{8,}\.eyJ|[sr]k_(?:live|test)_|gh[opsur]_|github_pat_|whsec_|glpat-|xox[abprs]-|AIza|sk-(?=[\w-]{30}))[\w.-]{16,}""",
@@ -102,6 +105,6 @@ def mask_text(text: str) -> str:
 
 
 _HINT = re.compile(
-    r"://|sig|pass|pwd|secret|token|cred|auth|session|key|cookie|identified|mysql|mariadb|curl|bearer|eyj|k_|gh._|hub_|glpat|xox|aiza|sk-|jwt|whsec|docker|redis|└"
+    r"://|sig|pass|pw|mongo|sqlcmd|zip|login|secret|token|cred|auth|session|key|cookie|identified|mysql|mariadb|curl|bearer|eyj|k_|gh._|hub_|glpat|xox|aiza|sk-|jwt|whsec|docker|redis|└"
 )
 """A text without one of these has nothing to hide. Most log lines are such texts, and this test is much faster."""

@@ -10,7 +10,6 @@ from __future__ import annotations
 import io
 import logging
 import re
-import reprlib
 import sys
 import threading
 import traceback
@@ -21,12 +20,13 @@ from contextvars import ContextVar
 from copy import copy, deepcopy
 from functools import cache, partial, wraps
 from logging.handlers import MemoryHandler, QueueHandler, QueueListener
-from types import SimpleNamespace
+from types import FunctionType, SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts.log_buffer import LogBuffer
 from rota.workers.runtime import forks
+from rota.workers.runtime.left_threads import is_of_app
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
@@ -52,8 +52,8 @@ _REPEATS_THE_ERROR = frozenset({"celery.app.trace", "django.tasks", "django_task
 _NO_FIELDS = frozenset({"event", "level", "logger", "timestamp", "exc_info", "message", "asctime"})
 _FORWARDING = (QueueHandler, MemoryHandler)
 _NO_APP = frozenset({"rota", "_pytest"})
-_PLAIN = _NO_APP | {"builtins", "logging", "rich"}
-"""The packages whose log handlers and formatters hide nothing."""
+_PLAIN = _NO_APP | {"builtins", "logging", "rich", "_io", "codecs", "colorama"}
+"""The packages whose log handlers, formatters and streams hide nothing."""
 _WHOLE_MESSAGE = re.compile(r"%\(message\)-?\d*s|\{message(:[^.}]*)?\}|\$message")
 _WORD, _COLOUR = re.compile(r"\w+"), re.compile(r"\x1b\[[0-9;]*m")
 _ESCAPE = re.compile(r"\\(?:u([0-9a-f]{4})|[nrt])")
@@ -66,7 +66,8 @@ def keep(log_size: int, *, printed: bool = True) -> None:
     if size:
         _wrap_logging()
     for name in ("stdout", "stderr") if size and printed else ():
-        _watch(getattr(sys, name), name)
+        stream = getattr(sys, name)  # an app's wrapper may hide something, and then writes to the original
+        _watch(stream if isinstance(stream, io.IOBase) else getattr(sys, f"__{name}__"), name)
 
 
 def _watch(stream: object, name: str) -> None:
@@ -140,11 +141,11 @@ def _wrap_logging() -> None:
 
     @wraps(call_handlers)
     def call_and_keep(logger: logging.Logger, record: logging.LogRecord) -> None:
-        if (attempt := _attempt()) is None:
+        if (attempt := _attempt()) is None or (not (plain := _all_plain(logger)) and _is_silenced(logger)):
             return call_handlers(logger, record)
         values = record.__dict__
         extra = values.keys() - _USUAL if len(values) > len(_USUAL) else ()
-        usual = not (extra or record.exc_info) and type(record.msg) is str and _all_plain(logger)
+        usual = not (extra or record.exc_info) and type(record.msg) is str and plain
         if not usual:
             _wrap_handlers()
         handling: Handling = ([], [], [])
@@ -164,6 +165,15 @@ def _wrap_logging() -> None:
             HANDLING.reset(before)
 
     logging.Logger.callHandlers = call_and_keep  # type: ignore[method-assign, assignment]
+
+
+def _is_silenced(logger: logging.Logger) -> bool:
+    """Whether the app keeps a logger's records from all log handlers that would show them."""
+    while all(type(each) is logging.NullHandler for each in logger.handlers) and logger.parent:
+        if not logger.propagate:
+            return True
+        logger = logger.parent
+    return False
 
 
 def _all_plain(logger: logging.Logger | None) -> bool:
@@ -233,16 +243,21 @@ def _shows_all(handler: logging.Handler, record: logging.LogRecord) -> bool:
 
 
 def _hides_nothing(handler: logging.Handler) -> bool:
-    return _is_plain(type(handler), type(handler.formatter), getattr(handler.formatter, "_fmt", None))  # type: ignore[arg-type]
+    formatter, stream = handler.formatter, getattr(handler, "stream", None)
+    return _is_plain(type(handler), type(formatter), type(stream), getattr(formatter, "_fmt", None))  # type: ignore[arg-type]
 
 
 @cache
-def _is_plain(handler: type, formatter: type, pattern: str | None) -> bool:
+def _is_plain(handler: type, formatter: type, stream: type, pattern: str | None) -> bool:
     whole = pattern is None or _WHOLE_MESSAGE.search(pattern)
-    return bool(whole) and {_package(handler), _package(formatter)} <= _PLAIN and not issubclass(handler, _FORWARDING)
+    return (
+        bool(whole)
+        and {*map(_package, (handler, formatter, stream))} <= _PLAIN
+        and not issubclass(handler, _FORWARDING)
+    )
 
 
-def _package(kind: type) -> str:
+def _package(kind: type | FunctionType) -> str:
     return kind.__module__.partition(".")[0]
 
 
@@ -266,16 +281,16 @@ def _prepared(handler: logging.Handler, record: logging.LogRecord) -> logging.Lo
 def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handling: Handling) -> None:
     """Notes what log handlers would make of a record that they get later, or that is below their levels.
 
-    Only those count that would show it first, and for a silenced logger those of the root. It uses copies of the filters, because one that counts lines or drops
+    Only those count that would show it first. An app's own `emit` or stream may hide anything, so it counts as refusing. This uses copies of the filters, because one that counts lines or drops
     repeated ones would change the app's own log.
     """
-    handlers = [each for each in handlers if not isinstance(each, logging.NullHandler)] or logging.root.handlers
+    handlers = [each for each in handlers if not isinstance(each, logging.NullHandler)]
     level, verdicts = max(record.levelno, min((each.level for each in handlers), default=0)), handling[0]
     for handler in (each for each in handlers if each.level <= level):
         known = len(verdicts)
         try:
             twin: Any = SimpleNamespace(filters=[*map(_copied, handler.filters)]) if handler.filters else handler
-            verdict = type(handler).filter(twin, record)
+            verdict = type(handler).filter(twin, record) if not _may_hide_later(handler, record) else False
             record = verdict if isinstance(verdict, logging.LogRecord) else record
             if verdict and not _shows_all(handler, record):
                 handler.format(record)
@@ -285,6 +300,12 @@ def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handlin
             verdict = False
         if not (verdict and any(each is not True for each in verdicts[known:])):
             verdicts[known:] = [verdict and record]
+
+
+def _may_hide_later(handler: logging.Handler, record: logging.LogRecord) -> bool:
+    ways = type(handler).emit, getattr(type(getattr(handler, "stream", None)), "write", None)
+    own = (way.__code__ for way in ways if isinstance(way, FunctionType) and _package(way) not in _NO_APP)
+    return handler.level > record.levelno and any(map(is_of_app, own))
 
 
 def _copied(value: Any, *, parts: bool = True) -> Any:
@@ -379,8 +400,8 @@ def _text(record: logging.LogRecord, extra: Collection[str], shown: str) -> str:
             for name, value in fields.items()
             if name not in _NO_FIELDS and name[0] != "_"
         )
-    except Exception as error:  # noqa: BLE001 - a user's __str__, or arguments that do not fit
-        given = f" with {reprlib.repr(record.args)}" if record.args else ""
+    except Exception as error:  # noqa: BLE001 - a user's __str__, or arguments that do not fit, which no formatter has seen
+        given = f" with ({', '.join(type(each).__name__ for each in record.args)})" if record.args else ""
         text = f"{record.msg if type(record.msg) is str else 'the message'} (cannot be formatted{given}: {type(error).__name__})"
     with suppress(Exception):
         exception = sys.exception() if raised is True else raised[1] if isinstance(raised, tuple) else raised

@@ -1,31 +1,70 @@
 """Knows which threads still work for an attempt, so that its end can wait for them (`workers/held_ends.py`).
 
-Work counts if the handler has waited for it in vain. If the attempt has failed, the other calls that it has given to a
-pool count, too. After a success they do not, because the handler has meant them to run in the background, perhaps for
-ever. The other tasks of an `asyncio.gather` that has raised count as well.
+Work counts if the handler has waited for it in vain, also from inside a pool. If the attempt has failed, the other calls
+that it has given to a pool count, too, and so does what its functions still had in their variables. After a success
+these do not count, because the handler has meant them to run in the background, perhaps for ever.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
+import subprocess
 import sys
 import threading
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import suppress
-from functools import cache, wraps
+from contextvars import ContextVar
+from functools import cache, partial, wraps
+from itertools import chain, islice
 from multiprocessing.pool import ApplyResult
-from typing import TYPE_CHECKING, Any
+from sysconfig import get_path
+from traceback import walk_tb
+from typing import TYPE_CHECKING, Any, cast
+from weakref import WeakSet
 
 from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.exceptions import Suspend
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
+    from types import CodeType
 
-    Work = Future[Any] | asyncio.Future[Any] | threading.Thread | ApplyResult[Any]
+    Program = subprocess.Popen[Any] | asyncio.subprocess.Process
+    Work = Future[Any] | asyncio.Future[Any] | threading.Thread | ApplyResult[Any] | Program
 
 _WORK: dict[Work, tuple[Any, bool]] = {}
 """Each unfinished call, task or thread, with its attempt, and whether that has waited for it."""
 _DONE = Future.done
+_SHIELDED: WeakSet[Any] = WeakSet()
+_INSTALLED = get_path("stdlib"), "<frozen"
+POOL_CALL: ContextVar[PoolCall | None] = ContextVar("pool call", default=None)
+"""The call that this thread of a ThreadPoolExecutor is running for an attempt."""
+
+
+class PoolCall:
+    """A call that an attempt has given to a pool. `awaited`: something has waited for its future."""
+
+    awaited = False
+
+    def __init__(self, attempt: Any) -> None:
+        self.attempt = attempt
+
+    def run(self, function: Callable[[], Any]) -> Any:
+        before = POOL_CALL.set(self)
+        try:
+            return function()
+        finally:
+            POOL_CALL.reset(before)
+            self.attempt = None
+
+
+def is_of_app(code: CodeType) -> bool:
+    return not code.co_filename.startswith(_INSTALLED) and "-packages" not in code.co_filename
+
+
+def _attempt() -> Any:
+    return getattr(CURRENT.get(), "_whole", None) or getattr(POOL_CALL.get(), "attempt", None)
 
 
 def works_for(attempt: object, *, failed: bool) -> bool:
@@ -36,14 +75,25 @@ def works_for(attempt: object, *, failed: bool) -> bool:
 def _is_working(work: Work) -> bool:
     if isinstance(work, asyncio.Future):
         return not work.done() and work.get_loop().is_running()
+    if isinstance(work, Future):
+        return not _DONE(work) and ((loop := vars(work).get("rota_loop")) is None or loop.is_running())
     if isinstance(work, ApplyResult):  # a pool that is terminated gives no results, but its threads work on
         workers = getattr(getattr(work, "_pool", None), "_pool", ())
         return not work.ready() and any(worker.is_alive() for worker in workers)
-    return work.is_alive() if isinstance(work, threading.Thread) else not _DONE(work)
+    if isinstance(work, asyncio.subprocess.Process):
+        return work.returncode is None and _exists(work.pid)
+    return work.is_alive() if isinstance(work, threading.Thread) else work.poll() is None
+
+
+def _exists(pid: int) -> bool:
+    """A loop that has been closed no longer notes the end of its programs."""
+    with suppress(ChildProcessError):
+        return not hasattr(os, "waitid") or os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
+    return False
 
 
 def count(work: Work, *, awaited: bool) -> None:
-    if (attempt := getattr(CURRENT.get(), "_whole", None)) is not None and not attempt.over:
+    if (attempt := _attempt()) is not None and (not attempt.over or POOL_CALL.get()):
         _WORK[work] = attempt, awaited
         if isinstance(work, Future | asyncio.Future):
             work.add_done_callback(lambda done: _WORK.pop(done, None))
@@ -52,11 +102,82 @@ def count(work: Work, *, awaited: bool) -> None:
                 _WORK.pop(ended, None)
 
 
+def count_left(
+    error: BaseException | None, is_own: Callable[[asyncio.Task[Any]], bool] | None = None, depth: int = 3
+) -> None:
+    """Counts what a failed handler has left in the variables of the functions that its error has passed.
+
+    That is its own tasks, its threads unless they are daemons, and a program for which it was waiting.
+    """
+    for frame, _ in walk_tb(error.__traceback__) if error and not isinstance(error, Suspend) else ():
+        if frame.f_globals.get("__name__") in {"subprocess", "asyncio.subprocess"}:
+            if isinstance(program := frame.f_locals.get("self"), subprocess.Popen | asyncio.subprocess.Process):
+                _still_works(program)
+        elif is_of_app(frame.f_code) and not frame.f_globals.get("__name__", "").startswith("rota."):
+            for value in list(frame.f_locals.values()):
+                for each in _parts(value):
+                    thread = issubclass(type(each), threading.Thread) and not each.daemon
+                    if (thread and each is not threading.current_thread()) or (
+                        is_own and _is_app_task(each) and is_own(each)
+                    ):
+                        _still_works(each)
+    if error and error.__cause__ and depth:  # such as the cancel that `asyncio.timeout` has converted
+        count_left(error.__cause__, is_own, depth - 1)
+
+
+def _parts(value: Any) -> list[Any]:
+    """A value, or the first members of a plain collection. It asks only `type`, which does not evaluate a lazy object."""
+    members = chain(value, value.values()) if type(value) is dict else value
+    return list(islice(members, 10_000)) if type(value) in {list, tuple, set, dict} else [value]
+
+
+def _is_app_task(value: Any) -> bool:
+    """A library's task may serve other runs, for example by reading a connection."""
+    code = issubclass(type(value), asyncio.Task) and getattr(value.get_coro(), "cr_code", None)
+    return bool(code) and is_of_app(code) and value is not asyncio.current_task()  # type: ignore[arg-type]
+
+
 def cancel_tasks(attempt: object) -> None:
     """Cancels the counted tasks of a handler that has failed, as `asyncio.run` would. They may be waiting for the one that failed."""
     for work, (owner, _) in _WORK.copy().items():
-        if owner is attempt and isinstance(work, asyncio.Future) and work.get_loop() is asyncio.get_running_loop():
-            work.cancel()
+        here = isinstance(work, asyncio.Future) and work.get_loop() is asyncio.get_running_loop()
+        if owner is attempt and here and work not in _SHIELDED:
+            cast("asyncio.Future[Any]", work).cancel()
+
+
+def _before_shield(shield: Callable[[Any], Any], arg: Any) -> Any:
+    if _attempt() and _is_app_task(arg := asyncio.ensure_future(arg)):
+        _SHIELDED.add(arg)
+        count(arg, awaited=True)
+    return shield(arg)
+
+
+def _before_asyncio_wait(wait: Callable[..., Any], fs: Any, **options: Any) -> Any:
+    """With a timeout, the handler may give up on these tasks. The losers of a race may be meant to run for ever."""
+    if options.get("timeout") is not None and options.get("return_when") != asyncio.FIRST_COMPLETED:
+        for task in filter(_is_app_task, _parts(fs)):
+            count(task, awaited=True)
+    return wait(fs, **options)
+
+
+def _submit(submit: Callable[..., Future[Any]], pool: Any, function: Any, /, *args: Any, **more: Any) -> Future[Any]:
+    if (attempt := _attempt()) is None:
+        return submit(pool, function, *args, **more)
+    if isinstance(pool, ThreadPoolExecutor) and "Interpreter" not in type(pool).__name__:  # that one pickles its calls
+        future = submit(pool, (call := PoolCall(attempt)).run, partial(function, *args, **more))
+        vars(future)["rota_call"] = call
+    else:
+        future = submit(pool, function, *args, **more)
+    count(future, awaited=False)
+    return future
+
+
+def _in_other_loop(run: Callable[..., Future[Any]], coro: Any, loop: asyncio.AbstractEventLoop) -> Future[Any]:
+    future = run(coro, loop)
+    if is_of_app(getattr(coro, "cr_code", None) or run.__code__):
+        vars(future)["rota_loop"] = loop
+        count(future, awaited=False)
+    return future
 
 
 def _after_gather(_: object, gathering: Any) -> None:
@@ -73,6 +194,8 @@ def _after_poll(done: bool, future: Future[Any]) -> None:  # noqa: FBT001 - a re
 
 def _awaited(*futures: Future[Any]) -> None:
     for future in futures:
+        if call := vars(future).get("rota_call"):
+            call.awaited = True
         if (known := _WORK.get(future)) and not known[1]:
             _WORK[future] = known[0], True
             future.add_done_callback(lambda done: _WORK.pop(done, None))  # it may have ended just now
@@ -148,10 +271,20 @@ def _wrap(owner: Any, name: str, after: Callable[..., object]) -> None:
     setattr(owner, name, outer)
 
 
+def _around(owner: Any, name: str, outer: Callable[..., Any]) -> None:
+    """Replaces a function with `outer`, which gets the former one as its first argument."""
+    inner = getattr(owner, name)
+    setattr(owner, name, wraps(inner)(lambda *args, **options: outer(inner, *args, **options)))
+
+
 @cache
 def count_threads() -> None:
     """Lets `works_for` also know an app's own pools and threads, and those of anyio, which Starlette and FastAPI use."""
-    _wrap(ThreadPoolExecutor, "submit", lambda future, _: count(future, awaited=False) if future else None)
+    _around(ThreadPoolExecutor, "submit", _submit)
+    _around(ProcessPoolExecutor, "submit", _submit)
+    _around(asyncio, "run_coroutine_threadsafe", _in_other_loop)
+    _around(asyncio, "shield", _before_shield)
+    _around(asyncio, "wait", _before_asyncio_wait)
     _wrap_timed(Future, "result", _future_works)
     _wrap_timed(Future, "exception", _future_works)
     _wrap(Future, "cancel", _after_cancel)

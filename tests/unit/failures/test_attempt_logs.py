@@ -27,10 +27,14 @@ from rota.workers.attempts.log_buffer import END, ROOM, LogBuffer, ReadLog, pars
 log = logging.getLogger("attempt_logs")
 
 
+class Unseen(logging.NullHandler):
+    """Shows nothing, but does not count as silencing its logger."""
+
+
 @pytest.fixture(autouse=True)
 def own_logger(monkeypatch):
     monkeypatch.setattr(log, "propagate", False)
-    monkeypatch.setattr(log, "handlers", [logging.NullHandler()])
+    monkeypatch.setattr(log, "handlers", [Unseen()])
     log.setLevel(logging.INFO)
 
 
@@ -74,14 +78,14 @@ def test_a_record_that_cannot_be_formatted_fails_no_run():
             raise ValueError
 
     def work():
-        log.handlers = [logging.NullHandler()]  # those of pytest would raise
+        log.handlers = [Unseen()]  # those of pytest would raise
         log.info("%d orders", "many")
         log.info(Broken())
         log.handle(logging.makeLogRecord({"msg": "no level", "levelno": 20, "levelname": None, "name": None}))
         log.info("NUL \0 and \ud800")
 
     assert messages(work) == [
-        "%d orders (cannot be formatted with ('many',): TypeError)",
+        "%d orders (cannot be formatted with (str): TypeError)",
         "the message (cannot be formatted: ValueError)",
         "1 line is left out",
         "NUL \ufffd and ?",
@@ -180,13 +184,46 @@ def test_a_word_that_the_app_shows_once_does_not_reveal_a_secret_that_repeats_it
     assert messages(work) == ["order 4711 has pin ***, and 991234 has pin ***"]
 
 
-def test_a_line_of_a_silenced_logger_passes_the_filters_of_the_root(monkeypatch):
+def test_a_line_of_a_silenced_logger_is_not_stored():
     def work():
         log.handlers = [logging.NullHandler()]
-        monkeypatch.setattr(logging.root, "handlers", [HidingHandler(io.StringIO())])
         log.info("charging %s", CARD)
+        log.getChild("below").warning("charging %s", CARD)
 
-    assert messages(work) == ["charging ***"]
+    assert messages(work) == []
+
+
+class HidingStream:
+    def __init__(self, stream):
+        self.stream, self.flush = stream, stream.flush
+
+    def write(self, text):
+        return self.stream.write(hide_cards(text))
+
+
+def test_a_wrapper_of_stdout_hides_logged_and_printed_words(monkeypatch):
+    monkeypatch.setattr(sys, "__stdout__", io.TextIOWrapper(io.BytesIO()))
+    monkeypatch.setattr(sys, "stdout", HidingStream(sys.__stdout__))
+
+    def work():
+        log.handlers = [logging.StreamHandler(sys.stdout)]
+        log.info("logged %s", CARD)
+        print("printed", CARD)
+
+    assert [each.split()[0] for each in messages(work) if CARD not in each] == ["logged", "printed"]
+
+
+def test_a_line_below_the_level_of_an_emit_of_the_app_is_not_stored():
+    class Hiding(logging.Handler):
+        def emit(self, record):
+            print(hide_cards(self.format(record)))
+
+    def work():
+        log.handlers = [Hiding(logging.WARNING)]
+        log.info("first %s", CARD)
+        log.warning("second %s", CARD)
+
+    assert messages(work) == ["second ***"]
 
 
 class HidingFormatter(logging.Formatter):
