@@ -117,7 +117,7 @@ class Branches:
         return await self.loop.create_task(held(), context=Context()) if task is not self.main else []
 
     def look(self) -> Look:
-        found = (task for task in asyncio.all_tasks() if self._has(_variables(task)))
+        found = (task for task in asyncio.all_tasks() if self.owns(task))
         tasks = frozenset(
             task for task in (*found, *self.calls) if task and (task in self.calls or not _is_of_client(task))
         )
@@ -161,6 +161,10 @@ class Branches:
 
         if self.main:
             self.main.get_loop().call_later(0.2, cancel, context=Context())
+
+    def owns(self, task: asyncio.Task[Any]) -> bool:
+        """Whether this run has started a task."""
+        return self._has(_variables(task))
 
     def close(self) -> None:
         """Notes that the handler has ended. Drops the reference to its task, or a cycle would keep the run's memory alive."""

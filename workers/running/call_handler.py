@@ -26,7 +26,7 @@ from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
 from rota.workers.running.branches import Branches
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
-from rota.workers.runtime.left_threads import cancel_tasks
+from rota.workers.runtime.left_threads import cancel_tasks, count_left
 from rota.workers.runtime.run_threads import RunThread
 
 if TYPE_CHECKING:
@@ -117,6 +117,7 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
         value = attempt.handler.invoke(ctx, arguments)
     except BaseException as error:
         _failed(attempt, depth, error)
+        count_left(error)
         raise
     _keep_forks_in(depth)
     if type(value) not in lazy_results.PLAIN:
@@ -149,6 +150,7 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
         woken = branches.woken and isinstance(error, CancelledError)
         if branches.calls and (woken or not isinstance(error, CancelledError | GeneratorExit)):
             await branches.finish()
+        count_left(None if woken else error, branches.owns)
         cancel_tasks(attempt)
         if woken:
             raise Suspend from None

@@ -12,7 +12,6 @@ from dis import get_instructions, opmap
 from functools import partial
 from inspect import getclosurevars, isbuiltin
 from itertools import takewhile
-from sysconfig import get_path
 from traceback import walk_tb
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -21,6 +20,7 @@ from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.running.branches import held_by, in_branch
+from rota.workers.runtime.left_threads import is_of_app
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _IN_BRANCH, _EXCEPT, _LIBRARIES = in_branch.__code__, opmap["CHECK_EXC_MATCH"], ("asyncio.", "anyio.", "sentry_sdk.")
 _READ_LATER = ("gather.", "as_completed.", "_AsCompleted")
 """The callbacks that show a task's end to other code only by reading its error."""
-_BARE_EXCEPT, _INSTALLED = bytes([opmap["PUSH_EXC_INFO"], opmap["POP_TOP"]]), (get_path("stdlib"), "<frozen")
+_BARE_EXCEPT = bytes([opmap["PUSH_EXC_INFO"], opmap["POP_TOP"]])
 
 
 class StepStoppedError(RuntimeError):
@@ -142,7 +142,7 @@ def _has_except(code: CodeType) -> bool:
 def reads_errors(manager: Any) -> bool:
     """Whether an object of a suspended coroutine is a context manager that may pass an error on to other tasks.
 
-    One of the app may look at the error, as a breaker does. A lock guards state that shows its next holder what has failed.
+    One of the app may look at the error, as a breaker does. One of a library passes it to no other task. A lock guards state that shows its next holder what has failed.
     """
     owner: Any = manager.__self__ if type(manager) is MethodType else manager
     if isinstance(owner, asyncio.Lock) or (
@@ -151,7 +151,7 @@ def reads_errors(manager: Any) -> bool:
         return True
     if type(owner).__name__.endswith("GeneratorContextManager"):
         code = getattr(owner.gen, "gi_code", None) or owner.gen.ag_code
-        return _is_of_app(code) and _has_except(code)
+        return is_of_app(code) and _has_except(code)
     if type(manager) not in {MethodType, FunctionType} or manager.__name__ not in {"__exit__", "__aexit__"}:
         return False
     code = manager.__code__
@@ -160,12 +160,7 @@ def reads_errors(manager: Any) -> bool:
         for each in get_instructions(code)
         for name in (each.argval if type(each.argval) is tuple else [each.argval])
     )
-    return _is_of_app(code) and any(name in code.co_varnames[1:4] for name in used)
-
-
-def _is_of_app(code: CodeType) -> bool:
-    """A library's context manager, such as an HTTP client, looks at errors too, but passes them to no other task of the run."""
-    return not code.co_filename.startswith(_INSTALLED) and "-packages" not in code.co_filename
+    return is_of_app(code) and any(name in code.co_varnames[1:4] for name in used)
 
 
 def watchers(task: Any) -> list[Any]:

@@ -8,6 +8,8 @@ That is a guess, so the resume is refused if it leaves out a stored step.
 
 Rota cannot see other ways to give up, such as `queue.get(timeout=...)`. It sees only that a step *overtakes* that of
 another thread, and stores that in the same way. A resume holds the other threads back until this step has begun again.
+If the handler goes on after a thread's step for whose future it has not waited, it may have acted on how long that step
+took. Rota stores that, too, and refuses a resume that leaves out a later step.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.steps import in_turns
 from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_outcomes import fired
+from rota.workers.runtime.left_threads import POOL_CALL, PoolCall
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,6 +38,7 @@ if TYPE_CHECKING:
 
 _RACE, _TIMEOUT, _OVERTAKES = "race of threads", "timeout of a thread", "overtakes a thread"
 """The kinds of the stored timers that stand for giving up."""
+_UNSEEN = "after a thread"
 _AT_ONCE = 0.02
 """A pool's thread that begins a step this soon after another begin or return has not waited for a clock."""
 
@@ -55,6 +59,10 @@ class Threads:
         self._held: set[Call] = set()
         self._overtakers: list[tuple[int, str, float]] = []
         """For each step that has overtaken others: the turn before it, its name, and how long those had been running."""
+        self._unseen: list[PoolCall | None] = []
+        """The pool's call, if any, of each new step that another thread has begun since the handler's own last one."""
+        self._unsure = math.inf
+        """The turn after which the handler's path may depend on a clock."""
         self._changed = 0.0
         """When a call has last begun or returned."""
 
@@ -64,6 +72,8 @@ class Threads:
             name, kind, count, _, age = json.loads(str(row.result))
             if kind == _OVERTAKES:
                 self._overtakers.append((row.seen_at, name, age))
+            elif kind == _UNSEEN:
+                self._unsure = min(self._unsure, row.seen_at)
             elif kind in {_RACE, _TIMEOUT}:
                 self._kinds.add(kind)
                 insort(self._stored, (row.seen_at, count, age))
@@ -92,8 +102,14 @@ class Threads:
         self._note_overtaking(call, own=own)
         if call.outcome and not call.task:
             self._follow(call.outcome)
-        elif own and not (call.outcome or call.task) and _TIMEOUT in self._kinds and (error := self.left_out(1.0)):
-            raise error
+        elif not (own or call.task):
+            self._unseen.append(POOL_CALL.get())
+        elif not call.task:
+            if (_TIMEOUT in self._kinds or self._unsure < math.inf) and (error := self.left_out(1.0)):
+                raise error
+            unseen, self._unseen = self._unseen, []
+            if not all(each and each.awaited for each in unseen):
+                fired(steps, json.dumps(["", _UNSEEN, 0, 0, 0]))
 
     def _note_overtaking(self, call: Call, *, own: bool) -> None:
         steps, now = self._steps, time.monotonic()
@@ -120,8 +136,13 @@ class Threads:
     def left_out(self, seconds: float = 0.0) -> NoRetry | None:
         """The error for a run that has given up on a thread, if it does not come to a stored step within `seconds`."""
         steps, limit = self._steps, time.monotonic() + seconds
-        for row in in_turns((steps.stored or {}).values()) if self._kinds else ():
-            while not row.is_timer and (name := row.call_of or row.step_name) not in steps.occurrences:
+        since = -1 if self._kinds else self._unsure
+        for row in in_turns((steps.stored or {}).values()) if since < math.inf else ():
+            while (
+                not row.is_timer
+                and row.seen_at > since
+                and (name := row.call_of or row.step_name) not in steps.occurrences
+            ):
                 if time.monotonic() >= limit:
                     return NoRetry(
                         f"the handler has run step {name!r} before, but leaves it out now, probably because a wait for a thread has "

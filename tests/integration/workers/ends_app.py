@@ -50,7 +50,19 @@ async def fail():
     raise ConnectionError("later")
 
 
-async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912 - one for each way
+async def with_tasks(way, name):
+    if way == "leaves-tasks":
+        tasks = [asyncio.create_task(work_in_task(name, 30_000)) for _ in range(2)]
+        async with asyncio.timeout(0.05):
+            await asyncio.wait(tasks)
+    elif way == "shields":
+        with suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.shield(work_in_task(name, 50)), 0.05)
+    else:
+        await asyncio.wait([asyncio.create_task(work_in_task(name, 50))], timeout=0.05)
+
+
+async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one for each way
     again = noted(name)
     note(name)
     match way:
@@ -91,6 +103,21 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912 - one for each w
         case "leaves-a-call-of-a-thread-pool":
             with ThreadPool(1) as pool:
                 await blocking(pool.apply_async(work, (name, 1.5)).wait, 0.2)
+        case "leaves-a-call-in-a-call":
+            await blocking(POOL.submit(lambda: wait([POOL.submit(work, name, 1.5)], 0.05)).result)
+        case "leaves-a-thread-and-raises":
+            (thread := threading.Thread(target=work, args=(name, 1.5), daemon=False)).start()
+            raise NoRetry("no answer")
+        case "leaves-a-program":
+            program = ["sh", "-c", 'for n in $(seq 30); do sleep 0.03; echo "$0" >> "$NOTES"; done', name]
+            try:
+                subprocess.Popen(program).wait(0.05)  # noqa: ASYNC220 - it hardly waits
+            except subprocess.TimeoutExpired as error:
+                raise NoRetry("too slow") from error
+        case "leaves-tasks" | "shields" | "waits-for-tasks" if blocking is asyncio.to_thread:
+            await with_tasks(way, name)
+        case "leaves-tasks":
+            raise TimeoutError
         case "leaves-a-thread":
             (thread := threading.Thread(target=work, args=(name, 1.5))).start()
             await blocking(thread.join, 0.05)

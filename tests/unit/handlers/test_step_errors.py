@@ -1207,6 +1207,44 @@ def test_a_resume_that_does_not_give_up_on_a_thread_again_takes_no_other_path(st
     assert "has run step 'late True' before" in reason(box, job)
 
 
+@pytest.mark.parametrize("then", ["a step", "the end"])
+def test_a_resume_that_sees_a_thread_end_sooner_takes_no_other_path(start, then):
+    done = []
+
+    def flow(ctx: Context):
+        answers, ended = queue.SimpleQueue(), threading.Event()
+        with ThreadPoolExecutor() as pool:
+            pool.submit(lambda: answers.put(ctx.step("quote", ended.wait, BOUND)))
+            late = True
+            with suppress(queue.Empty):
+                late = not answers.get(timeout=BOUND if done else 0.1)
+            ended.set()
+        if late:
+            ctx.step("refund", done.append, "refund")
+        ctx.sleep("rest", 60)
+        if then == "a step":
+            ctx.step("ship", done.append, "ship")
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), done) == (["sleep", "dead"], ["refund"])
+    assert "has run step 'refund' before" in reason(box, job)
+
+
+def test_a_deploy_may_remove_a_step_after_a_pool_whose_results_the_handler_has_read(start):
+    calls = []
+
+    def flow(ctx: Context):
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda name: ctx.step(name, int), "abc"))
+        calls or ctx.step("removed", calls.append, 1)
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]
+
+
 def test_a_slow_read_of_the_stored_steps_fires_no_timeout_of_a_thread(start, monkeypatch):
     def flow(ctx: Context):
         with ThreadPoolExecutor() as pool:
