@@ -15,7 +15,7 @@ from rota.sched.model.limits import SetLimit
 from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.fragments import HELD, array
 from rota.sched.store.postgres.jobs import admission, begin_and_end, limits, needs, order, pacing
-from rota.sched.store.postgres.jobs.claim import CLAIM, POLL, READY
+from rota.sched.store.postgres.jobs.claim import CLAIM, POLL, PROBE, READY
 from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
 from rota.sched.store.postgres.upkeep import sweep as sweeping
@@ -143,6 +143,19 @@ def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
 
     for plan in (claim, idle, begin, finish, back, ready, poll, zones):
         assert not plan.scanned_whole() & {"job", "run"}
+
+
+def test_a_poll_of_many_queues_reads_the_lanes_only_of_those_with_rows(house, keys):
+    member = house.join()
+    house.sql("insert into rota.queue (name) select 'mail' union select 'q' || n from generate_series(1, 50) n")
+    house.sql("update rota.run set queue = 'q7' where ready_at is not null")
+    house.sql(JOBS, "q9", 3600, 1)
+    poll, _ = _plans_of_a_claim(house, member)
+    house.store.scheduler(member).polls.at = 0.0
+    probe = Plan(house, house.store.claim(member, (), 500), PROBE)
+    assert (probe.indexes("job"), probe.indexes("run")) == ({"job_due"}, {"run_ready"})
+    assert probe.rows_discarded("job") + probe.rows_discarded("run") == 0
+    assert max(node["Actual Loops"] for node in poll.nodes()) == 2 * PARTITIONS
 
 
 def test_a_poll_reads_no_jobs_and_runs_that_are_due_much_later(house):

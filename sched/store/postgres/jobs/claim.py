@@ -1,7 +1,7 @@
 """A scheduler's claims: one-off jobs that are due, and runs that are ready to be published again.
 
-`claim` runs up to three statements, each its own transaction. POLL finds out what is due now and when something is due
-next. CLAIM turns due jobs into runs. READY takes the runs whose `ready_at` has come: redriven runs, retries and runs
+`claim` runs several statements, each its own transaction. POLL finds out what is due now and when something is due
+next. With many queues, PROBE first leaves out the empty ones. CLAIM turns due jobs into runs. READY takes the runs whose `ready_at` has come: redriven runs, retries and runs
 that lost their worker. CLAIM and READY give each run a *dispatch number*, which identifies its next message. But they
 *hold* the runs that have limits: these wait unpublished until their limits have room (admission.py).
 
@@ -57,7 +57,7 @@ from rota.sched.store.transaction import Query, Steps, Transaction
 from rota.sched.store.values import Claimed
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Iterable, Sequence
     from datetime import datetime
 
     from rota.sched.store.postgres.jobs.base import Base
@@ -131,6 +131,20 @@ select now(), (select json_object_agg(queue, extract(epoch from at - clock_times
   exists (select from rota.order_line), exists (select from rota.order_note where due_at <= now())
 from me
 """
+
+# One scan of each index covers all partitions of a queue. That is several times as fast as one scan for each lane.
+PROBE = f"""
+select now(), array(
+  select q.name from unnest(%(names)s::text[], %(lows)s::timestamptz[], %(ready_lows)s::timestamptz[]) q(name, low, ready_low)
+  where (select true from rota.job j
+      where j.part = any(%(mine)s::smallint[]) and j.queue = q.name and j.next_run_at >= q.low and j.next_run_at < {_SOON}
+        and j.schedule is null and not j.paused order by j.part limit 1)
+    or (select true from rota.run r
+      where r.part = any(%(mine)s::smallint[]) and r.queue = q.name and r.ready_at >= q.ready_low and r.ready_at < {_SOON}
+      order by r.part limit 1))
+"""
+FEW_QUEUES = 4
+"""Up to this many queues, reading all lanes costs less than the round trip of PROBE."""
 
 _HAS_ROOM = f"""cardinality(%(roomy)s::text[]) > 0 and gone.predecessor is null
     and (gone.queue, gone.handler) not in (select queue, handler from kinds where name <> all(%(roomy)s::text[]))
@@ -259,21 +273,22 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[p
     falls_asleep = asleep and polls.asleep is False
     whole = falls_asleep or began >= polls.at
     queues = [queue for queue, at in polls.of_queue.items() if whole or at <= began]
-    lanes, latest = (list(me.due), polls.reads_from(began)) if whole else (me.due.of_queues(queues), None)
-    names = me.schedules.walk(latest)
-    params = {
-        "member": me.member,
-        "asleep": asleep,
-        "mine": array(me.parts),
-        **_lanes(Walk(*_columns(tuple(lanes)), me.due.lows(lanes, latest))),
-        "ready_lows": _times(me.ready.lows(lanes, latest)),
-        "names": quoted(names.queues),
-        "schedule_lows": _times(names.lows),
-    }
-    # A notification that comes during the statement has to cause another poll.
+    latest = polls.reads_from(began) if whole else None
+    # A notification that comes during the statements has to cause another poll.
     polls.of_queue = {} if whole else {queue: at for queue, at in polls.of_queue.items() if at > began}
     polls.at, rows = math.inf if whole else polls.at, []
     try:
+        lanes = yield from _lanes_in_use(me, me.due.queues if whole else queues, latest)
+        names = me.schedules.walk(latest)
+        params = {
+            "member": me.member,
+            "asleep": asleep,
+            "mine": array(me.parts),
+            **_lanes(Walk(*_columns(tuple(lanes)), me.due.lows(lanes, latest))),
+            "ready_lows": _times(me.ready.lows(lanes, latest)),
+            "names": quoted(names.queues),
+            "schedule_lows": _times(names.lows),
+        }
         rows = yield Query(POLL, params)
     finally:
         polls.at = polls.at if rows else 0.0
@@ -286,7 +301,7 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[p
         polls.plan(began, ended, deaf=deaf, active=active)
     if falls_asleep:
         polls.at = min(polls.at, ended + pacing.AGAIN_SECONDS)
-    me.after_poll(poll, None if whole else lanes, ended)
+    me.after_poll(poll, lanes, ended)
     me.queues, me.parts = poll.queues or {}, share(me.member, poll.schedulers)
     if me.set_lanes(closed):  # the new lanes have not been read yet
         polls.at = 0.0
@@ -294,9 +309,25 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[p
     return poll
 
 
+def _lanes_in_use(me: SchedulerState, queues: Iterable[str], latest: datetime | None = None) -> Steps[list[Lane]]:
+    """The lanes of those queues that may have a row that is due soon. Moves the watermarks of the other lanes forward."""
+    if len(names := [*{*queues}.intersection(me.due.queues)]) <= FEW_QUEUES:
+        return me.due.of_queues(sorted(names))
+    lows = {"lows": _times(me.due.lows_of(names, latest)), "ready_lows": _times(me.ready.lows_of(names, latest))}
+    ((now, used),) = yield Query(PROBE, {"mine": array(me.parts), "names": quoted(names), **lows})
+    empty = me.due.of_queues({*names} - {*used})
+    for book in (me.due, me.ready):
+        book.polled((), now, empty)
+    return me.due.of_queues(sorted(used))
+
+
 def _walk(me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str] = ()) -> Steps[int]:
     """Takes the due jobs or the ready runs of the lanes that may have some. Returns their number, held ones included."""
-    began, (hot, cold) = time.monotonic(), (me.lanes_to_claim(), me.cold_lanes()) if book is me.due else ([], [])
+    began, (hot, others) = time.monotonic(), (me.lanes_to_claim(), me.cold_queues()) if book is me.due else ([], [])
+    cold = (yield from _lanes_in_use(me, others)) if others else []
+    probed = time.monotonic()
+    if others:
+        me.load.cold_at = began + min(pacing.MAX_COLD_SECONDS, (probed - began) / pacing.COLD_SHARE)
     sought, book.sought = book.sought, set()
     if not (sought or hot or cold):
         return 0
@@ -316,7 +347,11 @@ def _walk(me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str]
     book.sought.update(sought.intersection(left))
     me.taken += [run for run, _ in taken if run.dispatch]
     if cold:  # the claim's other work counts by its share of the lanes and rows
-        took = (time.monotonic() - began) * len(cold) / (len(walk.parts) + pacing.LANES_A_JOB * len(taken))
+        took = (
+            probed
+            - began
+            + (time.monotonic() - probed) * len(cold) / (len(walk.parts) + pacing.LANES_A_JOB * len(taken))
+        )
         me.load.cold_at = began + min(pacing.MAX_COLD_SECONDS, took / pacing.COLD_SHARE)
     if book is me.due:
         me.load.hot_until |= dict.fromkeys({run.queue for run, _ in taken}, time.monotonic() + pacing.HOT_SECONDS)

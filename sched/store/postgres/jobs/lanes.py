@@ -71,6 +71,10 @@ class LaneBook:
     def __contains__(self, lane: Lane) -> bool:
         return lane in self._lows
 
+    @property
+    def queues(self) -> Collection[str]:
+        return self._of_queue.keys()
+
     def of_queues(self, queues: Iterable[str]) -> list[Lane]:
         return [lane for queue in queues for lane in self._of_queue.get(queue, ())]
 
@@ -98,6 +102,12 @@ class LaneBook:
         """The low watermarks of these lanes, none above `latest`. Call this just before the statement that uses them."""
         self._lowered = False
         lows = [self._lows[lane] for lane in lanes]
+        return lows if latest is None else [min(low, latest) for low in lows]
+
+    def lows_of(self, queues: Iterable[str], latest: datetime | None = None) -> list[datetime]:
+        """Like `lows`, with the lowest watermark of each queue."""
+        self._lowered = False
+        lows = [min(map(self._lows.__getitem__, self._of_queue[queue])) for queue in queues]
         return lows if latest is None else [min(low, latest) for low in lows]
 
     def walked(

@@ -284,10 +284,10 @@ class SchedulerState:
         """The lanes from which an awake scheduler claims jobs unasked: those of its hot queues."""
         return self.due.of_queues(self.load.hot()) if self.load.awake else []
 
-    def cold_lanes(self) -> list[Lane]:
-        """The other lanes, if an awake scheduler has to read them now."""
+    def cold_queues(self) -> Collection[str]:
+        """The other queues, if an awake scheduler has to read them now."""
         due = self.load.awake and time.monotonic() >= self.load.cold_at
-        return self.due.of_queues(self.queues.keys() - self.load.hot()) if due else []
+        return {*self.due.queues}.difference(self.load.hot()) if due else ()
 
     @property
     def firing(self) -> bool:
@@ -308,8 +308,8 @@ class SchedulerState:
         """
         return 0 in self.parts
 
-    def after_poll(self, poll: Poll, lanes: Sequence[Lane] | None, ended: float) -> None:
-        """Takes in a poll of some lanes, or of all. Moves the watermarks forward where it found nothing due, and back to what it found."""
+    def after_poll(self, poll: Poll, lanes: Sequence[Lane], ended: float) -> None:
+        """Takes in a poll of these lanes. Moves the watermarks forward where it found nothing due, and back to what it found."""
         due = poll.due or ()
         self.polls.latest, self.held.any, self.ticks.any_free = poll.now, poll.any_held, poll.any_free
         self.any_line, self.any_note = poll.any_line, self.any_note or poll.any_note
