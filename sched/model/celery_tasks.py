@@ -28,6 +28,10 @@ from rota.sched.model.inheritance import ENVELOPE
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
+REPORTS = FAILED, REVOKED, SUCCEEDED, FIND_CANCELS = tuple(
+    f"celery-{name}" for name in ("failed", "revoked", "succeeded", "find-cancels")
+)
+"""The handlers that tell Celery of the outcomes that only Rota knows. They share a queue with the tasks, but are none."""
 _DEPTH = 2
 """The depth to which arguments are searched for a task. An `on_dead` job has the dead task in `dead.args`."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")

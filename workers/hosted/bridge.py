@@ -32,6 +32,7 @@ from rota.sched.client.client import Client
 from rota.sched.handlers.handler import Handler
 from rota.sched.member.lifecycle import STOP_SIGNALS, end_after, end_at_once, hide_environment, tolerant
 from rota.sched.member.monitor import close_port
+from rota.sched.model.celery_tasks import REPORTS
 from rota.sched.store.transaction import transaction
 from rota.workers.hosted.line import Order, close_in_forks, decode, encode
 from rota.workers.running.isolated import Isolated
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End
+    from rota.sched.model.states import State
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Steps
     from rota.workers.attempts.attempt import Attempt
@@ -64,6 +66,7 @@ LOOK_SECONDS = (5.0, 60.0)
 IDLE = "idle_worker"
 _ON_PURPOSE = {"paused", "held", "not_due", "retrying", "running", "order", "order_blocked", "replaces", "overlap"}
 """The codes of `explain` for a wait that is no problem of the worker."""
+_UNSTARTED: tuple[State, ...] = ("waiting", "held")
 RECENT = 200
 _CHUNK = 1 << 18
 
@@ -288,8 +291,8 @@ class Bridge(Worker):
 
     def _on_started(self, number: int) -> None:
         if passed := self._passed.get(number):
-            passed.attempt.started = self._active_at = time.monotonic()
-            self._stats.stalls.ended(IDLE)
+            passed.attempt.started = time.monotonic()
+            self._note_work(passed)
             if not passed.attempt.handler.repeatable:
                 self._unnoted.add(passed)
                 self._to_note.set()
@@ -297,8 +300,13 @@ class Bridge(Worker):
     def _on_ended(self, number: int, end: End, noted: bool) -> None:  # noqa: FBT001 - a message
         if passed := self._passed.get(number):
             passed.end, passed.noted = end, noted
-            self._active_at = time.monotonic() if passed.attempt.started else self._active_at
+            self._note_work(passed)
             passed.ended.set()
+
+    def _note_work(self, passed: _Passed) -> None:
+        if passed.attempt.started and passed.attempt.run.handler not in REPORTS:
+            self._active_at = time.monotonic()
+            self._stats.stalls.ended(IDLE)
 
     def _on_retire(self, kept: Collection[int]) -> None:
         self._retiring.set()
@@ -358,27 +366,29 @@ class Bridge(Worker):
             await asyncio.sleep(LOOK_SECONDS[1] - (0 if works or idle >= LOOK_SECONDS[1] else idle))
 
     async def _say_why_idle(self) -> None:
-        self._stats.stalls.ended(IDLE)
+        causes = []
         for queue in self._queues:
             if await self._end_link.run(self._store.queue_length(queue)):
                 with suppress(NotFound):  # another worker has run it meanwhile
-                    await asyncio.to_thread(self._explain_first, queue)
+                    causes.append(await asyncio.to_thread(self._explain_first, queue))
+        if why := next(filter(None, causes), None):
+            self._stats.stalls.failed(IDLE, IDLE, why, LOOK_SECONDS[1] + LOOK_SECONDS[0] * len(causes))
+        else:
+            self._stats.stalls.ended(IDLE)
 
-    def _explain_first(self, queue: str) -> None:
+    def _explain_first(self, queue: str) -> str | None:
+        """Logs why the first task of a queue waits. Returns that, unless it waits on purpose."""
         with Client(self._store, "worker") as client:
-            runs = [
-                *client.runs(queue=queue, state="waiting", limit=1),
-                *client.runs(queue=queue, state="held", limit=1),
-            ]
-            ids = [run["job_id"] for run in runs] + [job["id"] for job in client.jobs(queue=queue, limit=1)]
+            runs = [run for state in _UNSTARTED for run in client.runs(queue=queue, state=state, limit=10)]
+            rows: list[Any] = [*runs, *client.jobs(queue=queue, limit=10)]
+            ids = [row.get("job_id") or row["id"] for row in rows if row["handler"] not in REPORTS]
             time.sleep(LOOK_SECONDS[0])
             if not ids or time.monotonic() - self._active_at < LOOK_SECONDS[1] or client.get(ids[0]).history:
-                return
+                return None
             reason = client.explain(ids[0])[0]
         why = f"it has started no task for a minute, although queue {queue} has some. Of job {short(ids[0])}: {reason.text}"
         log.warning("this worker is idle: %s", why)
-        if reason.code not in _ON_PURPOSE:
-            self._stats.stalls.failed(IDLE, IDLE, why, LOOK_SECONDS[1])
+        return None if reason.code in _ON_PURPOSE else why
 
     async def _watch_recycling(self) -> None:
         """Asks the host to replace this bridge once it has reached the worker's limit of runs or memory."""

@@ -21,6 +21,7 @@ from rota import Call, Each, Limit, Unreachable, UsageError
 from rota.contrib.celery import adopt, beat, groups, messages
 from rota.sched.client import plans
 from rota.sched.model.celery_tasks import name_of
+from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.testing import Sandbox
 from sqlalchemy import text
 
@@ -979,6 +980,15 @@ def test_an_outage_never_switches_to_the_next_broker_of_a_list(celery):
         for each in (connection, connection.clone()):
             each.maybe_switch_next()
             assert each.transport_cls == "rota.contrib.celery:Transport"
+
+
+def test_a_purge_spares_the_report_of_a_revoke(celery, start):
+    box = start()
+    celery.note.delay().revoke()
+    celery.note.delay()
+    SimulatedScheduler(box.client).claim()
+    assert celery.control.purge() == 1
+    assert [run["handler"] for run in box.client.runs()] == ["celery-revoked"]
 
 
 def test_purge_skips_a_queue_that_was_never_used(celery, start):

@@ -13,7 +13,6 @@ from celery.app.trace import setup_worker_optimizations
 from celery.utils.time import rate
 from rota.contrib.celery import beat, commits, delivery, ends, messages, running
 from rota.contrib.celery.routes import is_broadcast, routes_of
-from rota.contrib.celery.sending import REVOKED
 from rota.sched.apps.app import App
 from rota.sched.base import private_parts
 from rota.sched.base.errors import UsageError
@@ -21,7 +20,7 @@ from rota.sched.client import default
 from rota.sched.handlers.callables import signature_of
 from rota.sched.handlers.context import Context  # noqa: TC002 - Rota reads the annotations of handlers
 from rota.sched.handlers.exceptions import RetryAfter
-from rota.sched.model.celery_tasks import name_of
+from rota.sched.model.celery_tasks import FAILED, FIND_CANCELS, REVOKED, SUCCEEDED, name_of
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.limits import Limit
 from rota.sched.model.on_dead import DeadRun  # noqa: TC002 - as above
@@ -185,7 +184,7 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
     how: Any = {"queue": name_of(celery.conf.task_default_queue), "retry": _REPORTS}
 
     @app.on_dead
-    @app.handler(name="celery-failed", **how)
+    @app.handler(name=FAILED, **how)
     def failed(ctx: Context, dead: DeadRun) -> None:
         task = getattr(app.handlers.get(dead.handler), "task", None)
         if ends.REPORTED in (dead.traceback or "") or not (task or ENVELOPE in dead.args):
@@ -206,11 +205,11 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
         message = messages.unpack(arguments, ctx.meta, celery.conf.accept_content)
         ends.revoked(celery, delivery.request_of(celery, None, message), reason)
 
-    @app.handler(name=commits.SUCCEEDED, **how)
+    @app.handler(name=SUCCEEDED, **how)
     def succeeded(ctx: Context, task: str, sealed: dict[str, Any]) -> None:
         commits.store_result(celery, task, sealed, ctx.meta)
 
-    @app.handler(name="celery-find-cancels", queue=how["queue"], retry=Retry(attempts=1))
+    @app.handler(name=FIND_CANCELS, queue=how["queue"], retry=Retry(attempts=1))
     def find_cancels(ctx: Context) -> int:
         return ends.find_cancels(ctx, {name for name, h in app.handlers.items() if hasattr(h, "task")}, app.queues)
 

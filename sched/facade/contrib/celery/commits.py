@@ -22,6 +22,7 @@ from rota.contrib.celery import messages, sending
 from rota.sched.base.errors import NotFound, ResultLost, RotaError, Unreachable
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.celery_tasks import SUCCEEDED
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.request import JSON_LIMIT
 
@@ -31,9 +32,6 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
 
 log = logging.getLogger("rota.celery")
-
-SUCCEEDED = "celery-succeeded"
-"""The name of the handler for the jobs in which Rota 0.4 saved a task's result when the task committed."""
 
 
 def commit(ctx: Any, batch: Sequence[sending.Sent]) -> None:

@@ -55,7 +55,7 @@ def _waiting(state: Any, *, whole: bool) -> Iterator[tuple[datetime | None, Mapp
         runs = [*client.runs(queue=queue, limit=MOST)]
         if whole and MOST in {len(jobs), len(runs)}:
             raise UsageError(f"queue {queue} has {MOST} tasks or more: list them with `rota jobs` and `rota runs`")
-        rows: list[Any] = [job for job in jobs if "id" in messages.headers_of(job["args"])]
+        rows: list[Any] = [job for job in jobs if not job["schedule"]]
         for row in rows + [run for run in runs if run["state"] != "running" or run["job_id"] in buffered]:
             at = sending.instant(row.get("retry_at") or row["scheduled_for"])
             yield at if at and at > now else None, row
@@ -70,7 +70,9 @@ def _info(state: Any, row: Mapping[str, Any]) -> dict[str, Any] | None:
     message = messages.Message([], {}, {}, headers)
     with suppress(Exception):  # the task's attempt will report that
         message = messages.unpack(row["args"], (row["policy"] or {}).get("meta") or {}, celery.conf.accept_content)
-    request = delivery.request_of(celery, task, message, f"{row.get('job_id')}@{row['scheduled_for']}", row["queue"])
+    request = delivery.request_of(
+        celery, task, message, f"{row.get('job_id') or row['id']}@{row['scheduled_for']}", row["queue"]
+    )
     try:
         kombu_json.dumps([message.args, message.kwargs])
     except (TypeError, ValueError):  # otherwise one pickle would keep the worker from answering

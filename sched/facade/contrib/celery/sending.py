@@ -25,7 +25,7 @@ from rota.sched.base.sizes import highest_limit
 from rota.sched.client import default
 from rota.sched.handlers.callables import signature_of
 from rota.sched.handlers.context import current_run
-from rota.sched.model.celery_tasks import name_of
+from rota.sched.model.celery_tasks import REPORTS, REVOKED, name_of
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
 from rota.sched.model.order import Continuing
@@ -41,8 +41,6 @@ if TYPE_CHECKING:
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
 
-REVOKED = "celery-revoked"
-"""The name of the handler that marks a task as revoked in the result backend."""
 MOST_TWINS = 20
 """The most live jobs with one task id that a revoke can cancel.
 
@@ -366,15 +364,16 @@ def pass_on_changes(job_id: str, task_ids: Collection[str]) -> None:
 def purge(queue: str) -> int:
     """Cancels the due jobs that wait in a queue, and returns their number. Delayed jobs, retries and schedules stay."""
     client, now = default.clients_of(None).blocking, datetime.now(UTC)
-    jobs = [job for job in client.jobs(queue=queue) if "id" in messages.headers_of(job["args"])]
+    jobs = [job for job in client.jobs(queue=queue) if not job["schedule"] and job["handler"] not in REPORTS]
     due = [
         job["id"]
         for job in jobs
         if (instant(job["scheduled_for" if waits_for(job) == "turn" else "next_run_at"]) or now) <= now
     ]
     ended = sum(bool((done := client.cancel(job, reason="purged")).job or done.runs) for job in due)
-    with suppress(NotFound):  # nothing has used the queue yet
-        ended += sum(client.cancel(queue=queue, state=state, reason="purged").runs for state in ("held", "waiting"))
+    for state in ("held", "waiting"):
+        for handler in sorted({run["handler"] for run in client.runs(queue=queue, state=state)} - {*REPORTS}):
+            ended += client.cancel(queue=queue, handler=handler, state=state, reason="purged").runs
     return ended
 
 
