@@ -17,7 +17,7 @@ from rota.workers.attempts.judge_attempt import judge
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.group_commit import end_alone
 from rota.workers.inbox.weights import Strides
-from rota.workers.runtime.left_threads import count_threads
+from rota.workers.runtime.left_tasks import count_work
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -64,7 +64,7 @@ class SimulatedWorker:
         self._run, self._store, self._pools = client.run, client.store, pools
         self.app, self._limits = app, limits
         self.queues = self._queues_of(app)
-        count_threads()
+        count_work()
         self._declare(None)
         self.member = self._run(self._store.join(NewMember("worker", "sandbox", 0, "0")))
         self._breakers = BreakerReports(self.member)

@@ -33,7 +33,7 @@ from rota.workers.commits.connection_pools import MOST_TRANSACTIONS, Pools
 from rota.workers.held_ends import outlast_here
 from rota.workers.hosted.line import Described, close_in_forks, decode, encode
 from rota.workers.running.context import RunContext
-from rota.workers.runtime.left_threads import count_threads
+from rota.workers.runtime.left_tasks import count_work
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -191,7 +191,7 @@ class _Here:
     """
 
     def __init__(self) -> None:
-        count_threads()
+        count_work()
         self.trust = Trust(math.inf)  # the bridge watches the lease
         self.trust.renewed(0.0)
         self.reporting: set[Attempt] = set()

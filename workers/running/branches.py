@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import run_awaited
+from rota.workers.runtime.left_tasks import variables_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
@@ -117,7 +118,7 @@ class Branches:
         return await self.loop.create_task(held(), context=Context()) if task is not self.main else []
 
     def look(self) -> Look:
-        found = (task for task in asyncio.all_tasks() if self.owns(task))
+        found = (task for task in asyncio.all_tasks() if self._has(variables_of(task)))
         tasks = frozenset(
             task for task in (*found, *self.calls) if task and (task in self.calls or not _is_of_client(task))
         )
@@ -161,10 +162,6 @@ class Branches:
 
         if self.main:
             self.main.get_loop().call_later(0.2, cancel, context=Context())
-
-    def owns(self, task: asyncio.Task[Any]) -> bool:
-        """Whether this run has started a task."""
-        return self._has(_variables(task))
 
     def close(self) -> None:
         """Notes that the handler has ended. Drops the reference to its task, or a cycle would keep the run's memory alive."""
@@ -251,14 +248,6 @@ def _note_timers(loop: Any) -> None:
         return timer
 
     loop.call_at, loop.call_later = partial(start, call_at), partial(start, call_later)
-
-
-def _variables(task: Any) -> Any:
-    if hasattr(task, "get_context"):  # since Python 3.12
-        return task.get_context()
-    return getattr(task, "_context", None) or next(
-        (each for each in gc.get_referents(task) if type(each) is Context), {}
-    )
 
 
 def _chain(task: asyncio.Task[Any]) -> Iterator[tuple[Any, FrameType | None]]:

@@ -26,7 +26,7 @@ from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
 from rota.workers.running.branches import Branches
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
-from rota.workers.runtime.left_threads import cancel_tasks, count_left
+from rota.workers.runtime.left_tasks import cancel_tasks, count_left
 from rota.workers.runtime.run_threads import RunThread
 
 if TYPE_CHECKING:
@@ -150,7 +150,7 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
         woken = branches.woken and isinstance(error, CancelledError)
         if branches.calls and (woken or not isinstance(error, CancelledError | GeneratorExit)):
             await branches.finish()
-        count_left(None if woken else error, branches.owns)
+        count_left(None if woken else error)
         cancel_tasks(attempt)
         if woken:
             raise Suspend from None

@@ -49,7 +49,8 @@ from rota.workers.running.last_words import ASK, LastWords
 from rota.workers.running.printed_lines import Streams
 from rota.workers.runtime import event_loop, sentry_scopes
 from rota.workers.runtime.forks import separate_forks
-from rota.workers.runtime.left_threads import count_threads, works_for
+from rota.workers.runtime.left_tasks import count_work
+from rota.workers.runtime.left_threads import works_for
 from rota.workers.runtime.run_threads import Threads
 
 if TYPE_CHECKING:
@@ -164,7 +165,7 @@ class _Child:
                 self._send({"failed": f"{type(error).__name__}: {error}"})
                 return
             enable_own_loggers()
-            count_threads()
+            count_work()
             watchdog.pass_on_problems(lambda code, cause: self._send({"problem": [code, cause]}))
             if metrics is not None:
                 self._metrics.report_to(metrics)

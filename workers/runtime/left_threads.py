@@ -1,7 +1,7 @@
 """Knows which threads still work for an attempt, so that its end can wait for them (`workers/held_ends.py`).
 
 Work counts if the handler has waited for it in vain, also from inside a pool. If the attempt has failed, the other calls
-that it has given to a pool count, too, and so does what its functions still had in their variables. After a success
+that it has given to a pool count, too. `left_tasks.py` adds its tasks. After a success
 these do not count, because the handler has meant them to run in the background, perhaps for ever.
 """
 
@@ -9,24 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import os
-import subprocess
 import sys
 import threading
 from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import cache, partial, wraps
-from itertools import chain, islice
 from multiprocessing.pool import ApplyResult
 from sysconfig import get_path
-from traceback import walk_tb
-from typing import TYPE_CHECKING, Any, cast
-from weakref import WeakSet
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
-from rota.sched.handlers.exceptions import Suspend
 
 if TYPE_CHECKING:
+    import subprocess
     from collections.abc import Callable, Iterable
     from types import CodeType
 
@@ -36,7 +32,6 @@ if TYPE_CHECKING:
 _WORK: dict[Work, tuple[Any, bool]] = {}
 """Each unfinished call, task or thread, with its attempt, and whether that has waited for it."""
 _DONE = Future.done
-_SHIELDED: WeakSet[Any] = WeakSet()
 _INSTALLED = get_path("stdlib"), "<frozen"
 POOL_CALL: ContextVar[PoolCall | None] = ContextVar("pool call", default=None)
 """The call that this thread of a ThreadPoolExecutor is running for an attempt."""
@@ -94,7 +89,7 @@ def _exists(pid: int) -> bool:
 
 def count(work: Work, *, awaited: bool) -> None:
     if (attempt := _attempt()) is not None and (not attempt.over or POOL_CALL.get()):
-        _WORK[work] = attempt, awaited
+        _WORK[work] = attempt, awaited or _WORK.get(work) == (attempt, True)
         if isinstance(work, Future | asyncio.Future):
             work.add_done_callback(lambda done: _WORK.pop(done, None))
         else:
@@ -102,62 +97,18 @@ def count(work: Work, *, awaited: bool) -> None:
                 _WORK.pop(ended, None)
 
 
-def count_left(
-    error: BaseException | None, is_own: Callable[[asyncio.Task[Any]], bool] | None = None, depth: int = 3
-) -> None:
-    """Counts what a failed handler has left in the variables of the functions that its error has passed.
-
-    That is its own tasks, its threads unless they are daemons, and a program for which it was waiting.
-    """
-    for frame, _ in walk_tb(error.__traceback__) if error and not isinstance(error, Suspend) else ():
-        if frame.f_globals.get("__name__") in {"subprocess", "asyncio.subprocess"}:
-            if isinstance(program := frame.f_locals.get("self"), subprocess.Popen | asyncio.subprocess.Process):
-                _still_works(program)
-        elif is_of_app(frame.f_code) and not frame.f_globals.get("__name__", "").startswith("rota."):
-            for value in list(frame.f_locals.values()):
-                for each in _parts(value):
-                    thread = issubclass(type(each), threading.Thread) and not each.daemon
-                    if (thread and each is not threading.current_thread()) or (
-                        is_own and _is_app_task(each) and is_own(each)
-                    ):
-                        _still_works(each)
-    if error and error.__cause__ and depth:  # such as the cancel that `asyncio.timeout` has converted
-        count_left(error.__cause__, is_own, depth - 1)
+def counted(attempt: object) -> list[Work]:
+    return [work for work, (owner, _) in _WORK.copy().items() if owner is attempt]
 
 
-def _parts(value: Any) -> list[Any]:
-    """A value, or the first members of a plain collection. It asks only `type`, which does not evaluate a lazy object."""
-    members = chain(value, value.values()) if type(value) is dict else value
-    return list(islice(members, 10_000)) if type(value) in {list, tuple, set, dict} else [value]
+def was_started_here(thread: threading.Thread) -> bool:
+    """Whether the caller's attempt has started another thread, and not as a daemon."""
+    return vars(thread).get("rota_began") == _attempt().began and thread is not threading.current_thread()
 
 
-def _is_app_task(value: Any) -> bool:
-    """A library's task may serve other runs, for example by reading a connection."""
-    code = issubclass(type(value), asyncio.Task) and getattr(value.get_coro(), "cr_code", None)
-    return bool(code) and is_of_app(code) and value is not asyncio.current_task()  # type: ignore[arg-type]
-
-
-def cancel_tasks(attempt: object) -> None:
-    """Cancels the counted tasks of a handler that has failed, as `asyncio.run` would. They may be waiting for the one that failed."""
-    for work, (owner, _) in _WORK.copy().items():
-        here = isinstance(work, asyncio.Future) and work.get_loop() is asyncio.get_running_loop()
-        if owner is attempt and here and work not in _SHIELDED:
-            cast("asyncio.Future[Any]", work).cancel()
-
-
-def _before_shield(shield: Callable[[Any], Any], arg: Any) -> Any:
-    if _attempt() and _is_app_task(arg := asyncio.ensure_future(arg)):
-        _SHIELDED.add(arg)
-        count(arg, awaited=True)
-    return shield(arg)
-
-
-def _before_asyncio_wait(wait: Callable[..., Any], fs: Any, **options: Any) -> Any:
-    """With a timeout, the handler may give up on these tasks. The losers of a race may be meant to run for ever."""
-    if options.get("timeout") is not None and options.get("return_when") != asyncio.FIRST_COMPLETED:
-        for task in filter(_is_app_task, _parts(fs)):
-            count(task, awaited=True)
-    return wait(fs, **options)
+def _after_start(_: object, thread: threading.Thread) -> None:
+    if not thread.daemon and (attempt := _attempt()):
+        vars(thread)["rota_began"] = attempt.began
 
 
 def _submit(submit: Callable[..., Future[Any]], pool: Any, function: Any, /, *args: Any, **more: Any) -> Future[Any]:
@@ -178,12 +129,6 @@ def _in_other_loop(run: Callable[..., Future[Any]], coro: Any, loop: asyncio.Abs
         vars(future)["rota_loop"] = loop
         count(future, awaited=False)
     return future
-
-
-def _after_gather(_: object, gathering: Any) -> None:
-    for child in getattr(gathering, "_children", ()):
-        if not child.done():
-            count(child, awaited=True)
 
 
 def _after_poll(done: bool, future: Future[Any]) -> None:  # noqa: FBT001 - a result
@@ -230,7 +175,7 @@ def _future_works(future: Future[Any]) -> bool:
     return not _DONE(future)
 
 
-def _still_works(work: Work) -> bool:
+def still_works(work: Work) -> bool:
     if works := _is_working(work):
         count(work, awaited=True)
     return works
@@ -257,7 +202,7 @@ def _before_wait(waiter: Any, futures: Iterable[Future[Any]]) -> None:
         waiter.event.wait = wait
 
 
-def _wrap(owner: Any, name: str, after: Callable[..., object]) -> None:
+def wrap(owner: Any, name: str, after: Callable[..., object]) -> None:
     """Makes a function also call `after`, with its result, or None if it has raised, and its first argument."""
 
     @wraps(inner := getattr(owner, name))
@@ -271,7 +216,7 @@ def _wrap(owner: Any, name: str, after: Callable[..., object]) -> None:
     setattr(owner, name, outer)
 
 
-def _around(owner: Any, name: str, outer: Callable[..., Any]) -> None:
+def around(owner: Any, name: str, outer: Callable[..., Any]) -> None:
     """Replaces a function with `outer`, which gets the former one as its first argument."""
     inner = getattr(owner, name)
     setattr(owner, name, wraps(inner)(lambda *args, **options: outer(inner, *args, **options)))
@@ -280,28 +225,27 @@ def _around(owner: Any, name: str, outer: Callable[..., Any]) -> None:
 @cache
 def count_threads() -> None:
     """Lets `works_for` also know an app's own pools and threads, and those of anyio, which Starlette and FastAPI use."""
-    _around(ThreadPoolExecutor, "submit", _submit)
-    _around(ProcessPoolExecutor, "submit", _submit)
-    _around(asyncio, "run_coroutine_threadsafe", _in_other_loop)
-    _around(asyncio, "shield", _before_shield)
-    _around(asyncio, "wait", _before_asyncio_wait)
+    around(ThreadPoolExecutor, "submit", _submit)
+    around(ProcessPoolExecutor, "submit", _submit)
+    around(asyncio, "run_coroutine_threadsafe", _in_other_loop)
+    wrap(threading.Thread, "start", _after_start)
     _wrap_timed(Future, "result", _future_works)
     _wrap_timed(Future, "exception", _future_works)
-    _wrap(Future, "cancel", _after_cancel)
-    _wrap(Future, "done", _after_poll)
+    wrap(Future, "cancel", _after_cancel)
+    wrap(Future, "done", _after_poll)
+    wrap(sys.modules[Future.__module__], "_create_and_install_waiters", _before_wait)
+    _wrap_timed(threading.Thread, "join", still_works)
+    _wrap_timed(ApplyResult, "wait", still_works)
     with suppress(KeyError):
-        _wrap(vars(asyncio.tasks)["_GatheringFuture"], "set_exception", _after_gather)
-    _wrap(sys.modules[Future.__module__], "_create_and_install_waiters", _before_wait)
-    _wrap_timed(threading.Thread, "join", _still_works)
-    _wrap_timed(ApplyResult, "wait", _still_works)
-    with suppress(KeyError):
-        run_sync = (to_thread := sys.modules["anyio.to_thread"]).run_sync
+        around(sys.modules["anyio.to_thread"], "run_sync", _in_thread_of_anyio)
 
-        def counted(function: Callable[..., Any], *args: Any) -> Any:
-            count(running := Future[None](), awaited=True)
-            try:
-                return function(*args)
-            finally:
-                running.set_result(None)
 
-        to_thread.run_sync = wraps(run_sync)(lambda *args, **options: run_sync(counted, *args, **options))  # type: ignore[attr-defined]
+def _in_thread_of_anyio(run_sync: Callable[..., Any], func: Callable[..., Any], *args: Any, **options: Any) -> Any:
+    def run() -> Any:
+        count(running := Future[None](), awaited=True)
+        try:
+            return func(*args)
+        finally:
+            running.set_result(None)
+
+    return run_sync(run, **options)

@@ -52,9 +52,11 @@ async def fail():
 
 async def with_tasks(way, name):
     if way == "leaves-tasks":
-        tasks = [asyncio.create_task(work_in_task(name, 30_000)) for _ in range(2)]
+        later = asyncio.create_task(work_in_task(name, 50))
+        others = asyncio.as_completed([work_in_task(name, 30_000)])
         async with asyncio.timeout(0.05):
-            await asyncio.wait(tasks)
+            await asyncio.wait([asyncio.create_task(work_in_task(name, 30_000))])
+            await asyncio.gather(later, *others)
     elif way == "shields":
         with suppress(TimeoutError):
             await asyncio.wait_for(asyncio.shield(work_in_task(name, 50)), 0.05)

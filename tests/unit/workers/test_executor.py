@@ -26,7 +26,7 @@ class Attempt:
 
     cancelled = isolated = over = False
     phase, ownership = "active", "owned"
-    started = None
+    began = started = None
     run = SimpleNamespace(key="run", attempt=1, paced=False)
     timed_out = attempts_module.Attempt.timed_out
 

@@ -1,0 +1,138 @@
+"""Counts the asyncio tasks that a handler has given up on, and what a failed one has left in its variables (`left_threads.py`).
+
+Only tasks that the run has started count. Rota cancels one only if the handler was waiting for it when it failed, and no
+other run is. Any other task may be meant to go on, for example to send an alert.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import subprocess
+import threading
+from contextlib import suppress
+from contextvars import Context
+from functools import cache
+from itertools import chain, islice
+from traceback import walk_tb
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.exceptions import Suspend
+from rota.workers.runtime.left_threads import (
+    around,
+    count,
+    count_threads,
+    counted,
+    is_of_app,
+    still_works,
+    was_started_here,
+    wrap,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+_TO_CANCEL: WeakSet[asyncio.Task[Any]] = WeakSet()
+
+
+def variables_of(task: Any) -> Any:
+    """The context variables of a task."""
+    if hasattr(task, "get_context"):  # since Python 3.12
+        return task.get_context()
+    return getattr(task, "_context", None) or next(
+        (each for each in gc.get_referents(task) if type(each) is Context), {}
+    )
+
+
+def _is_own(value: Any, *, of_app: bool = True) -> bool:
+    """Whether a value is an unfinished task of this run. A library's task may serve other runs, as by reading a connection."""
+    if not issubclass(type(value), asyncio.Task) or value.done() or (run := CURRENT.get()) is None:
+        return False
+    code, variables = getattr(value.get_coro(), "cr_code", None), variables_of(value)
+    running = getattr(value.get_coro(), "cr_running", False)
+    return variables.get(CURRENT) is run and not running and (not of_app or bool(code and is_of_app(code)))
+
+
+def _give_up(task: asyncio.Task[Any], *, awaited: bool = True) -> None:
+    _TO_CANCEL.add(task)
+    count(task, awaited=awaited)
+
+
+def count_left(error: BaseException | None, depth: int = 3) -> None:
+    """Counts what a failed handler has left in the variables of the functions that its error has passed.
+
+    That is its own tasks, its own threads unless they are daemons, and a program for which it was waiting.
+    """
+    for frame, _ in walk_tb(error.__traceback__) if error and not isinstance(error, Suspend) else ():
+        if (module := frame.f_globals.get("__name__", "")) in {"subprocess", "asyncio.subprocess"}:
+            if isinstance(program := frame.f_locals.get("self"), subprocess.Popen | asyncio.subprocess.Process):
+                still_works(program)
+        elif frame.f_code is _WAIT:
+            for task in filter(_is_own, frame.f_locals.get("fs", ())):
+                _give_up(task)
+        elif is_of_app(frame.f_code) and not module.startswith("rota."):
+            for each in chain.from_iterable(map(_parts, list(frame.f_locals.values()))):
+                if _is_own(each) or (issubclass(type(each), threading.Thread) and was_started_here(each)):
+                    still_works(each)
+    if error and error.__cause__ and depth:  # such as the cancel that `asyncio.timeout` has converted
+        count_left(error.__cause__, depth - 1)
+
+
+_WAIT = asyncio.tasks.wait.__code__
+
+
+def _parts(value: Any) -> list[Any]:
+    """A value, or the first members of a plain collection. It asks only `type`, which does not evaluate a lazy object."""
+    members = chain(value, value.values()) if type(value) is dict else value
+    return list(islice(members, 10_000)) if type(value) in {list, tuple, set, dict} else [value]
+
+
+def cancel_tasks(attempt: object) -> None:
+    """Cancels the tasks that a failed handler was waiting for, as `asyncio.run` would. They may be waiting for the one that failed."""
+    for task in counted(attempt):
+        if isinstance(task, asyncio.Task) and task in _TO_CANCEL and task.get_loop() is asyncio.get_running_loop():
+            waiting = {variables.get(CURRENT) for _, variables in getattr(task, "_callbacks", None) or ()}
+            if waiting <= {None, CURRENT.get()}:
+                task.cancel()
+
+
+def _after_gather(_: object, gathering: Any) -> None:
+    for child in getattr(gathering, "_children", ()):
+        if _is_own(child, of_app=False):
+            _give_up(child)
+
+
+def _shield(shield: Callable[[Any], Any], arg: Any) -> Any:
+    if CURRENT.get() and _is_own(arg := asyncio.ensure_future(arg)):
+        count(arg, awaited=True)
+    return shield(arg)
+
+
+def _wait(wait: Callable[..., Any], fs: Any, **options: Any) -> Any:
+    """With a timeout, the handler may give up on these tasks. The losers of a race may be meant to run for ever."""
+    timed = options.get("timeout") is not None and options.get("return_when") != asyncio.FIRST_COMPLETED
+    for task in filter(_is_own, _parts(fs)):
+        count(task, awaited=timed)
+    return wait(fs, **options)
+
+
+def _as_completed(as_completed: Callable[..., Any], fs: Any, **options: Any) -> Any:
+    if CURRENT.get() and not (asyncio.isfuture(fs) or asyncio.iscoroutine(fs)):  # it refuses these
+        given = dict.fromkeys(fs)
+        fs = [asyncio.ensure_future(each) for each in given]
+        for task in (task for task in fs if _is_own(task, of_app=task in given)):
+            _give_up(task, awaited=options.get("timeout") is not None)
+    return as_completed(fs, **options)
+
+
+@cache
+def count_work() -> None:
+    """Makes this process count the threads and tasks of its attempts."""
+    count_threads()
+    around(asyncio, "shield", _shield)
+    around(asyncio, "wait", _wait)
+    around(asyncio, "as_completed", _as_completed)
+    with suppress(KeyError):
+        wrap(vars(asyncio.tasks)["_GatheringFuture"], "set_exception", _after_gather)
