@@ -65,7 +65,7 @@ ACTIONS: dict[str, Action] = {
         "resume",
         "Resume",
         "One-off jobs that are late start now. Each schedule's misfire policy decides which missed ticks run. "
-        "A job that was paused with its members is always resumed with them.",
+        "A batch that was paused with its members is always resumed with them. A parent needs this for its children.",
         [
             Input(
                 "members",

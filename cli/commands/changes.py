@@ -146,8 +146,8 @@ def pause(client: Client, **which: Any) -> None:
 def resume(client: Client, **which: Any) -> None:
     """Resume jobs or a queue.
 
-    The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once start now. A job that
-    was paused with --members is resumed with them.
+    The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once start now. A batch that
+    was paused with --members is resumed with them. To resume the children of a parent, give --members again.
     """
     _pause_or_resume("resume", client, **which)
 

@@ -113,7 +113,7 @@ def cancelling_members(  # noqa: PLR0913 - the fields of the request
 
 
 def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResult]:
-    """Pauses or resumes a job, and its members on request. A job that was paused with its members is always resumed with them."""
+    """Pauses or resumes a job, and its members on request. A batch that was paused with its members is always resumed with them."""
     check_flags(members=change.members)
     if change.members:
         keeping_needs(store)

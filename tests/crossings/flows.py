@@ -319,7 +319,8 @@ class StepsTakeEffectOnce(Promise):
             expect(end.kind != "dead", f"{run} has died of its first error since a step or a sleep")
         expect(bool(end.sleeps) == isinstance(error, Suspend) or run.last, f"{run} has ended with {end}")
         if end.sleeps and not (run.last or run.tick):
-            shown = [each["step_name"] for each in self.world.client.get(run.job.id).steps if not each["ended_at"]]
+            steps = self.world.client.get(run.job.id).steps  # with a step that has failed before a deploy removed it
+            shown = [each["step_name"] for each in steps if each["until"] or not each["error"] if not each["ended_at"]]
             expect(shown == json.loads(end.sleeps), f"{run} sleeps in {end.sleeps}, but shows the waits {shown}")
 
     def stepped(self) -> None:

@@ -30,6 +30,7 @@ from rota.sched.model.steps import (
     check_name,
     in_turns,
 )
+from rota.sched.store.common.children import ends_of_calls
 from rota.sched.store.common.steps import first_signals, stored_steps
 from rota.sched.store.transaction import run_now, transaction
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
@@ -68,6 +69,8 @@ class Steps(StepState):
         self.threads = Threads(self)
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
+        self._after_gaps: list[str] = []
+        """The steps that version 0.5 has stored right after one that has failed. It gave that one a number, but no row."""
         self.parking = Parking(self)
 
     def step(  # noqa: PLR0913 - the call of the function, and its circumstances
@@ -89,6 +92,8 @@ class Steps(StepState):
             whole = Function(function, args, kwargs, conversion_of(function))
             if call.stored and self._unsettled:
                 self._unsettled.check_overtaken(call, whole)
+            if self._after_gaps and not (call.stored or call.row):
+                yield from self._refuse_lost_error(call)
             text = str(call.stored.result) if call.stored else (yield from self._perform(call, whole))
             return whole.loaded(name, text)
 
@@ -279,6 +284,9 @@ class Steps(StepState):
             for step in sorted(rows, key=lambda step: step.number):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
+            numbers = {0, *(step.number for step in rows)}
+            old = (step for step in rows if step.turn is None and step.ended_at and not self._retried)
+            self._after_gaps = [step.step_name for step in old if step.number - 1 not in numbers]
             self.threads.replay(rows)
             self.stored = {step.step_name: step for step in rows}
             self._unsettled = Unsettled.of(self.stored, self.number)
@@ -287,16 +295,20 @@ class Steps(StepState):
         return self.stored
 
     async def _arranged(self, calls: list[Call]) -> list[Call]:
-        """Sorts waits that begin together by the time of their signal or timeout, so that the earliest wins a race."""
+        """Sorts waits that begin together by the time of their signal, last child or timeout, so that the earliest wins a race."""
         sent: dict[str, str] = {}
+        ended: dict[str, str] = {}
         waits = [call for call in calls if call.signals is not None]
-        if len(waits) > 1 and any(call.signals for call in waits):
-            with suppress(RotaError):  # the waits themselves report an outage
+        with suppress(RotaError):  # the waits themselves report an outage
+            if len(waits) > 1 and any(call.signals for call in waits):
                 sent = await self.pools.arun(first_signals(self.store, self.attempt.run.key))
+            if len(waits) > 1 and (ids := [call.row.call_id for call in waits if call.row and call.row.call_id]):
+                ended = await self.pools.arun(ends_of_calls(self.store, ids))
 
         def due(call: Call) -> str:
-            times = [*map(sent.get, call.signals or ()), call.stored and call.stored.until]
-            return min(filter(None, times), default="" if call.signals is None else "~")
+            row = call.stored or call.row
+            times = [*map(sent.get, call.signals or ()), row and row.until, row and ended.get(str(row.call_id))]
+            return "" if call.signals is None else min(filter(None, times), default="~")
 
         return sorted(calls, key=due)
 
@@ -346,6 +358,17 @@ class Steps(StepState):
             seconds = backoff.end.seconds if backoff.end.hold is None else math.inf
             yield from self.parking.park(call, backoff, seconds, self.tasks_of(call))
             self.refuse_if_late(call)
+
+    def _refuse_lost_error(self, call: Call) -> Work[None]:
+        """Refuses, once, to call a step whose error the handler has probably acted on under version 0.5."""
+        if len(self.calls) == 1 and (then := next((n for n in self._after_gaps if n not in self.occurrences), None)):
+            error = NoRetry(
+                f"step {call.name!r} has probably failed under Rota 0.5, which stored no errors, and the handler has gone on to "
+                f"step {then!r}: if it is safe to call the step again, redrive the run. Otherwise first deploy a handler that skips it"
+            )
+            self.new_number(call)
+            yield from self.keep(call, self.keeping([self.row_of(call)._replace(error=summary_of(error))]))
+            raise error
 
     def _continue_attempts(self, call: Call) -> Work[None]:
         """Takes over the failures of a call from earlier attempts of the run, and the rest of its backoff."""

@@ -15,7 +15,7 @@ from rota.sched.base.durations import rfc3339, seconds_between, shifted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
-from rota.sched.model.children import TIMED_OUT, outcome_text
+from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
 from rota.sched.model.waits import FOREVER
 from rota.sched.store.common.needs.graph import above, drop_children
@@ -184,6 +184,20 @@ def _outcomes(store: Calling, call_id: str, calls: Calls, *, late: bool) -> Step
         if len(rows) < RESULT_PAGE:
             return found
         after = (call_id, rows[-1][0], rows[-1][1])
+
+
+@transaction(reads=True)
+def ends_of_calls(store: Any, ids: Sequence[str]) -> Steps[dict[str, str]]:
+    """For each of these calls that is over, the time at which its last child has ended."""
+    found = {}
+    for call_id in sorted({*ids} - {*(yield from store.still_open(ids))}):
+        states = yield from store.member_states(call_id, MOST_CHILDREN)
+        children, times = [job_id for _, some in states.values() for job_id in some], []
+        for kind, column in (("history", "ended_at"), ("dead", "died_at")):
+            for n in range(0, len(children), PAGE):
+                times += [row[column] for row in (yield from store.rows(kind, Filter(jobs=children[n : n + PAGE])))]
+        found[call_id] = max(times, default="")
+    return found
 
 
 def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = False) -> Steps[dict[RunKey, str]]:

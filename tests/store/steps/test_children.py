@@ -542,3 +542,43 @@ def test_only_the_arguments_of_a_single_call_may_change(shop, day, single):
     job = shop.submit(flow)
     settle(shop)
     assert shop.client.get(job).state == ("succeeded" if single else "dead")
+
+
+@on("sqlite")
+@pytest.mark.parametrize("first", ["child", "sleep"])
+def test_the_earlier_of_a_child_and_a_sleep_wins_however_late_the_parent_resumes(shop, day, first):
+    async def flow(ctx: Context):
+        waits = ctx.asleep("sleep", 120), ctx.acall("child", day.call(1), after(60 if first == "child" else 180))
+        tasks = [*map(asyncio.create_task, waits[:: 1 if first == "child" else -1])]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return [task.done() for task in tasks]
+
+    job = shop.submit(flow)
+    settle(shop)
+    shop.client.pause(job)
+    for _ in range(3):
+        settle(shop, 70)
+    shop.client.resume(job)
+    settle(shop)
+    assert shop.client.wait(job, 0) == [False, True]
+
+
+@on_two
+@pytest.mark.parametrize("failed", [True, False])
+def test_a_step_whose_error_the_last_release_has_not_stored_needs_a_redrive(shop, failed):
+    def flow(ctx: Context):
+        if shop.calls:
+            ctx.step("card", shop.calls.append, "card")
+        else:
+            ctx.step("invoice", shop.calls.append, "invoice")
+        ctx.sleep("rest", 60)
+
+    job = shop.submit(flow)
+    settle(shop)
+    table = "rota.step" if shop.place.url.startswith("postgres") else "rota_step"
+    shop.place.sql(f"update {table} set turn = null, after_turn = null, number = number + {int(failed)}")
+    if failed:
+        assert (settle(shop, 61), shop.calls) == (["dead"], ["invoice"])
+        assert "has gone on to step 'invoice'" in death(shop, job)
+        shop.client.redrive(job)
+    assert (settle(shop, 61), shop.calls) == (["succeeded"], ["invoice", "card"])
