@@ -13,7 +13,7 @@ import re
 import sys
 import threading
 import traceback
-from collections import Counter
+from collections import Counter, deque
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import ContextVar
@@ -47,6 +47,9 @@ _creating = forks.free_in_forks()
 _OWNER = "_rota_attempt"
 """The attribute of a thread for the attempt that gets its lines, if the thread has no run's context."""
 _USUAL = frozenset(vars(logging.LogRecord("", 0, "", 0, "", None, None)))
+_FIELDS = len(_USUAL)
+_UNHEARD: Any = (deque(maxlen=0),) * 3
+"""The `HANDLING` of a record whose log handlers hide nothing."""
 _REPEATS_THE_ERROR = frozenset({"celery.app.trace", "django.tasks", "django_tasks"})
 """These loggers report a task's failure, whose traceback the store has anyway."""
 _NO_FIELDS = frozenset({"event", "level", "logger", "timestamp", "exc_info", "message", "asctime"})
@@ -141,30 +144,43 @@ def _wrap_logging() -> None:
 
     @wraps(call_handlers)
     def call_and_keep(logger: logging.Logger, record: logging.LogRecord) -> None:
-        if (attempt := _attempt()) is None or (not (plain := _all_plain(logger)) and _is_silenced(logger)):
+        if (attempt := _attempt()) is None:
             return call_handlers(logger, record)
-        values = record.__dict__
-        extra = values.keys() - _USUAL if len(values) > len(_USUAL) else ()
-        usual = not (extra or record.exc_info) and type(record.msg) is str and plain
-        if not usual:
-            _wrap_handlers()
-        handling: Handling = ([], [], [])
-        before = HANDLING.set(handling)
+        bare = len(record.__dict__) == _FIELDS and record.exc_info is None and type(record.msg) is str
+        if not (bare and _all_plain(logger)):
+            return _call_and_compare(partial(call_handlers, logger), logger, record, attempt)
+        before = HANDLING.set(_UNHEARD)
         try:
             return call_handlers(logger, record)
         finally:
+            HANDLING.reset(before)
             try:
-                if usual and "message" in values and record.name not in _REPEATS_THE_ERROR:
-                    (attempt.log or _log_of(attempt)).add(record.created, record.levelname, record.name, record.message)
-                else:
-                    if not (handling[0] or usual):
-                        _try_out(_handlers(logger), copy(record), handling)
-                    _add(attempt, record, extra, handling)
+                if record.name not in _REPEATS_THE_ERROR:
+                    text = record.__dict__.get("message") or _text(record, (), "")
+                    (attempt.log or _log_of(attempt)).add(record.created, record.levelname, record.name, text)
             except Exception:  # noqa: BLE001, S110 - a record can contain anything, and must not fail a run
                 pass
-            HANDLING.reset(before)
 
     logging.Logger.callHandlers = call_and_keep  # type: ignore[method-assign, assignment]
+
+
+def _call_and_compare(
+    call: Callable[..., None], logger: logging.Logger, record: logging.LogRecord, attempt: Any
+) -> None:
+    """Calls log handlers that may hide something, and keeps only what they show."""
+    _wrap_handlers()
+    extra = record.__dict__.keys() - _USUAL
+    handling: Handling = ([], [], [])
+    before = HANDLING.set(handling)
+    try:
+        call(record)
+    finally:
+        with suppress(Exception):  # as above
+            if not _is_silenced(logger):
+                if not handling[0]:
+                    _try_out(_handlers(logger), copy(record), handling)
+                _add(attempt, record, extra, handling)
+        HANDLING.reset(before)
 
 
 def _is_silenced(logger: logging.Logger) -> bool:
