@@ -97,6 +97,8 @@ class Threads:
         """Waits until all that came before this call's outcome has come again."""
         steps = self._steps
         own = threading.get_ident() == steps.thread
+        if own and len(steps.calls) == 1 and not (self._turns or self._unseen or self._kinds):  # as for most steps
+            return
         if not own and not (call.order and steps.branches and steps.branches.main):
             self._hold(call)
         self._note_overtaking(call, own=own)
