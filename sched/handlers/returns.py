@@ -89,6 +89,10 @@ class Returns:
             return stored if loses(stored, loaded) else loaded
         return stored
 
+    def changes(self, value: Any, text: str) -> bool:
+        """Whether a result comes back from its JSON text as plain values that differ from it."""
+        return _is_builtin(loaded := self.load(loads(text))) and loaded != value
+
     def load_exactly(self, stored: Any) -> Any:
         """Like `load`, but raises UsageError for a stored result that does not fit the annotation."""
         if self._converter is not None:

@@ -35,7 +35,7 @@ TIES = {
 In requests, and in the rows that users see, these fields are part of the policy. `to_columns` and `from_columns`
 convert between the two forms.
 """
-_NOTES = (*TIES, "meta", "outcomes", "first_submit", "unread")
+_NOTES = (*TIES, "meta", "outcomes", "first_submit", "unread", "child")
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +122,7 @@ class Policy:
     first_submit: with `max_delay`, the time of the first submit that this job has replaced (`rota.sched.store.common.debounce`).
     unread: a signal that the job before was started for, and has ended without taking. This job would do the same, so its
         run dies instead (`rota.sched.store.common.start_signals`).
+    child: a `ctx.call` has submitted the job. Its parent acts on its result, which therefore must not change on the way.
     """
 
     retry: Mapping[str, Any] | None = None
@@ -138,6 +139,7 @@ class Policy:
     outcomes: bool | None = None
     first_submit: str | None = None
     unread: str | None = None
+    child: bool | None = None
 
     def __bool__(self) -> bool:
         return self is not NO_POLICY and self != NO_POLICY

@@ -279,7 +279,8 @@ def success(attempt: Attempt, value: Any = results.NOT_RETURNED) -> End:
 
     If the result cannot be stored, `reason` says why. Without `value`, the handler is still running, and a result can follow.
     """
-    text, reason = results.stored(attempt.handler.returns, value if attempt.result is None else attempt.result[0])
+    value = value if attempt.result is None else attempt.result[0]
+    text, reason = results.stored(attempt.handler.returns, value, exact=bool(attempt.policy.child))
     return End(attempt.run.key, attempt.run.fence, "succeeded", reason, text)
 
 

@@ -39,11 +39,13 @@ def check(returns: Returns, value: Any) -> None:
         raise UsageError(f"ctx.result cannot store {quoted(value)}: {error}") from None
 
 
-def stored(returns: Returns, value: Any) -> tuple[str | None, str | None]:
+def stored(returns: Returns, value: Any, *, exact: bool = False) -> tuple[str | None, str | None]:
     """Returns a result as JSON text, and the reason if the store cannot keep it unchanged.
 
     A client that waits for the result gets that reason as an error. While the handler is still running, the text can be
     the placeholder NO_RESULT.
+
+    exact: it also counts as a change if JSON turns a tuple into a list, or a number's key or a Decimal into text.
     """
     if value is None or value is NOT_RETURNED:
         return None if value is None or returns.nothing else NO_RESULT, None
@@ -51,6 +53,7 @@ def stored(returns: Returns, value: Any) -> tuple[str | None, str | None]:
         if large := far_too_large(value):
             return None, f"the result was not stored: it has {large}"
         text = _text(returns, value)
+        changes = exact and returns.changes(value, text)
     except Exception as error:  # noqa: BLE001 - the validators and serializers of a user's class may raise anything
         cause = error if isinstance(error, MisfitError) else f"it is not JSON: {error}"
         why = f"the result was not stored, because {cause}"
@@ -60,6 +63,9 @@ def stored(returns: Returns, value: Any) -> tuple[str | None, str | None]:
         return None, f"the result was not stored: it has {size} bytes, the limit is {JSON_LIMIT}"
     if (cleaned := clean_json(text)) != text:
         return for_jsonb(cleaned), f"the result was changed, because it contains {_UNSTORABLE}: encode such text"
+    if changes:
+        why = f"the result was changed, because JSON cannot express {quoted(value)}: annotate its type, such as dict[int, Decimal]"
+        return for_jsonb(text), clean(mask_text(why))[:REASON_LIMIT]
     return None if text == NO_RESULT else for_jsonb(text), None
 
 

@@ -10,6 +10,7 @@ import asyncio
 import json
 import time
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
@@ -23,6 +24,7 @@ from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call as HandlerCall
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.names import unambiguous
+from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_jobs
 from rota.sched.model.steps import RUN_LIMIT, Wait
 from rota.sched.model.submission import Submission
@@ -48,6 +50,7 @@ if TYPE_CHECKING:
     from rota.workers.running.step_order import Call
     from rota.workers.running.steps import Steps
 
+_OF_CHILD = Policy(child=True)
 TOGETHER = 100
 """The most children that one transaction cancels."""
 
@@ -153,7 +156,7 @@ def _jobs(children: Sequence[Submission]) -> list[NewJob]:
     jobs = new_jobs(each if each.options else (each.call, each.when) for each in children)
     for job in jobs:
         check_once(job)
-    return jobs
+    return [job._replace(policy=replace(job.policy, child=True) if job.policy else _OF_CHILD) for job in jobs]
 
 
 def _wait(  # noqa: PLR0913, PLR0917 - the call
@@ -242,11 +245,11 @@ def _result(name: str, own: Submission | None, outcome: Outcome, *, final: bool 
     if state == "succeeded" and not reason:
         return call.returns.load(result) if call and call.returns else result
     if state == "succeeded":
-        error = LostResultError(f"{child} has succeeded, but {reason}")
-    elif state == "dead" and not final:
-        error = ChildFailed(
-            f"{child} is dead: {reason}; if this run dies of that at once, its redrive includes the child"
+        error = LostResultError(
+            f"{child} has succeeded, but {reason}; a redrive with --from-step {name!r} runs it again"
         )
+    elif state == "dead" and not final:
+        error = ChildFailed(f"{child} is dead: {reason}; `rota explain {job_id}` says whether it can run again")
     else:
         kind, what = (
             (CallTimedOut, "has not ended in time") if state == TIMED_OUT else (ChildFailed, f"has ended as {state}")

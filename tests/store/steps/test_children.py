@@ -582,3 +582,19 @@ def test_a_step_whose_error_the_last_release_has_not_stored_needs_a_redrive(shop
         assert "has gone on to step 'invoice'" in death(shop, job)
         shop.client.redrive(job)
     assert (settle(shop, 61), shop.calls) == (["succeeded"], ["invoice", "card"])
+
+
+@on_two
+@pytest.mark.parametrize(("hint", "value"), [(dict, {7: 5}), (object, (1, date(2026, 1, 2))), (dict[int, int], {7: 5})])
+def test_a_result_reaches_the_parent_unchanged_or_not_at_all(shop, hint, value):
+    def stock():
+        return value
+
+    def flow(ctx: Context):
+        shop.calls.append(ctx.call("stock", called.call()))
+
+    stock.__annotations__["return"] = hint
+    called, job = child(shop, stock), shop.submit(flow)
+    settle(shop)
+    assert shop.calls == [value] * (fits := hint == dict[int, int])
+    assert fits or "annotate its type" in death(shop, job)
