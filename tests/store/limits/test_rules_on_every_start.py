@@ -310,6 +310,18 @@ def test_the_runs_of_two_queues_that_have_waited_do_not_start_together(place):
 
 
 @on_every_store
+def test_the_retry_of_a_run_in_a_paused_queue_waits_for_the_resume(way):
+    way.client.submit(SEND)
+    (message,) = way.house.claim(way.scheduler)
+    (run,) = way.house.begin(way.worker, message)
+    way.client.pause_queue("mail")
+    way.end(run, "retry")
+    assert (way.house.begin(way.worker, message), way.begin()) == ([], [])
+    way.client.resume_queue("mail")
+    assert [each.attempt for each in way.begin()] == [2]
+
+
+@on_every_store
 def test_only_a_run_that_needs_a_slot_keeps_others_out(place):
     house = place.house
     gate = _Gate(house, Limit("imports", rate="100/s"))

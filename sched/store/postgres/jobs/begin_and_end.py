@@ -212,8 +212,8 @@ select n, limits from gone where {DURABLE}
 
 
 # Ends attempts after which the run continues: a retry, a snooze or a release. If the worker asks for a new message
-# (`redispatch`), or a limit applies, the run's message becomes invalid, and a scheduler publishes a new one at
-# `ready_at`.
+# (`redispatch`), a limit applies, or the queue is paused, the run's message becomes invalid, and a scheduler publishes a
+# new one at `ready_at`.
 def _return(free: str) -> str:
     return f"""
 update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
@@ -224,7 +224,8 @@ update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
   ready_at = case when x.again then clock_timestamp() + make_interval(secs => x.seconds) end
 from (
   select y.*, y.redispatch or exists (
-    select from rota.run r join rota.limits l on {covers("r")} where {same_run("y")}) as again
+    select from rota.run r join rota.limits l on {covers("r")} where {same_run("y")}) or exists (
+    select from rota.run r join rota.queue q on q.name = r.queue and q.paused where {same_run("y")}) as again
   from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(errors)s::jsonb[],
     %(seconds)s::float8[], %(redispatch)s::boolean[]) with ordinality y(id, tick, xfence, kind, error, seconds, redispatch, n)) x
 where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
