@@ -109,8 +109,10 @@ def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
     """Cancels a job, and the jobs that were submitted only as its `needs`. No retry or redrive brings these back."""
     parts = (yield from parts_of(store, known)) if not lacks(store, Needs) else []
     change = Cancel(*replacing(replacement))
+    # The signals of a job that has ended follow its key, unless they were cancelled with it (`start_signals.py`).
+    inherits = (yield from store.unread_signals(known)) and (yield from store.is_there(known))
     yield from store.cancel(known, None, change)
-    if (yield from store.unread_signals(known)):
+    if inherits:
         yield from cast("Starting", store).pass_signals(known, replacement)
     for part in parts:
         done = yield from store.cancel(part, None, change)

@@ -253,6 +253,14 @@ def test_a_job_that_another_waits_for_does_not_get_other_arguments(shop, change)
 
 
 @on_two
+def test_a_replacement_does_not_bring_back_the_signals_of_a_cancelled_job(shop, say):
+    shop.client.cancel(say("cancelled"))
+    say("new", on_conflict="replace")
+    settle(shop)
+    assert shop.calls == ["new"]
+
+
+@on_two
 def test_a_redrive_from_a_wait_gives_it_its_start_signal_again(shop, say):
     shop.most, job = 2, say("a", signal_key="first")
     say("poison")
