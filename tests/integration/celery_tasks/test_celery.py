@@ -304,6 +304,8 @@ def test_a_green_pool_runs_tasks_side_by_side(project, pool):
     for each in [project.hanging(), project.hanging()]:
         (project.folder / each.id).touch()
         assert project.outcome(each) == "succeeded"
+    if pool == "gevent":  # eventlet has no time limits
+        assert project.outcome(shop.hang.apply_async(time_limit=0.5)) == "dead"
 
 
 @pytest.mark.parametrize("broker", ["rabbitmq", "store"])

@@ -105,7 +105,10 @@ class Taken:
             self._tell_celery(*callback)
         finally:
             if not self.over:
-                living = self.pid if isinstance(error, TimeLimitExceeded) else None
+                hangs = (
+                    isinstance(error, TimeLimitExceeded) and not self.pool.is_green
+                )  # a greenlet's `pid` is no process
+                living = self.pid if hangs else None
                 pool_logs.recover(self.ticket.attempt, self.ticket.slot, error, living)
             self._finish(None, error)
 
