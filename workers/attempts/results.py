@@ -39,7 +39,7 @@ def check(returns: Returns, value: Any) -> None:
         raise UsageError(f"ctx.result cannot store {quoted(value)}: {error}") from None
 
 
-def stored(returns: Returns, value: Any, *, exact: bool = False) -> tuple[str | None, str | None]:
+def stored(returns: Returns, value: Any, *, exact: bool = False) -> tuple[str | None, str | None]:  # noqa: PLR0911 - one for each reason
     """Returns a result as JSON text, and the reason if the store cannot keep it unchanged.
 
     A client that waits for the result gets that reason as an error. While the handler is still running, the text can be

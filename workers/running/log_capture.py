@@ -177,7 +177,8 @@ def _call_and_compare(
     finally:
         with suppress(Exception):  # as above
             if not _is_silenced(logger):
-                if not handling[0]:
+                own_handle = any(each.level <= record.levelno and _has_own_way(each) for each in _handlers(logger))
+                if not (handling[0] or own_handle):
                     _try_out(_handlers(logger), copy(record), handling)
                 _add(attempt, record, extra, handling)
         HANDLING.reset(before)
@@ -260,6 +261,8 @@ def _shows_all(handler: logging.Handler, record: logging.LogRecord) -> bool:
 
 def _hides_nothing(handler: logging.Handler) -> bool:
     formatter, stream = handler.formatter, getattr(handler, "stream", None)
+    if formatter is not None and "format" in formatter.__dict__:
+        return False
     return _is_plain(type(handler), type(formatter), type(stream), getattr(formatter, "_fmt", None))  # type: ignore[arg-type]
 
 
@@ -301,12 +304,16 @@ def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handlin
     repeated ones would change the app's own log.
     """
     handlers = [each for each in handlers if not isinstance(each, logging.NullHandler)]
+    if all(each.level > record.levelno for each in handlers):  # a mail of an error may show more than the log
+        handlers = [each for each in handlers if isinstance(each, logging.StreamHandler)] or handlers
     level, verdicts = max(record.levelno, min((each.level for each in handlers), default=0)), handling[0]
     for handler in (each for each in handlers if each.level <= level):
         known = len(verdicts)
         try:
             twin: Any = SimpleNamespace(filters=[*map(_copied, handler.filters)]) if handler.filters else handler
-            verdict = type(handler).filter(twin, record) if not _may_hide_later(handler, record) else False
+            verdict = not (handler.level > record.levelno and _has_own_way(handler)) and type(handler).filter(
+                twin, record
+            )
             record = verdict if isinstance(verdict, logging.LogRecord) else record
             if verdict and not _shows_all(handler, record):
                 handler.format(record)
@@ -318,10 +325,12 @@ def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handlin
             verdicts[known:] = [verdict and record]
 
 
-def _may_hide_later(handler: logging.Handler, record: logging.LogRecord) -> bool:
-    ways = type(handler).emit, getattr(type(getattr(handler, "stream", None)), "write", None)
-    own = (way.__code__ for way in ways if isinstance(way, FunctionType) and _package(way) not in _NO_APP)
-    return handler.level > record.levelno and any(map(is_of_app, own))
+def _has_own_way(handler: logging.Handler) -> bool:
+    """Whether a record passes the app's own code, which may skip it or hide a part, on its way out of a log handler."""
+    ways = type(handler).handle, type(handler).emit, getattr(type(getattr(handler, "stream", None)), "write", None)
+    return any(
+        is_of_app(way.__code__) for way in ways if isinstance(way, FunctionType) and _package(way) not in _PLAIN
+    )
 
 
 def _copied(value: Any, *, parts: bool = True) -> Any:
@@ -371,7 +380,7 @@ def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str], ha
             record = each
     if not (formatted or printed):
         handlers = _handlers(logging.getLogger(record.name))
-        if any(map(_feeds_loguru, handlers)):
+        if any(map(_feeds_loguru, handlers)) or (handlers and all(map(_has_own_way, handlers))):
             return
         formatted = [_formatted(each, record) for each in handlers if type(each).format is not logging.Handler.format]
     shown = "" if None in formatted else "".join(printed or [f"{each}\n" for each in formatted])

@@ -9,7 +9,7 @@ import sys
 import threading
 import tracemalloc
 from contextvars import ContextVar
-from logging.handlers import MemoryHandler, QueueHandler, QueueListener
+from logging.handlers import MemoryHandler, QueueHandler, QueueListener, SMTPHandler
 from queue import SimpleQueue
 
 import loguru
@@ -211,6 +211,22 @@ def test_a_wrapper_of_stdout_hides_logged_and_printed_words(monkeypatch):
         print("printed", CARD)
 
     assert [each.split()[0] for each in messages(work) if CARD not in each] == ["logged", "printed"]
+
+
+@pytest.mark.parametrize("way", ["emit", "handle", "format", "mail"])
+def test_a_line_is_stored_only_as_the_apps_own_log_shows_it(way):
+    def work():
+        logging_to(logging.ERROR if way == "mail" else 0, HidingFormatter() if way == "mail" else logging.Formatter())
+        if way == "mail":
+            log.handlers.append(SMTPHandler("nowhere.invalid", "a", "b", "c"))
+            log.handlers[1].setLevel(logging.ERROR)
+        elif way == "format":
+            log.handlers[0].formatter.format = lambda record: hide_cards(record.getMessage())
+        else:
+            log.handlers = [type("Skips", (logging.StreamHandler,), {way: lambda *_: None})()]
+        log.info("charging %s", CARD)
+
+    assert messages(work) == ["charging ***"] * (way in {"format", "mail"})
 
 
 def test_a_line_below_the_level_of_an_emit_of_the_app_is_not_stored():
