@@ -218,11 +218,16 @@ def test_rota_worker_serves_handlers_too_and_stops_at_its_drain_timeout(project)
     assert (cancelled.state, project.outcome(cancelled)) == ("REVOKED", "cancelled")
     worker.send_signal(signal.SIGTERM)
     assert worker.wait(BOUND) == 0
-    threads = project.start("rota", pool="threads")
+    threads = project.start("rota", "--drain-timeout", "1s", pool="threads")
     assert "its worker was stopped" in str(project.ended(stopped))
     assert project.notes("began").count([stopped.id]) == 1
     assert project.notes("on_failure") == [[stopped.id, "WorkerLostError"]]
     assert project.ended(shop.pid.delay()) == threads.pid
+    in_thread = project.hanging()
+    threads.send_signal(signal.SIGTERM)
+    assert threads.wait(BOUND) == 0
+    with Client.open(project.fleet.store) as client:  # only the end of its process has given up the run
+        project.fleet.until("the loss", lambda: [run["losses"] for run in client.get(in_thread.id).runs] == [1])
 
 
 def test_only_a_task_that_has_started_dies_with_its_worker(project):

@@ -7,6 +7,7 @@ room returns to its queue.
 from __future__ import annotations
 
 import itertools
+import os
 import time
 from collections import deque
 from typing import TYPE_CHECKING, Any
@@ -68,6 +69,11 @@ class Feeder:
         for taken in list(self._given.values()):
             if taken.bridge.died and taken.bridge.died + grace < now:
                 taken.abandon("the process that renewed its lease has died")
+
+    @property
+    def runs_threads(self) -> bool:
+        """Whether a task is running in a thread of this process, which nothing can kill."""
+        return any(taken.pid == os.getpid() for taken in list(self._given.values()))
 
     def abandon(self) -> None:
         for taken in list(self._given.values()):

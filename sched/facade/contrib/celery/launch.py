@@ -16,7 +16,7 @@ from rota.contrib.celery.routes import TRANSPORT
 from rota.sched.apps.several_apps import queues_of
 from rota.sched.base.weights import parse_queues
 from rota.sched.client import default
-from rota.sched.member.lifecycle import end_after
+from rota.sched.member.lifecycle import end_after, end_at_once
 from rota.sched.model.celery_tasks import name_of
 
 if TYPE_CHECKING:
@@ -60,6 +60,9 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
         if launch.intake is not None:
             launch.intake.drain()
             time.sleep(max(0.0, settings.drain_timeout - min(3.0, settings.drain_timeout / 2) - 0.2))
+            if launch.intake.feeder.runs_threads:  # the bridge counts their runs as lost once this process has ended
+                log.warning("exiting, because only that stops the tasks in this worker's threads")
+                end_at_once(0)
             launch.intake.feeder.abandon()
 
     @signals.worker_shutting_down.connect  # type: ignore[untyped-decorator]
