@@ -64,7 +64,7 @@ def stored(returns: Returns, value: Any, *, exact: bool = False) -> tuple[str | 
     if (cleaned := clean_json(text)) != text:
         return for_jsonb(cleaned), f"the result was changed, because it contains {_UNSTORABLE}: encode such text"
     if changes:
-        why = f"the result was changed, because JSON cannot express {quoted(value)}: annotate its type, such as dict[int, Decimal]"
+        why = f"the result was changed, because JSON cannot express {quoted(value)}: annotate its type exactly, such as dict[int, Decimal]"
         return for_jsonb(text), clean(mask_text(why))[:REASON_LIMIT]
     return None if text == NO_RESULT else for_jsonb(text), None
 

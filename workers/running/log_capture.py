@@ -206,7 +206,7 @@ def _all_plain(logger: logging.Logger | None) -> bool:
 
 
 @cache
-def _wrap_handlers() -> None:
+def _wrap_handlers() -> None:  # noqa: C901 - two wrappers
     """Makes log handlers report to `HANDLING`. That costs time for each line, so it waits for the first that needs it."""
     ask_filters, format_ = logging.Handler.filter, logging.Handler.format
 
@@ -224,7 +224,12 @@ def _wrap_handlers() -> None:
 
     @wraps(format_)
     def format_and_note(handler: logging.Handler, record: logging.LogRecord) -> str:
-        text = format_(handler, record)
+        try:
+            text = format_(handler, record)
+        except BaseException:  # as for structlog's DropEvent: this log handler shows nothing
+            if (handling := HANDLING.get()) and handling[0] and not _hides_nothing(handler):
+                handling[0][-1] = False
+            raise
         if handling := HANDLING.get():
             if _shows_all(handler, record):
                 handling[1].append(None)
@@ -328,9 +333,7 @@ def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handlin
 def _has_own_way(handler: logging.Handler) -> bool:
     """Whether a record passes the app's own code, which may skip it or hide a part, on its way out of a log handler."""
     ways = type(handler).handle, type(handler).emit, getattr(type(getattr(handler, "stream", None)), "write", None)
-    return any(
-        is_of_app(way.__code__) for way in ways if isinstance(way, FunctionType) and _package(way) not in _PLAIN
-    )
+    return any(is_of_app(way.__code__) for way in ways if isinstance(way, FunctionType) and _package(way) not in _PLAIN)
 
 
 def _copied(value: Any, *, parts: bool = True) -> Any:

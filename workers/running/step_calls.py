@@ -246,7 +246,7 @@ def _result(name: str, own: Submission | None, outcome: Outcome, *, final: bool 
         return call.returns.load(result) if call and call.returns else result
     if state == "succeeded":
         error = LostResultError(
-            f"{child} has succeeded, but {reason}; a redrive with --from-step {name!r} runs it again"
+            f"{child} has succeeded, but {reason}; to go on without it, catch ResultLost and redrive"
         )
     elif state == "dead" and not final:
         error = ChildFailed(f"{child} is dead: {reason}; `rota explain {job_id}` says whether it can run again")

@@ -213,13 +213,17 @@ def test_a_wrapper_of_stdout_hides_logged_and_printed_words(monkeypatch):
     assert [each.split()[0] for each in messages(work) if CARD not in each] == ["logged", "printed"]
 
 
-@pytest.mark.parametrize("way", ["emit", "handle", "format", "mail"])
-def test_a_line_is_stored_only_as_the_apps_own_log_shows_it(way):
+@pytest.mark.parametrize("way", ["emit", "handle", "format", "mail", "raises"])
+def test_a_line_is_stored_only_as_the_apps_own_log_shows_it(way, monkeypatch):
+    monkeypatch.setattr(logging, "raiseExceptions", False)
+
     def work():
         logging_to(logging.ERROR if way == "mail" else 0, HidingFormatter() if way == "mail" else logging.Formatter())
         if way == "mail":
             log.handlers.append(SMTPHandler("nowhere.invalid", "a", "b", "c"))
             log.handlers[1].setLevel(logging.ERROR)
+        elif way == "raises":
+            log.handlers[0].formatter.format = lambda _: 1 / 0
         elif way == "format":
             log.handlers[0].formatter.format = lambda record: hide_cards(record.getMessage())
         else:
