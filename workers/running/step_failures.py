@@ -20,7 +20,7 @@ from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.running.branches import held_by, in_branch
-from rota.workers.runtime.left_threads import is_of_app
+from rota.workers.runtime.left_threads import forget, is_of_app
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -165,7 +165,7 @@ def reads_errors(manager: Any) -> bool:
 
 def watchers(task: Any) -> list[Any]:
     """The callbacks of a task. Those that one `gather` or task group has added to its tasks are equal."""
-    callbacks = [each for each, _ in getattr(task, "_callbacks", None) or ()]
+    callbacks = [each for each, _ in getattr(task, "_callbacks", None) or () if each is not forget]
     callbacks = [
         each for each in callbacks if "_discard_awaited_by" not in getattr(getattr(each, "func", None), "__name__", "")
     ]

@@ -87,11 +87,15 @@ def _exists(pid: int) -> bool:
     return False
 
 
+def forget(done: Work) -> None:
+    _WORK.pop(done, None)
+
+
 def count(work: Work, *, awaited: bool) -> None:
     if (attempt := _attempt()) is not None and (not attempt.over or POOL_CALL.get()):
         _WORK[work] = attempt, awaited or _WORK.get(work) == (attempt, True)
         if isinstance(work, Future | asyncio.Future):
-            work.add_done_callback(lambda done: _WORK.pop(done, None))
+            work.add_done_callback(forget)
         else:
             for ended in [each for each in _WORK.copy() if not (asyncio.isfuture(each) or _is_working(each))]:
                 _WORK.pop(ended, None)
@@ -143,7 +147,7 @@ def _awaited(*futures: Future[Any]) -> None:
             call.awaited = True
         if (known := _WORK.get(future)) and not known[1]:
             _WORK[future] = known[0], True
-            future.add_done_callback(lambda done: _WORK.pop(done, None))  # it may have ended just now
+            future.add_done_callback(forget)  # it may have ended just now
 
 
 def _gives_up(**how: bool) -> bool:
