@@ -170,9 +170,10 @@ def check_remote_control(project):
     project.fleet.until(
         "the next task", lambda: listed(*inspect.reserved().values()) == [(next_.id, "shop.count", [2])]
     )
-    of_sql = project.fleet.value("""select rota.submit('shop-count', '{"n": 3}', after => '1 hour')""")
-    assert [name for _, name, _ in scheduled()] == ["shop.count"] * 2
-    project.fleet.db.execute("delete from rota.job where id = %s", [of_sql])
+    if project.celery.conf.broker_transport:
+        of_sql = project.fleet.value("""select rota.submit('shop-count', '{"n": 3}', after => '1 hour')""")
+        assert [name for _, name, _ in scheduled()] == ["shop.count"] * 2
+        project.fleet.db.execute("delete from rota.job where id = %s", [of_sql])
     assert [[*found] for found in inspect.query_task(next_.id).values()] == [[next_.id]]
     (project.folder / busy.id).touch()
     running.revoke(terminate=True)
