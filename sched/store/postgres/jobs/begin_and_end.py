@@ -223,9 +223,9 @@ update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
   retry_at = case when x.kind <> 'release' then clock_timestamp() + make_interval(secs => x.seconds) end,
   ready_at = case when x.again then clock_timestamp() + make_interval(secs => x.seconds) end
 from (
-  select y.*, y.redispatch or exists (
-    select from rota.run r join rota.limits l on {covers("r")} where {same_run("y")}) or exists (
-    select from rota.run r join rota.queue q on q.name = r.queue and q.paused where {same_run("y")}) as again
+  select y.*, y.redispatch or (
+    select r.queue = any(array(select name from rota.queue where paused)) or exists (select from rota.limits l where {covers("r")})
+    from rota.run r where {same_run("y")}) is true as again
   from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(errors)s::jsonb[],
     %(seconds)s::float8[], %(redispatch)s::boolean[]) with ordinality y(id, tick, xfence, kind, error, seconds, redispatch, n)) x
 where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
