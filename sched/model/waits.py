@@ -1,8 +1,8 @@
 """Says what a job or a live run waits for. Pure.
 
 A store has no column for that. It keeps a time in the year 9999, which never comes, in the column by which schedulers
-find due rows. So one index serves all kinds of waiting. Only the stores write and compare these times. All other code
-asks `waits_for`.
+find due rows. So one index serves all kinds of waiting. The stores write and compare these times. `explain` and the screens
+ask `waits_for`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ HELD = "9999-12-31T00:00:00.000000Z"
 """The `ready_at` of a run that a limit holds back on Postgres, and the end of a limit's pause that lasts until a resume."""
 
 WaitsFor = Literal["time", "limit", "jobs", "turn", "signal", "nothing"]
-"""What has to happen before a job or run can go on. A pause comes on top of that.
+"""The kinds of things for which a job or run can wait. A job of any kind can also be paused.
 
 time: its due time, its retry, or the timeout of its wait. A signal or a child may end such a wait earlier.
 limit: room in a limit, or the end of an earlier run that it must not overlap.
@@ -36,7 +36,7 @@ nothing: it is running, or on its way to a worker.
 
 
 def waits_for(row: Mapping[str, Any]) -> WaitsFor:
-    """What a job or a live run waits for, given its row in a list."""
+    """Says what a job or a live run waits for. `row` is its row in a list."""
     if "next_run_at" in row:
         needs = isinstance(row["policy"], dict) and "needs" in row["policy"]
         return "jobs" if needs else "limit" if row["held"] else due_waits_for(row["next_run_at"])
@@ -48,7 +48,7 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
 
 
 def due_waits_for(due: str | None) -> WaitsFor:
-    """What a job with this stored due time waits for."""
+    """Says what a job waits for, given its stored due time."""
     return "jobs" if due == NEEDS else "turn" if due == BEHIND else "time"
 
 

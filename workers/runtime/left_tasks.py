@@ -63,7 +63,7 @@ def _give_up(task: asyncio.Task[Any], *, awaited: bool = True) -> None:
 def count_left(error: BaseException | None, depth: int = 3) -> None:
     """Counts what a failed handler has left in the variables of the functions that its error has passed.
 
-    That is its own tasks, its own threads unless they are daemons, and a program for which it was waiting.
+    It counts the run's own tasks, its own threads unless they are daemons, and a program for which the handler was waiting.
     """
     for frame, _ in walk_tb(error.__traceback__) if error and not isinstance(error, Suspend) else ():
         if (module := frame.f_globals.get("__name__", "")) in {"subprocess", "asyncio.subprocess"}:
