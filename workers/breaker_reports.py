@@ -1,8 +1,7 @@
 """Reports failures of the services that handlers call to the store, which then pauses the handlers' limits.
 
 A *limit* caps the concurrency or rate of runs, as a whole or for each key, such as a tenant. Its `Breaker` is a circuit
-breaker. A *fault* is an error that the breaker counts, or a `RetryAfter` with `limit`. The outcome of an attempt
-(`End`) marks a fault in `hold`: the seconds to pause the limit, or 0 for an error that the breaker counts.
+breaker. A *fault* is an error that the breaker counts, or a `RetryAfter` with `limit`.
 
 A worker without faults reports nothing, because the store itself counts the runs that have ended without a report
 (`rota.sched.model.limits.circuit`).
@@ -20,7 +19,7 @@ from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.request import REASON_LIMIT
 
 if TYPE_CHECKING:
-    from rota.sched.model.attempts import End
+    from rota.sched.model.attempts import End, Fault
     from rota.sched.model.limits import Limit, LimitChange
     from rota.sched.store.protocol import AsyncLink, Store
 
@@ -38,24 +37,24 @@ class BreakerReports:
         self._unsent: deque[LimitChange] = deque()
         self._outcomes: defaultdict[_Scope, str] = defaultdict(str)
         """The unreported outcomes, one digit for each attempt: 1 for an error that a breaker counts, and 0 otherwise."""
-        self._errors: dict[_Scope, End] = {}
+        self._errors: dict[_Scope, tuple[Fault, End]] = {}
         """The latest unreported error that a breaker counts."""
-        self._pauses: dict[_Scope, End] = {}
+        self._pauses: dict[_Scope, tuple[Fault, End]] = {}
         """The unreported fault that asks for the longest pause. Of equal ones, the latest."""
 
     def record(self, limit: Limit | None, end: End) -> None:
         """Notes the end of an attempt. A run that was handed back says nothing about its service."""
         if limit is None:
             return
-        scope = limit.name, end.hold_key
-        if end.hold:
-            if scope not in self._pauses or end.hold >= (self._pauses[scope].hold or 0):
-                self._pauses[scope] = end
+        scope = limit.name, (fault := end.fault) and fault.key
+        if fault and fault.seconds:
+            if scope not in self._pauses or fault.seconds >= self._pauses[scope][0].seconds:
+                self._pauses[scope] = fault, end
         elif limit.breaker is None or end.kind == "release":
             return
-        elif end.hold is not None:
+        elif fault:
             self._outcomes[scope] += "1"
-            self._errors[scope] = end
+            self._errors[scope] = fault, end
         elif not limit.breaker.per_key:
             outcomes = self._outcomes[scope] + "0"
             self._outcomes[scope] = outcomes if scope in self._errors else outcomes[-limit.breaker.of :]
@@ -67,12 +66,12 @@ class BreakerReports:
         start before the pause.
         """
         changes: list[LimitChange] = [
-            ReportOutcomes(name, self._outcomes.pop((name, key)), self._by, _why(end), key, again=end.hold_again)
-            for (name, key), end in self._errors.items()
+            ReportOutcomes(name, self._outcomes.pop((name, key)), self._by, _why(end), key, again=fault.again)
+            for (name, key), (fault, end) in self._errors.items()
         ]
         changes += [
-            PauseLimit(name, end.hold, self._by, _why(end), extend=True, key=key)
-            for (name, key), end in self._pauses.items()
+            PauseLimit(name, fault.seconds, self._by, _why(end), extend=True, key=key)
+            for (name, key), (fault, end) in self._pauses.items()
         ]
         self._errors, self._pauses = {}, {}
         return changes

@@ -25,7 +25,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError
-from rota.sched.base.stored_words import WORKS_ON
 from rota.sched.member.lifecycle import EXIT_SECONDS, until
 from rota.sched.store import open_store
 from rota.sched.store.common.limits.admission import keeps_others_out
@@ -41,7 +40,9 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
 
-PROGRESS = json.dumps({"fraction": 1, "note": WORKS_ON})
+PROGRESS = json.dumps(
+    {"fraction": 1, "note": "its attempt has an outcome, but its code is still running", "works_on": True}
+)
 """The progress report of a run whose end waits for its code."""
 
 

@@ -8,10 +8,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 WORKS_ON = "its handler works on after its timeout or cancel"
-"""The progress note of an attempt that has an outcome, but whose code is still running (`workers/held_ends.py`).
-
-Until the code stops, the run stays `running`. So it keeps its order key, and counts toward `overlap` and limits.
-"""
+"""The progress note with which workers of 0.5.0 mark an attempt that has an outcome, but whose code is still running."""
 DISCARDED = "Celery has discarded the task, because it was revoked or has expired"
 EXPECTED = "the task has raised the expected error"
 KNOWN_TO_CELERY = (DISCARDED, EXPECTED, "the task has expired")

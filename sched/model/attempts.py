@@ -135,6 +135,19 @@ EndKind = Literal[
 ]
 
 
+class Fault(NamedTuple):
+    """Says that a service has caused an attempt's error, and not the run.
+
+    seconds: how long the worker pauses the handler's limit. With 0, it reports the error to the limit's breaker instead.
+    key: the fault applies only to the runs with this key in the limit, such as one customer id.
+    again: the run has failed several times before, so the run may be the cause after all.
+    """
+
+    seconds: float
+    key: str | None = None
+    again: bool = False
+
+
 class End(NamedTuple):
     """A worker's report to the store: an attempt has ended, or has something to save.
 
@@ -160,12 +173,9 @@ class End(NamedTuple):
     The other fields:
 
     redispatch: the run has no message left in the broker, so a scheduler has to publish one when the run is due.
-    hold: set if a service caused the error, and not the run. The worker pauses the handler's limit for this many
-        seconds, or with 0 reports the error to the limit's breaker. The store ignores this field.
+    fault: for the worker only. The store ignores it.
     waits: the store waits if another transaction has locked the run. Otherwise the store may skip this report, so that
         it does not delay the rest of its batch.
-    hold_key: `hold` applies only to the runs with this key in the limit, such as one customer id.
-    hold_again: the run has failed several times before, so the run may have caused the error, and not the service.
     failed_after_commit: the handler raised after its transaction had completed the run. The error has the key AFTER_COMMIT, which keeps
         retries and redrives from repeating the committed work.
     policy: the job's own policy, for `failed_after_commit`. The store then moves the run from history to the dead runs.
@@ -184,10 +194,8 @@ class End(NamedTuple):
     error: str | None = None
     seconds: float = 0.0
     redispatch: bool = False
-    hold: float | None = None
+    fault: Fault | None = None
     waits: bool = False
-    hold_key: str | None = None
-    hold_again: bool = False
     failed_after_commit: bool = False
     policy: str | None = None
     goes_on: bool = False

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, TypeVar
 
@@ -143,7 +144,6 @@ class Attempt:
     in_doubt: the answer to the commit of a checkpoint or step was lost. Only the next attempt can know where to continue.
     unknown_after: a worker whose handler does not accept the run's arguments leaves the run to newer workers. After
         this many seconds of that, the run is dead.
-    unreadable: why this worker cannot read the job's policy. The worker then leaves the run to a newer worker.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
@@ -177,7 +177,6 @@ class Attempt:
     block: Block | None = None
     warned: tuple[str, ...] = ()
     in_doubt: bool = False
-    unreadable: str | None = None
     provisional: Callable[[], str] | None = None
     log: LogBuffer | ReadLog | None = None
     acted: bool = False
@@ -190,17 +189,21 @@ class Attempt:
 
     def __post_init__(self) -> None:
         if self.run.policy is not None:
-            try:
-                self.policy = Policy.from_json(json.loads(self.run.policy))
-            except Exception as error:  # noqa: BLE001 - a row can contain anything
-                self.unreadable = (
-                    f"this worker cannot read the job's policy, which a newer Rota may have stored ({error})"
-                )
+            with suppress(UnknownArgument):  # `arguments` raises it again
+                self.policy = self._read_policy(self.run.policy)
+
+    @staticmethod
+    def _read_policy(text: str) -> Policy:
+        try:
+            return Policy.from_json(json.loads(text))
+        except Exception as error:  # noqa: BLE001 - a row can contain anything
+            why = f"this worker cannot read the job's policy, which a newer Rota may have stored ({error})"
+            raise UnknownArgument(why) from None
 
     def arguments(self) -> dict[str, Any]:
         """Returns the arguments by name. Raises NoRetry if the run cannot start with them, and UnknownArgument if the run needs a newer worker."""
-        if self.unreadable:
-            raise UnknownArgument(self.unreadable)
+        if self.policy is NO_POLICY and self.run.policy is not None:
+            self._read_policy(self.run.policy)
         if self.policy.unread and not self.run.returned:
             raise NoRetry(
                 f"the job before it with the same key was started for signal {self.policy.unread!r}, but has ended without taking any: "

@@ -17,7 +17,7 @@ from rota.sched.base.masks import mask_text
 from rota.sched.base.shell import word
 from rota.sched.base.storable import clean
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
-from rota.sched.model.attempts import AFTER_COMMIT, NO_RESULT, End, entry
+from rota.sched.model.attempts import AFTER_COMMIT, NO_RESULT, End, Fault, entry
 from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.policy import Retry
 from rota.sched.model.run import pause_without_handler
@@ -44,12 +44,12 @@ ONE_BLOCK = "a transaction block completes the run, so put it last, and give eac
 _SUSPECT = 2
 """After this many errors, the run itself may be the cause of its next error, and not the service that it calls.
 
-The worker passes this doubt on to the breaker (`End.hold_again`).
+The worker passes this doubt on to the breaker (`Fault.again`).
 """
 _SHORTEST_PAUSE = 0.001
 """The shortest pause of a limit that a `RetryAfter` can ask for.
 
-0 is taken: in `End.hold`, it means that the breaker counts the error, and decides whether to pause.
+0 is taken: in a `Fault`, it means that the breaker counts the error, and decides whether to pause.
 """
 _STILL_OPEN = (
     "the handler has returned while a ctx.transaction() was still open: "
@@ -192,7 +192,7 @@ def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -
 
     That is the case for a `RetryAfter` with `limit`, and for an error that the limit's breaker counts.
 
-    The end then asks for a pause of the handler's limit (`End.hold`). Up to `FORGIVEN` times, the attempt does not
+    The end then asks for a pause of the handler's limit (`End.fault`). Up to `FORGIVEN` times, the attempt does not
     count.
     """
     limit = attempt.handler.limit
@@ -211,7 +211,7 @@ def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -
         end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(run.failures + 1, random))
     keyed = {"keyed": {"": {"key": limit.key, "default": attempt.handler.default_key}}}
     key = StoredLimit(limit.name, code=keyed).key_of(run.tenant, run.args) if per_key else None
-    return end._replace(hold=pause, hold_key=key, hold_again=run.failures >= _SUSPECT)
+    return end._replace(fault=Fault(pause, key, again=run.failures >= _SUSPECT))
 
 
 def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> End:

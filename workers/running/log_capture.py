@@ -23,10 +23,10 @@ from logging.handlers import MemoryHandler, QueueHandler, QueueListener
 from types import FunctionType, SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts.log_buffer import LogBuffer
 from rota.workers.runtime import forks
-from rota.workers.runtime.left_threads import is_of_app
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

@@ -16,11 +16,12 @@ from traceback import walk_tb
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.running.branches import held_by, in_branch
-from rota.workers.runtime.left_threads import forget, is_of_app
+from rota.workers.runtime.left_threads import forget
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

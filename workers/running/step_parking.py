@@ -142,7 +142,7 @@ class Parking:
 
     def _for_limit(self) -> bool:
         """Whether a step's error has to reach the handler's limit or breaker, which only the end of the attempt does."""
-        return any(isinstance(why, Halt) and why.end.hold is not None for why in self._parked.values())
+        return any(isinstance(why, Halt) and why.end.fault for why in self._parked.values())
 
     def _sleep_in_backoff(self, me: Call) -> Work[bool]:
         """Turns the backoff of a step into a sleep if the run also has a wait, which could not end a run's retry delay."""
@@ -203,7 +203,7 @@ class Parking:
     def _halt(self, most: float, *, stopping: bool) -> Halt:
         attempt, reasons = self._attempt, self._parked.values()
         if ends := [each for each in reasons if isinstance(each, Halt)]:
-            halt = min(ends, key=lambda each: (each.end.hold is None, each.error is None, each.end.seconds))
+            halt = min(ends, key=lambda each: (each.end.fault is None, each.error is None, each.end.seconds))
         elif stopping:
             halt = self.hand_over()
         elif hung := next((call for call, why in self._parked.items() if why is None), None):

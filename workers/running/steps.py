@@ -355,7 +355,7 @@ class Steps(StepState):
                     yield from self.keep(call, self.keeping([self.row_of(call)._replace(result=json.dumps(notes))]))
                 return text or str((yield from self.ask(call, request))[0].result)
             self.give_up_turn(call)
-            seconds = backoff.end.seconds if backoff.end.hold is None else math.inf
+            seconds = backoff.end.seconds if backoff.end.fault is None else math.inf
             yield from self.parking.park(call, backoff, seconds, self.tasks_of(call))
             self.refuse_if_late(call)
 

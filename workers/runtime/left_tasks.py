@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import subprocess
-import threading
 from contextlib import suppress
 from contextvars import Context
 from functools import cache
@@ -18,18 +17,10 @@ from traceback import walk_tb
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
+from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
-from rota.workers.runtime.left_threads import (
-    around,
-    count,
-    count_threads,
-    counted,
-    is_of_app,
-    still_works,
-    was_started_here,
-    wrap,
-)
+from rota.workers.runtime.left_threads import around, count, count_threads, counted, still_works, wrap
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -63,7 +54,7 @@ def _give_up(task: asyncio.Task[Any], *, awaited: bool = True) -> None:
 def count_left(error: BaseException | None, depth: int = 3) -> None:
     """Counts what a failed handler has left in the variables of the functions that its error has passed.
 
-    It counts the run's own tasks, its own threads unless they are daemons, and a program for which the handler was waiting.
+    It counts the run's own tasks, and a program for which the handler was waiting.
     """
     for frame, _ in walk_tb(error.__traceback__) if error and not isinstance(error, Suspend) else ():
         if (module := frame.f_globals.get("__name__", "")) in {"subprocess", "asyncio.subprocess"}:
@@ -73,9 +64,8 @@ def count_left(error: BaseException | None, depth: int = 3) -> None:
             for task in filter(_is_own, frame.f_locals.get("fs", ())):
                 _give_up(task)
         elif is_of_app(frame.f_code) and not module.startswith("rota."):
-            for each in chain.from_iterable(map(_parts, list(frame.f_locals.values()))):
-                if _is_own(each) or (issubclass(type(each), threading.Thread) and was_started_here(each)):
-                    still_works(each)
+            for task in filter(_is_own, chain.from_iterable(map(_parts, list(frame.f_locals.values())))):
+                still_works(task)
     if error and error.__cause__ and depth:  # such as the cancel that `asyncio.timeout` has converted
         count_left(error.__cause__, depth - 1)
 

@@ -1,8 +1,8 @@
 """Knows which threads still work for an attempt, so that its end can wait for them (`workers/held_ends.py`).
 
-Work counts if the handler has waited for it in vain, also from inside a pool. If the attempt has failed, the other calls
-that it has given to a pool count, too. `left_tasks.py` adds its tasks. After a success
-these do not count, because the handler has meant them to run in the background, perhaps for ever.
+Work counts if the handler has waited for it in vain, also from inside a pool. If the attempt has failed, its other calls
+in pools count, too, and so do the threads and greenlets that the app's code has started. After a success these do not
+count, because the handler has meant them to run in the background, perhaps for ever. `left_tasks.py` adds the tasks.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from contextlib import suppress
 from contextvars import ContextVar
 from functools import cache, partial, wraps
 from multiprocessing.pool import ApplyResult
-from sysconfig import get_path
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 
 if TYPE_CHECKING:
     import subprocess
     from collections.abc import Callable, Iterable
-    from types import CodeType
+    from types import FrameType
 
     Program = subprocess.Popen[Any] | asyncio.subprocess.Process
     Work = Future[Any] | asyncio.Future[Any] | threading.Thread | ApplyResult[Any] | Program
@@ -32,7 +32,10 @@ if TYPE_CHECKING:
 _WORK: dict[Work, tuple[Any, bool]] = {}
 """Each unfinished call, task or thread, with its attempt, and whether that has waited for it."""
 _DONE = Future.done
-_INSTALLED = get_path("stdlib"), "<frozen"
+_GO_BETWEENS = frozenset({"threading", "queue", "gevent", "sentry_sdk"})
+"""The packages whose functions may stand between the app's code and the start of a thread, or a wait."""
+INHERITED_DAEMON: Any = type("Inherited", (int,), {})(1)
+"""The `daemon` of a thread that runs handlers. The threads that it starts inherit this value unless the app chooses one."""
 POOL_CALL: ContextVar[PoolCall | None] = ContextVar("pool call", default=None)
 """The call that this thread of a ThreadPoolExecutor is running for an attempt."""
 
@@ -54,10 +57,6 @@ class PoolCall:
             self.attempt = None
 
 
-def is_of_app(code: CodeType) -> bool:
-    return not code.co_filename.startswith(_INSTALLED) and "-packages" not in code.co_filename
-
-
 def _attempt() -> Any:
     return getattr(CURRENT.get(), "_whole", None) or getattr(POOL_CALL.get(), "attempt", None)
 
@@ -77,6 +76,8 @@ def _is_working(work: Work) -> bool:
         return not work.ready() and any(worker.is_alive() for worker in workers)
     if isinstance(work, asyncio.subprocess.Process):
         return work.returncode is None and _exists(work.pid)
+    if (dead := getattr(work, "dead", None)) is not None and not isinstance(work, threading.Thread):  # a greenlet
+        return not dead
     return work.is_alive() if isinstance(work, threading.Thread) else work.poll() is None
 
 
@@ -105,14 +106,41 @@ def counted(attempt: object) -> list[Work]:
     return [work for work, (owner, _) in _WORK.copy().items() if owner is attempt]
 
 
-def was_started_here(thread: threading.Thread) -> bool:
-    """Whether the caller's attempt has started another thread, and not as a daemon."""
-    return vars(thread).get("rota_began") == _attempt().began and thread is not threading.current_thread()
+def _is_called_by_app(started: object = None) -> bool:
+    """Whether the app's code has called the wrapped function, perhaps through methods of the thread that is being `started`."""
+    frame: FrameType | None = sys._getframe(1)  # noqa: SLF001 - documented
+    while frame is not None:
+        module, code = frame.f_globals.get("__name__", ""), frame.f_code
+        if module.startswith("rota."):
+            if code.co_name not in {"outer", "start_for_attempt"} and module != __name__:
+                return False
+        elif is_of_app(code):
+            return True
+        elif module.partition(".")[0] not in _GO_BETWEENS and frame.f_locals.get("self", frame) is not started:
+            return False
+        frame = frame.f_back
+    return False
 
 
 def _after_start(_: object, thread: threading.Thread) -> None:
-    if not thread.daemon and (attempt := _attempt()):
-        vars(thread)["rota_began"] = attempt.began
+    """A thread that the app has made a daemon may be meant to run for ever, so a failure alone does not make it count."""
+    if (attempt := _attempt()) and _is_called_by_app(thread):
+        vars(thread)["rota_starter"] = id(attempt), attempt.began  # a reference would keep the attempt alive
+        if thread.daemon is INHERITED_DAEMON or not thread.daemon:
+            count(thread, awaited=False)
+
+
+def _after_spawn(greenlet: Any) -> None:
+    if _attempt() and _is_called_by_app(greenlet):
+        count(greenlet, awaited=False)
+
+
+def _after_condition(notified: object, _: threading.Condition) -> None:
+    """A handler that has waited in vain for an event or a queue may have given up on any thread that it has started."""
+    if notified is False and (attempt := _attempt()) and _is_called_by_app():
+        for thread in threading.enumerate():
+            if vars(thread).get("rota_starter") == (id(attempt), attempt.began):
+                still_works(thread)
 
 
 def _submit(submit: Callable[..., Future[Any]], pool: Any, function: Any, /, *args: Any, **more: Any) -> Future[Any]:
@@ -233,6 +261,7 @@ def count_threads() -> None:
     around(ProcessPoolExecutor, "submit", _submit)
     around(asyncio, "run_coroutine_threadsafe", _in_other_loop)
     wrap(threading.Thread, "start", _after_start)
+    wrap(threading.Condition, "wait", _after_condition)
     _wrap_timed(Future, "result", _future_works)
     _wrap_timed(Future, "exception", _future_works)
     wrap(Future, "cancel", _after_cancel)
@@ -242,6 +271,8 @@ def count_threads() -> None:
     _wrap_timed(ApplyResult, "wait", still_works)
     with suppress(KeyError):
         around(sys.modules["anyio.to_thread"], "run_sync", _in_thread_of_anyio)
+    with suppress(KeyError):
+        sys.modules["gevent"].Greenlet.add_spawn_callback(_after_spawn)
 
 
 def _in_thread_of_anyio(run_sync: Callable[..., Any], func: Callable[..., Any], *args: Any, **options: Any) -> Any:

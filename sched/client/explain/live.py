@@ -221,7 +221,7 @@ def _running(run: Row, status: StatusView) -> Reason:
 
 
 def _works_on(run: Row) -> bool:
-    return isinstance(run.get("progress"), dict) and run["progress"].get("note") == WORKS_ON
+    return isinstance(report := run.get("progress"), dict) and ("works_on" in report or report.get("note") == WORKS_ON)
 
 
 def full_gates(run: Row) -> list[list[str]]:

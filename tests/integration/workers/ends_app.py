@@ -108,8 +108,12 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
         case "leaves-a-call-in-a-call":
             await blocking(POOL.submit(lambda: wait([POOL.submit(work, name, 1.5)], 0.05)).result)
         case "leaves-a-thread-and-raises":
-            (thread := threading.Thread(target=work, args=(name, 1.5), daemon=False)).start()
+            threading.Thread(target=work, args=(name, 1.5)).start()
+            threading.Thread(target=work, args=(f"helper of {name}",), daemon=True).start()
             raise NoRetry("no answer")
+        case "waits-for-an-event":
+            threading.Thread(target=work, args=(name, 1.5), daemon=True).start()
+            await blocking(lambda: threading.Event().wait(0.05))
         case "leaves-a-program":
             program = ["sh", "-c", 'for n in $(seq 30); do sleep 0.03; echo "$0" >> "$NOTES"; done', name]
             try:

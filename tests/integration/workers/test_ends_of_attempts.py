@@ -22,6 +22,7 @@ WAYS = {
     "leaves-a-thread": "succeeded",
     "leaves-a-call-in-a-call": "succeeded",
     "leaves-a-thread-and-raises": "dead",
+    "waits-for-an-event": "succeeded",
     "leaves-a-program": "dead",
     "leaves-tasks": "dead",
     "shields": "succeeded",

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from rota import Breaker, Limit
 from rota.sched.base.errors import Unreachable
-from rota.sched.model.attempts import End
+from rota.sched.model.attempts import End, Fault
 from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.workers.breaker_reports import BreakerReports
 
@@ -31,7 +31,7 @@ def reports(*ends):
     """Reports that have noted these ends, each a kind and a pause."""
     made = BreakerReports(7)
     for kind, pause in ends:
-        made.record(SMTP, End(None, 1, kind, error=ERROR, hold=pause))
+        made.record(SMTP, End(None, 1, kind, error=ERROR, fault=None if pause is None else Fault(pause)))
     return made
 
 
@@ -70,7 +70,7 @@ def test_each_key_has_its_own_report():
         Limit("hooks", key="shop", breaker=Breaker(on=(ConnectionError,), per_key=True)),
     )
     for pause, key in ((0.0, "a"), (None, None), (0.0, "b"), (0.0, "a"), (60.0, "c")):
-        outcomes.record(hooks, End(None, 1, "snooze", error=ERROR, hold=pause, hold_key=key))
+        outcomes.record(hooks, End(None, 1, "snooze", error=ERROR, fault=None if pause is None else Fault(pause, key)))
     *errors, pause = outcomes.changes()
     assert facts(errors, "key", "outcomes") == [(ReportOutcomes, "a", "11"), (ReportOutcomes, "b", "1")]
     assert (pause.key, pause.seconds, outcomes.changes()) == ("c", 60.0, [])

@@ -78,16 +78,16 @@ def attempt_with(limit, **run):
 def test_an_error_of_a_service_costs_no_attempt_up_to_a_point():
     limit = Limit("a", breaker=Breaker(on=ConnectionError))
     end = judge(attempt_with(limit), None, ConnectionError("no"), 0.5)
-    assert (end.kind, end.hold, json.loads(end.error)["type"]) == ("snooze", 0.0, "ConnectionError")
-    assert judge(attempt_with(limit), None, ValueError("no"), 0.5).hold is None
+    assert (end.kind, end.fault.seconds, json.loads(end.error)["type"]) == ("snooze", 0.0, "ConnectionError")
+    assert judge(attempt_with(limit), None, ValueError("no"), 0.5).fault is None
     end = judge(attempt_with(limit, failures=FORGIVEN), None, ConnectionError("no"), 0.5)
-    assert (end.kind, end.hold) == ("retry", 0.0)
+    assert (end.kind, end.fault.seconds) == ("retry", 0.0)
 
 
 def test_retry_after_can_pause_the_whole_limit():
     end = judge(attempt_with(Limit("a")), None, RetryAfter(90, limit=True), 0.5)
-    assert (end.kind, end.seconds, end.hold) == ("snooze", 90.0, 90.0)
-    assert judge(attempt_with(Limit("a")), None, RetryAfter(90), 0.5).hold is None
+    assert (end.kind, end.seconds, end.fault.seconds) == ("snooze", 90.0, 90.0)
+    assert judge(attempt_with(Limit("a")), None, RetryAfter(90), 0.5).fault is None
     assert judge(attempt_with(None), None, RetryAfter(90, limit=True), 0.5).kind == "retry"
 
 
@@ -101,14 +101,14 @@ def test_only_the_key_of_the_run_is_held():
     limit = Limit("a", key="shop", breaker=Breaker(on=ConnectionError, per_key=True))
     errors = RetryAfter(90, limit="key"), ConnectionError("no"), RetryAfter(90, limit=True)
     ends = [judge(attempt_with(limit, args='{"shop": 7}'), None, error, 0.5) for error in errors]
-    assert [(end.hold, end.hold_key) for end in ends] == [(90.0, "7"), (0.0, "7"), (90.0, None)]
+    assert [end.fault[:2] for end in ends] == [(90.0, "7"), (0.0, "7"), (90.0, None)]
     assert {end.kind for end in ends} == {"snooze"}
 
 
 @pytest.mark.parametrize(("limit", "cause"), [(Limit("a"), "limit a has no key"), (None, "its handler has no limit")])
 def test_the_pause_of_a_key_is_refused_without_a_key(limit, cause):
     end = judge(attempt_with(limit), None, RetryAfter(90, limit="key"), 0.5)
-    assert (end.kind, end.hold, json.loads(end.error)["type"]) == ("retry", None, "UsageError")
+    assert (end.kind, end.fault, json.loads(end.error)["type"]) == ("retry", None, "UsageError")
     assert cause in end.reason
 
 

@@ -1,12 +1,16 @@
 """A failed handler's end cancels and waits for its own work only. tests/integration/workers/test_ends_of_attempts.py has the rest."""
 
 import asyncio
+import logging.handlers
+import queue
 import threading
 from contextvars import Context
 from types import SimpleNamespace
 
 import anyio.to_thread
 import pytest
+from rota import App
+from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left, count_work
 from rota.workers.runtime.left_threads import works_for
@@ -80,3 +84,25 @@ async def test_a_task_in_a_variable_goes_on_and_a_thread_of_the_process_does_not
 async def test_anyio_takes_its_function_by_name():
     count_work()
     assert await anyio.to_thread.run_sync(func=int) == 0
+
+
+async def test_a_thread_that_a_library_has_started_does_not_count():
+    listener = logging.handlers.QueueListener(queue.Queue())
+
+    async def handler():
+        listener.start()
+        threading.Event().wait(0.001)
+        raise KeyError
+
+    assert not await Run().fails(handler())
+    listener.stop()
+
+
+def test_an_installed_package_is_of_the_app_once_it_has_a_handler():
+    def code(path):
+        return compile("def pay(): ...", f"/venv/lib/python3.11/site-packages/{path}", "exec")
+
+    assert not is_of_app(code("payroll_app/threads.py"))
+    exec(code("payroll_app/tasks.py"), names := {"__name__": "payroll_app.tasks"})
+    App("payroll").handler(names["pay"])
+    assert [is_of_app(code(f"{package}/threads.py")) for package in ("payroll_app", "payroll_apps")] == [True, False]

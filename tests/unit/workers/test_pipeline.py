@@ -9,7 +9,6 @@ import pytest
 from rota import NoRetry, Retry
 from rota.sched.base.errors import Superseded, Unreachable, UsageError
 from rota.sched.base.sizes import FEW, LARGE
-from rota.sched.base.stored_words import WORKS_ON
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.topology import MAX_DELAY, delay_route
 from rota.sched.handlers.handler import Handler
@@ -112,7 +111,7 @@ async def test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not
     pipeline._judge([(attempt, attempt.end("retry"), None)])
     await until_async(lambda: attempt.progress)
     pipeline.release([attempt])
-    assert (pipeline._outbox, pipeline.slots.room(), json.loads(attempt.progress)["note"]) == ([], 4, WORKS_ON)
+    assert (pipeline._outbox, pipeline.slots.room(), json.loads(attempt.progress)["works_on"]) == ([], 4, True)
     if until == "its process ends":
         assert ([end.kind for end in pipeline.last_ends()], pipeline._outbox) == (["retry"], [])
         return

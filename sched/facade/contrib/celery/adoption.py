@@ -17,7 +17,7 @@ from rota.sched.apps.app import App
 from rota.sched.base import private_parts
 from rota.sched.base.errors import UsageError
 from rota.sched.client import default
-from rota.sched.handlers.callables import signature_of
+from rota.sched.handlers.callables import note_app_module, signature_of
 from rota.sched.handlers.context import Context  # noqa: TC002 - Rota reads the annotations of handlers
 from rota.sched.handlers.exceptions import RetryAfter
 from rota.sched.model.celery_tasks import FAILED, FIND_CANCELS, REVOKED, SUCCEEDED, name_of
@@ -153,6 +153,7 @@ def _add_task(app: App, task: Any, queue: str) -> None:
 
     if (key := getattr(limit := limit_of(task), "key", None)) not in {None, "tenant"}:
         run.__signature__ = _with_key(signature_of(run), task, str(key))  # type: ignore[attr-defined]
+    note_app_module(task.__module__)
     run.__doc__, vars(run)["task"] = task.__doc__, task
     options: Any = {"queue": queue, "retry": _BY_CELERY, "timeout": task.time_limit or None, "limit": limit}
     handler = app.handler(name=name_of(task.name), **options)(run)
