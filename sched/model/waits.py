@@ -1,8 +1,8 @@
 """Says what a job or a live run waits for. Pure.
 
 A store has no column for that. It keeps a time in the year 9999, which never comes, in the column by which schedulers
-find due rows. So one index serves all kinds of waiting. The stores write and compare these times. `explain` and the screens
-ask `waits_for`.
+find due rows. So one index serves all kinds of waiting. The stores write these times. `explain` and the screens ask
+`waits_for`. The status and the filters ask its twins in SQL, `job_waits_for` and `run_waits_for` of each store.
 """
 
 from __future__ import annotations
@@ -33,6 +33,9 @@ turn: the end of the earlier jobs of its order key.
 signal: a signal or the end of a child, without a timeout.
 nothing: it is running, or on its way to a worker.
 """
+DUE: dict[WaitsFor, str] = {"jobs": NEEDS, "turn": BEHIND}
+READY: dict[WaitsFor, str] = {"turn": BEHIND, "limit": HELD}
+"""The due time of a job that waits for each of these, and the `ready_at` of such a run."""
 
 
 def waits_for(row: Mapping[str, Any]) -> WaitsFor:
@@ -49,7 +52,7 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
 
 def due_waits_for(due: str | None) -> WaitsFor:
     """Says what a job waits for, given its stored due time."""
-    return "jobs" if due == NEEDS else "turn" if due == BEHIND else "time"
+    return next((what for what, its in DUE.items() if its == due), "time")
 
 
 def waiting_due(*, needs: object, order_key: str | None) -> str | None:

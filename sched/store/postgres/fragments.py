@@ -118,9 +118,12 @@ _ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "beg
 PAST = columns(("job_id", "scheduled_for", *INHERITED_BY_HISTORY, *_ATTEMPTS))
 """The columns that `history` copies from a run. `errors` is not among them, because a statement may add to it first."""
 
+ASLEEP = "claimed_at = retry_at"
+"""SQL that is true if a run sleeps. Its stored state is then `retrying`."""
+
 CANCELLED_PAST = columns(
     PAST.split(", "),
-    **{at: f"case when claimed_at = retry_at then begun_at else {at} end" for at in ("due_at", "claimed_at")},
+    **{at: f"case when {ASLEEP} then begun_at else {at} end" for at in ("due_at", "claimed_at")},
 )
 """The values of PAST for a cancelled run.
 
@@ -166,14 +169,23 @@ def state_that(belongs: Callable[[State], bool]) -> str:
 
 IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 
-SHOWN_STATE = f"case when claimed_at = retry_at then '{SLEEPING}' else state end"
-"""SQL for the state of a live run in lists.
-
-A sleeping run is stored as `retrying`, with `claimed_at` equal to `retry_at`.
-"""
+SHOWN_STATE = f"case when {ASLEEP} then '{SLEEPING}' else state end"
+"""SQL for the state of a live run in lists."""
 
 HELD = f"timestamptz '{waits.HELD}'"
 """The `ready_at` of a held run. That column says when a scheduler publishes the run, and this time never comes."""
+BEHIND = f"timestamptz '{waits.BEHIND}'"
+
+
+def job_waits_for(what: waits.WaitsFor, of: str = "") -> str:
+    """SQL that is true if the job `of` waits for this, as `waits.waits_for` says. It can use the index of due times."""
+    return f"{columns(['next_run_at'], of)} = timestamptz '{waits.DUE[what]}'"
+
+
+def run_waits_for(what: waits.WaitsFor, of: str = "") -> str:
+    """Like `job_waits_for`, for a live run."""
+    return f"{columns(['ready_at'], of)} = timestamptz '{waits.READY[what]}'"
+
 
 IS_HELD = f"""r.ready_at = {HELD}
     and (r.ready_at = {HELD} or (select count(*) from generate_series(1, 1000000) where r.limits is null) < 0)"""
@@ -184,8 +196,6 @@ without held runs, both indexes look equally cheap, and each lookup may then rea
 changes no result, and its subquery never runs. The planner drops the line for run_held, whose condition implies it, and
 counts its high cost against every other index.
 """
-
-BEHIND = f"timestamptz '{waits.BEHIND}'"
 
 CANCELLED_FOR = (
     "(select c.reason from rota.cancelled_run c where c.job_id = {0}.job_id and c.scheduled_for = {0}.scheduled_for)"

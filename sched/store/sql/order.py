@@ -33,7 +33,7 @@ _PLACES = sa.select(*_PLACE).where(_p.job_id.in_(KEYS))
 _LOCK_LINES = locking(sa.select(_l.order_key, _l.last).where(_l.order_key.in_(KEYS)), t.order_line)
 _LOCK_FREE_LINES = _LOCK_LINES.with_for_update(skip_locked=True)
 _NOTES = sa.select(_n.id, _n.order_key).order_by(_n.id).limit(NOTES).with_for_update(skip_locked=True)
-_BEHIND = sa.select(_j.id, _j.scheduled_for).where(_j.id.in_(KEYS), _j.next_run_at == BEHIND)
+_BEHIND = sa.select(_j.id, _j.scheduled_for).where(_j.id.in_(KEYS), t.job_waits_for("turn"))
 _LOCK_BEHIND = locking(_BEHIND, t.job, skip_locked=True)
 _MAKE_DUE = sa.update(t.job).where(_j.id == sa.bindparam("its_id"))
 _CALLED_OFF = _r.cancel_reason.is_not(None) | sa.exists().where(t.replaced_job.c.job_id == _r.job_id)
@@ -46,7 +46,7 @@ def _first_jobs() -> sa.Select[Any]:
         sa.select(_l.order_key, _l.last, line.scalar_subquery().label("id")).where(_l.order_key.in_(KEYS)).subquery()
     )
     state = sa.case(
-        (sa.or_(_j.next_run_at == BEHIND, _r.ready_at == BEHIND), "behind"),
+        (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
         (_r.state == "dead", "dead"),
         (sa.or_(_j.id.is_not(None), _r.state.is_not(None) & _r.ended_at.is_(None), t.GOES_ON), "busy"),
         else_="ended",
@@ -69,7 +69,7 @@ def _heads() -> sa.Executable:
     first = line.order_by(other.position, other.job_id).limit(1).scalar_subquery()
     state = sa.case(
         (_j.needs.is_not(None), "needs"),
-        (sa.or_(_j.next_run_at == BEHIND, _r.ready_at == BEHIND), "behind"),
+        (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
         (_j.id.is_not(None), "scheduled"),
         (_r.ended_at.is_(None) | (_r.state == "dead"), t.shown_state(_r)),
         (t.GOES_ON, "running"),
@@ -191,7 +191,7 @@ def give_turns(store: Base, now: str) -> Steps[float]:
             yield Query(_MAKE_DUE, [{"its_id": job_id, "next_run_at": max(tick, now)} for job_id, tick in jobs])
         for job_id, _ in jobs:
             del behind[job_id]
-        runs = (yield from store.lock_free_runs(_r.job_id.in_(behind), _r.ready_at == BEHIND)) if behind else []
+        runs = (yield from store.lock_free_runs(_r.job_id.in_(behind), t.run_waits_for("turn"))) if behind else []
         yield from store.write(_with_turn(run, max(run.due_at, now)) for run in runs)
         yield from note_lines([behind[job_id] for job_id in behind.keys() - {run.job_id for run in runs}])
         if jobs or runs:

@@ -18,7 +18,7 @@ from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
 from rota.sched.model.states import SLEEPING
-from rota.sched.model.waits import BEHIND
+from rota.sched.model.waits import DUE, READY, WaitsFor
 from sqlalchemy.dialects.mysql import LONGTEXT
 
 if TYPE_CHECKING:
@@ -322,9 +322,13 @@ GOES_ON = (run.c.goes_on == sa.true()) & sa.exists().where(member.c.id == run.c.
 """Whether a handler is still running, although its `ctx.transaction()` has completed its run."""
 
 
-def behind(columns: Any) -> sa.ColumnElement[bool]:
-    """The condition that a job waits for its turn."""
-    return sa.and_(columns.next_run_at == BEHIND)
+def job_waits_for(what: WaitsFor, columns: Any = job.c) -> sa.ColumnElement[bool]:
+    """The condition that a job waits for this, as `waits.waits_for` says."""
+    return sa.and_(columns.next_run_at == DUE[what])
+
+
+def run_waits_for(what: WaitsFor) -> sa.ColumnElement[bool]:
+    return sa.and_(run.c.ready_at == READY[what])
 
 
 def asleep(columns: Any) -> sa.ColumnElement[bool]:

@@ -14,7 +14,6 @@ from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
-    BEHIND,
     CANCEL_NOTE,
     CANCELLED_PAST,
     JOB_TO_HISTORY,
@@ -22,6 +21,7 @@ from rota.sched.store.postgres.fragments import (
     PAST,
     REMEMBER,
     WAKE_CHANNEL,
+    job_waits_for,
     late,
     sleeps_past,
     tick,
@@ -76,7 +76,7 @@ with gone as (delete from rota.job where id = %(id)s returning *),
 remembered as ({REMEMBER})
 insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
 select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, {JOB_TO_HISTORY}, 0, 0,
-  case when needs is not null or next_run_at = {BEHIND} then scheduled_for else next_run_at end
+  case when needs is not null or {job_waits_for("turn")} then scheduled_for else next_run_at end
 from gone returning 1
 """
 

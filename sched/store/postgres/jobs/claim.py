@@ -46,6 +46,7 @@ from rota.sched.store.postgres.fragments import (
     gates,
     kinds,
     quoted,
+    run_waits_for,
     tenant_limit,
     tick,
 )
@@ -119,7 +120,7 @@ promised as (
 )
 select now(), (select json_object_agg(queue, extract(epoch from at - clock_timestamp())) from soon),
   extract(epoch from (select at from schedule) - clock_timestamp())::float8,
-  exists (select from rota.run where ready_at = {HELD}) or exists ({RENEWAL}),
+  exists (select from rota.run where {run_waits_for("limit")}) or exists ({RENEWAL}),
   exists (
     select from rota.job j where j.held and not j.paused and j.part = any(%(mine)s::smallint[]) and j.queue = any(%(names)s::text[])
       and {NO_OWN_RUN}),

@@ -26,6 +26,7 @@ from rota.sched.model.states import follows_claim, is_admitted
 from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.postgres.fragments import (
     ALONE,
+    ASLEEP,
     HELD,
     JOB_TO_HISTORY,
     JOB_TO_RUN,
@@ -81,7 +82,7 @@ limit %(limit)s for update skip locked
 
 ALIVE_JOBS = f"""
 select job_id::text, count(*) filter (where backfill is null)::int, bool_or(backfill is not null),
-  min(case when claimed_at = retry_at then scheduled_for else claimed_at end) filter (where backfill is null and {state_that(is_admitted)})
+  min(case when {ASLEEP} then scheduled_for else claimed_at end) filter (where backfill is null and {state_that(is_admitted)})
 from rota.run where job_id = any(%(ids)s::uuid[]) group by 1
 """
 OWN_RUNS = (

@@ -21,9 +21,11 @@ from rota.sched.store.postgres.fragments import (
     SHOWN_STATE,
     TURNS,
     array,
+    job_waits_for,
     naming,
     naming_at_commit,
     quoted,
+    run_waits_for,
     text_array,
     tick,
 )
@@ -81,14 +83,14 @@ with noted as (
     select ctid from rota.order_note where due_at <= now() order by due_at limit {NOTES} for update skip locked)) returning order_key
 ),
 first as materialized (
-  select l.order_key, p.job_id as id, (select j.next_run_at = {BEHIND} from rota.job j where j.id = p.job_id) as job,
-    (select r.scheduled_for from rota.run r where r.job_id = p.job_id and r.ready_at = {BEHIND} limit 1) as tick
+  select l.order_key, p.job_id as id, (select {job_waits_for("turn", "j")} from rota.job j where j.id = p.job_id) as job,
+    (select r.scheduled_for from rota.run r where r.job_id = p.job_id and {run_waits_for("turn", "r")} limit 1) as tick
   from (select distinct order_key from noted) l cross join lateral ({_FIRST}) p
 ),
 jobs as (
   update rota.job j set next_run_at = greatest(j.scheduled_for, clock_timestamp())
   from (select x.id from first x cross join lateral (
-    select from rota.job j where x.job and {SAME_JOB} and j.next_run_at = {BEHIND} for no key update skip locked) locked) x
+    select from rota.job j where x.job and {SAME_JOB} and {job_waits_for("turn", "j")} for no key update skip locked) locked) x
   where {SAME_JOB} returning j.id, j.part, j.queue, j.next_run_at as at
 ),
 runs as (
@@ -96,7 +98,7 @@ runs as (
     expires_at = x.at + make_interval(secs => (r.policy ->> 'expires')::float8)
   from (select x.id, x.tick, locked.at from first x cross join lateral (
     select greatest(r.due_at, clock_timestamp()) as at from rota.run r
-    where x.tick is not null and {SAME_RUN} and r.ready_at = {BEHIND} for no key update skip locked) locked) x
+    where x.tick is not null and {SAME_RUN} and {run_waits_for("turn", "r")} for no key update skip locked) locked) x
   where {SAME_RUN} returning r.job_id as id, r.part, r.queue, r.ready_at as at
 ),
 again as (
@@ -113,8 +115,8 @@ union all select '{TURNS}', null, null, null, null from noted having count(*) = 
 
 FIRST_JOBS = f"""
 select l.order_key, l.last, p.job_id::text, case when p.job_id is null then 'ended' else coalesce(
-    (select case when j.next_run_at = {BEHIND} then 'behind' else 'busy' end from rota.job j where j.id = p.job_id),
-    (select case when r.ready_at = {BEHIND} then 'behind' else 'busy' end from rota.run r where r.job_id = p.job_id limit 1),
+    (select case when {job_waits_for("turn", "j")} then 'behind' else 'busy' end from rota.job j where j.id = p.job_id),
+    (select case when {run_waits_for("turn", "r")} then 'behind' else 'busy' end from rota.run r where r.job_id = p.job_id limit 1),
     (select 'dead' from rota.dead d where d.job_id = p.job_id limit 1),
     (select 'busy' from rota.history h where h.job_id = p.job_id and h.goes_on and {RESULT_MAY_COME} limit 1), 'ended') end,
   case when p.died then not rota.is_called_off(p.job_id) else false end
@@ -147,10 +149,10 @@ from ((select order_key from rota.order_line order by order_key limit {SEARCHED}
   union (select order_key from rota.order_place order by job_id limit {SEARCHED})
   union (select order_key from rota.order_place where died limit {SEARCHED})) l
 cross join lateral ({_FIRST}) p cross join lateral (
-  select case when needs is not null then 'needs' when next_run_at = {BEHIND} then 'behind' else 'scheduled' end,
-    case when next_run_at = {BEHIND} then scheduled_for else next_run_at end, created_at, case when paused then paused_at end, queue
+  select case when needs is not null then 'needs' when {job_waits_for("turn")} then 'behind' else 'scheduled' end,
+    case when {job_waits_for("turn")} then scheduled_for else next_run_at end, created_at, case when paused then paused_at end, queue
   from rota.job where id = p.job_id
-  union all select case when ready_at = {BEHIND} then 'behind' else {SHOWN_STATE} end, due_at,
+  union all select case when {run_waits_for("turn")} then 'behind' else {SHOWN_STATE} end, due_at,
     case when {SHOWN_STATE} = '{SLEEPING}' then scheduled_for else coalesce(begun_at, due_at) end,
     coalesce(paused_at, {NOTED.format("r", "paused_at")}), queue from rota.run r where job_id = p.job_id
   union all select 'dead', due_at, died_at, null, queue from rota.dead where job_id = p.job_id

@@ -22,14 +22,15 @@ from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import (
     ALIVE,
-    BEHIND,
     CANCELLED_FOR,
     HELD,
     RESULT_MAY_COME,
     SHOWN_STATE,
     array,
     brief,
+    job_waits_for,
     quoted,
+    run_waits_for,
     tick,
     whole_policy,
 )
@@ -169,7 +170,7 @@ select lane.queue, round(extract(epoch from clock_timestamp() - min(due.next_run
 from {_jobs(f"{_DUE} limit 1")} group by lane.queue
 """
 STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
-_WAITING = f"and j.next_run_at = {BEHIND} limit %(each)s"
+_WAITING = f"and {job_waits_for('turn', 'j')} limit %(each)s"
 STATUS_WAITING = f"select count(*)::int from (select from {_jobs(_WAITING)} limit %(each)s) x"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
 STATUS_RUNS = f"""
@@ -266,7 +267,7 @@ def status(store: Base) -> Steps[StatusView]:
         each["partitions"] = sum(owner == each["id"] for owner in owners.values())
     alive = yield Query(STATUS_RUNS)
     runs = {state: (n, oldest) for state, n, oldest, _ in alive}
-    held = yield from _count("run", f"ready_at = {HELD}")
+    held = yield from _count("run", run_waits_for("limit"))
     runs["held"] = held.n, None
     if many_asleep := runs.get(SLEEPING, (0, None))[0] > COUNTED_ASLEEP:
         others = sum(n for state, (n, _) in runs.items() if state != SLEEPING)
@@ -376,7 +377,7 @@ def _tests(of: _List, which: Filter) -> str:
     """The conditions of a filter."""
     own = {"state": f"{of.state} = %(state)s", "tick": "scheduled_for = %(tick)s"}
     if of.key == "id" and which.state == "waiting":
-        own["state"] = f"next_run_at = {BEHIND} and not paused"
+        own["state"] = f"{job_waits_for('turn')} and not paused"
     tests = [test for name, test in own.items() if getattr(which, name) is not None]
     return " and ".join([*conditions(which, of.at, of.key, of.errors), *tests]) or "true"
 

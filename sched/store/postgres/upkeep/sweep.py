@@ -34,6 +34,7 @@ from rota.sched.store.postgres.fragments import (
     WAKE_CHANNEL,
     columns,
     deaths,
+    run_waits_for,
     tick,
     with_error,
 )
@@ -139,7 +140,7 @@ alive as materialized (
   where r.{ALIVE}
   union all
   select job_id, scheduled_for, dispatch, fence, losses, cancel_requested, 'expire' from rota.run
-  where ready_at = {HELD} and expires_at <= clock_timestamp()
+  where {run_waits_for("limit")} and expires_at <= clock_timestamp()
 )
 select job_id::text, scheduled_for, dispatch, fence, why, losses, cancel_requested
 from alive where why is not null order by alive.job_id, scheduled_for limit {PORTION}
