@@ -181,14 +181,18 @@ def _pause_or_resume(
 
 
 def _of_members(client: Client, done: PauseResult, verb: str) -> str:
-    """Says what has happened to the members of a job (the jobs that it waits for), or that they were left alone."""
+    """Says what has happened to the members of a job (the jobs that it needs or has called), or that they were left alone."""
     if done.members is not None:
         return f"; {count_text(done.members, 'member')} {verb}d"
     remedy = f"`rota {verb} {short(done.id)} --members` {verb}s them"
-    if done.waits and done.paused:
-        return f"; its members go on, unless they are paused themselves: {remedy}"
-    needs = client.get(done.id).needs if done.waits else None
-    paused = needs["states"].get("paused", 0) if needs else 0
+    view = client.get(done.id)
+    groups = [each for each in (view.needs, *(step.get("children") for step in view.steps)) if each]
+    if done.paused:
+        waits = done.waits or any(each["open"] for each in groups)
+        return f"; its members go on, unless they are paused themselves: {remedy}" if waits else ""
+    paused = sum(each["states"].get("paused", 0) for each in groups)
+    if not paused and any(client.get(member).state == "paused" for each in groups for member in each["open"]):
+        return f"; a member stays paused: {remedy}"  # the counts show a paused run in its own state, such as asleep
     return f"; {count_text(paused, 'member stays', 'members stay')} paused: {remedy}" if paused else ""
 
 

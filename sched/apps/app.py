@@ -404,7 +404,8 @@ class App:
             call: the handler and its arguments, from `handler.call(...)`.
             when: the schedule, from `cron` or `every`.
             expect: the longest time that the schedule may be without a successful run, such as "26h".
-            options: `queue`, `tenant`, `retry`, `timeout` and `expires`, as for `Client.submit`.
+            options: `queue`, `tenant`, `retry`, `timeout` and `expires`, as for `Client.submit`. The name takes the place
+                of `key` and `on_conflict`, which it refuses.
 
         Raises:
             UsageError: the app already has a schedule of this name, or an argument is invalid.

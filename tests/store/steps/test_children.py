@@ -6,6 +6,7 @@ from datetime import date
 
 import pytest
 from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
+from rota.cli.commands.changes import _of_members
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.values import NewMember
 from rota.workers.running import step_calls
@@ -241,6 +242,22 @@ def test_the_children_end_with_their_parent(shop, day, way):
         shop.client.submit(day.call(2), key="k", on_conflict="replace")
     settle(shop, 61)
     assert shop.calls == [2] * (way == "replace")
+
+
+@on_two
+@pytest.mark.parametrize("state", ["scheduled", "asleep"])
+def test_a_pause_or_resume_of_the_parent_alone_names_what_becomes_of_its_children(shop, day, state):
+    def napping(ctx: Context):
+        ctx.sleep("nap", 60)
+
+    def flow(ctx: Context):
+        ctx.call("later", *((day.call(1), after(60)) if state == "scheduled" else (inner.call(),)))
+
+    inner, job, client = child(shop, napping), shop.submit(flow), shop.client
+    settle(shop)
+    assert "its members go on" in _of_members(client, client.pause(job), "pause")
+    client.pause(job, members=True)
+    assert " member stays paused" in _of_members(client, client.resume(job), "resume")
 
 
 @on_every_store
