@@ -36,17 +36,20 @@ def mask(url: str) -> str:
     return _SECRET_FIELD.sub(lambda found: found["name"] + _HIDDEN, scheme + separator + rest)
 
 
-_NAME = r"""(?:password|passwd|passphrase|pwd|(?<=[_.-])pass|secret|token|credentials?|authorization|session[_-]?id
+_NAME = r"""(?:password|passwd|passphrase|pwd(?!=/)|(?<=[_.-])(?:pass|pw)|secret|token|credentials?|authorization|session[_-]?id
     |(?:api|access|secret|private|signing|encryption|auth|account|subscription|license|master|client|app)[_. -]?key
     |(?:cookies|tokens|secrets|passwords|api_?keys)(?=['"]?[=:][ ]?[\[({](?:['"][\w-]{1,40}['"]:[ ])?['"](?![\w-]{1,40}['"]:))
     # These names are often harmless, so a short value or a plain word stays.
-    |(?:(?<=['"])pass|\bpass(?==)|auth\b|jwt|(?-i:(?<=[A-Z])_KEY)|(?<=[?&])key)
+    |(?:(?<=['"])pass|\bpass(?==)|auth\b|jwt|(?-i:(?<=[A-Z])_KEY)|(?<=[?&])(?:key|appid))
     (?!['"]?[=:][ ]?(?:[^\s&'"\[({]{1,6}|(?-i:[a-z]{1,20}))(?:[\s&,}]|$))
-    )(?:_{0,2}\d{1,2}|[_-]?(?:confirm(?:ation)?|hash|value|base|string|plain|new|old|prod|dev|test|live|staging))?"""
+    )(?:_{0,2}\d{1,2}|[_-]?(?:confirm(?:ation)?|hash|value|base|string|plain|new|old|prod|dev|test|live|staging)
+    |(?-i:(?!\w{0,40}_(?:COUNT|ENABLED|EXPIR|FILE|ID\b|LENGTH|LIMIT|NAME\b|PATH|TIME|TTL|TYPE|URL))(?:_[A-Z0-9]{2,20}){1,3}))?"""
 """Matches the end of a secret's name."""
-_PROSE = r"""(?:token|secret|credentials?|auth(?:orization)?):[ ](?:access|bad|cannot|connection|could|denied|error|expired|failed
-    |\w{1,30}error|forbidden|invalid|missing|no|not|ok|permission|refreshed|request|revoked|signature|the|timed|timeout|unable|unknown)(?![^\s,.:]|[,.:]\S)"""
-"""Matches the start of a sentence that follows such a name, as in `cannot refresh token: connection refused`."""
+_PROSE = r"""(?:(?:token|secret|credentials?|auth(?:orization)?|passw(?:or)?d):[ ](?:access|bad|cannot|check|connection|could|declined|denied
+    |error|expired|failed|\w{1,40}(?:error|exception)|forbidden|invalid|missing|must|no|not|ok|permission|refreshed|request|required|revoked
+    |signature|the|timed|timeout|unable|unknown|[45]\d\d(?=[ ][a-z]))(?![^\s,.:]|[,.:]\S)
+    |\w{1,13}(?::[ ]https?connection|['"]?[=:][ ]?(?:(?-i:None|True|False|null|true|false)(?![^\s,)}])|\[['"]this[ ])))"""
+"""Matches such a name if no secret follows it, as in `cannot refresh token: connection refused` or `token=None`."""
 _QUOTED = r"""(?:[bru]?(?:'(?:\\.|[^'\\\n])*'?|"(?:\\.|[^"\\\n])*"?)|\\+(?P<quote>['"]).*?(?:\\(?P=quote)|(?=\n)|$))"""
 """Matches a string or bytes, also inside another string, and also if its end was cut off."""
 _BARE = r"""(?:[^\s,;&)\]}'"]|[,;&)\]}'"](?=[\w!#$%*+@^~])(?![\w.-]{1,40}[=:]))+"""
@@ -69,10 +72,15 @@ _SECRETS = [
         r"""(?P<keep>(?:cookie|authorization)\\*['"]?[:,=][ ]?(?:b?\\*['"])?)(?=(?:[\w-]{1,30}[ ])?[\w.-]{1,60}=[^=\s])
             (?:[^\s'"\\]|(?<==)"[^"\n]*"|[ ](?=[\w.-]{1,60}=))+""",
         rf"(?!{_PROSE})(?P<keep>authorization[:=][ ]?)(?-i:[A-Z])[a-z-]{{1,30}}[ ]{_BARE}",  # any scheme
-        rf"""(?!{_PROSE})(?P<keep>{_NAME}(?:\\*['"]\]?)?(?:[ \t]+(?:=[=>]|=(?![=>])|:)[ \t]*|=>|=(?!>)|:[ \t]*))(?!\*\*\*(?!\w)|%\(\w{{1,60}}\)s){_VALUE}""",
+        rf"""(?!{_PROSE})(?P<keep>{_NAME}(?:\\*['"]\]?|\]|%5d)?(?:[ \t]+(?:=[=>]|=(?![=>])|:)[ \t]*|=>|%3d|=(?!>)|:[ \t]*))(?!\*\*\*(?!\w)|%\(\w{{1,60}}\)s){_VALUE}""",
         rf"""(?P<keep>(?<![\w-])--[\w.-]{{0,40}}?{_NAME}(?:[ ]+|['"],[ ]*))(?!['"]?-){_VALUE}""",  # an option
         rf"""(?P<keep>\(b?['"][\w.-]{{0,40}}?{_NAME}['"],[ ]*){_QUOTED}(?=\))""",  # a pair, as in a list of headers
-        rf"(?P<keep><[\w:.-]{{0,60}}?{_NAME}>)[^<\n]{{1,500}}(?=</)",
+        rf"""(?P<keep>{_NAME}['"],?[ ]['"]?value['"]?[=:][ ]?['"])[^'"\n]+""",  # a form's field, or an entry of an environment
+        rf"(?P<keep><[\w:.-]{{0,60}}?{_NAME}(?:[ ][^<>\n]{{0,200}})?>)[^<\n]{{1,500}}(?=</)",
+        rf"""(?P<keep>\b(?:configure|config)[ ]set[ ][\w.-]{{0,40}}?{_NAME}[ ]|[ '"]-pass\w{{0,3}}[ '",]{{1,4}}pass:|\b(?-i:AUTH[ ]PLAIN)[ ]
+            |\bjdbc:oracle:\w{{1,10}}:\w{{1,40}}/|\blogin[ ]\S{{1,60}}[ ]password[ ](?!is\b))[^\s'"@\\]+""",
+        r"(?P<keep>\w:)[^\s:@]{1,200}(?=@(?:tcp|unix)\()",  # Go's address of a database
+        r"""(?P<keep>(?<!order)(?<!cache)(?<!idempotency)[_-]key['"]?[=:][ ]?['"]?)[0-9a-f]{32,}""",
         rf"(?P<keep>\b(?:(?:with|encrypted|login)[ ]password|identified[ ]by)[ ]){_QUOTED}",  # in SQL
         r"""(?P<keep>\b(?:mysql|mariadb)[\w-]{0,10}\b[^\n]{0,200}?[ '"](?-i:-p)
             |\b(?:sshpass|(?:docker|az)[ '",]+login|redis-cli|mongo\w{0,10})\b[^\n]{0,200}?[ '"](?-i:-p(?![ '",]+\d+\b)|-a)[ '",]{1,4}
@@ -105,6 +113,6 @@ def mask_text(text: str) -> str:
 
 
 _HINT = re.compile(
-    r"://|sig|pass|pw|mongo|sqlcmd|zip|login|secret|token|cred|auth|session|key|cookie|identified|mysql|mariadb|curl|bearer|eyj|k_|gh._|hub_|glpat|xox|aiza|sk-|jwt|whsec|docker|redis|└"
+    r"://|sig|pass|pw|mongo|sqlcmd|zip|login|secret|token|cred|auth|session|key|cookie|identified|mysql|mariadb|curl|bearer|eyj|k_|gh._|hub_|glpat|xox|aiza|sk-|jwt|whsec|docker|redis|appid|jdbc|@tcp|@unix|└"
 )
 """A text without one of these has nothing to hide. Most log lines are such texts, and this test is much faster."""

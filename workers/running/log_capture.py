@@ -54,6 +54,8 @@ _REPEATS_THE_ERROR = frozenset({"celery.app.trace", "django.tasks", "django_task
 """These loggers report a task's failure, whose traceback the store has anyway."""
 _NO_FIELDS = frozenset({"event", "level", "logger", "timestamp", "exc_info", "message", "asctime"})
 _FORWARDING = (QueueHandler, MemoryHandler)
+_UNSEEN = "(not kept: it went only to a queue without a QueueListener in this process, whose reader may hide something)"
+"""Stands for the answer of the filters behind such a queue, and for the line."""
 _NO_APP = frozenset({"rota", "_pytest"})
 _PLAIN = _NO_APP | {"builtins", "logging", "rich", "_io", "codecs", "colorama"}
 """The packages whose log handlers, formatters and streams hide nothing."""
@@ -75,7 +77,7 @@ def keep(log_size: int, *, printed: bool = True) -> None:
 
 def _watch(stream: object, name: str) -> None:
     """Passes a stream's text to `keep_printed`. It stays the same object, because libraries such as loguru keep a reference."""
-    if isinstance(stream, io.TextIOWrapper) and "write" not in vars(stream):
+    if isinstance(stream, io.TextIOWrapper) and "write" not in vars(stream) and not _is_own(type(stream).write):
         vars(stream)["write"] = partial(_write_and_keep, name, stream.write)
 
 
@@ -216,10 +218,12 @@ def _wrap_handlers() -> None:  # noqa: C901 - two wrappers
         if handling := HANDLING.get():
             if isinstance(handler, logging.StreamHandler) and not _hides_nothing(handler):
                 _watch(handler.stream, "")  # its own `emit` may hide something
-            if verdict and isinstance(handler, _FORWARDING) and (behind := _handlers_behind(handler)):
+            if not (verdict and isinstance(handler, _FORWARDING)):
+                handling[0].append(verdict)
+            elif behind := _handlers_behind(handler):
                 _try_out(behind, _prepared(handler, record), handling)
             else:
-                handling[0].append(verdict)
+                handling[0].append(_UNSEEN)
         return verdict
 
     @wraps(format_)
@@ -227,13 +231,15 @@ def _wrap_handlers() -> None:  # noqa: C901 - two wrappers
         try:
             text = format_(handler, record)
         except BaseException:  # as for structlog's DropEvent: this log handler shows nothing
-            if (handling := HANDLING.get()) and handling[0] and not _hides_nothing(handler):
+            if (handling := HANDLING.get()) and _hides_nothing(handler):  # `logging` prints the message instead
+                handling[1].append(vars(record).get("message", ""))
+            elif handling and handling[0]:
                 handling[0][-1] = False
             raise
         if handling := HANDLING.get():
             if _shows_all(handler, record):
                 handling[1].append(None)
-            elif not (isinstance(handler, _FORWARDING) and _handlers_behind(handler)):
+            elif not isinstance(handler, _FORWARDING):
                 handling[1].append(text if type(handler).format is format_and_note else _formatted(handler, record))
         return text
 
@@ -333,7 +339,11 @@ def _try_out(handlers: list[logging.Handler], record: logging.LogRecord, handlin
 def _has_own_way(handler: logging.Handler) -> bool:
     """Whether a record passes the app's own code, which may skip it or hide a part, on its way out of a log handler."""
     ways = type(handler).handle, type(handler).emit, getattr(type(getattr(handler, "stream", None)), "write", None)
-    return any(is_of_app(way.__code__) for way in ways if isinstance(way, FunctionType) and _package(way) not in _PLAIN)
+    return any(map(_is_own, ways))
+
+
+def _is_own(method: object) -> bool:
+    return isinstance(method, FunctionType) and _package(method) not in _PLAIN and is_of_app(method.__code__)
 
 
 def _copied(value: Any, *, parts: bool = True) -> Any:
@@ -377,6 +387,9 @@ def _is_ours(handler: logging.Handler) -> bool:
 def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str], handling: Handling) -> None:
     verdicts, formatted, printed = handling
     if record.name in _REPEATS_THE_ERROR or (verdicts and not any(verdicts)):
+        return
+    if verdicts and all(each is _UNSEEN for each in verdicts if each):
+        _log_of(attempt).add(record.created, record.levelname, record.name, _UNSEEN)
         return
     for each in verdicts:  # since Python 3.12, a filter can return another record
         if each is not True and isinstance(each, logging.LogRecord):

@@ -213,6 +213,34 @@ def test_a_wrapper_of_stdout_hides_logged_and_printed_words(monkeypatch):
     assert [each.split()[0] for each in messages(work) if CARD not in each] == ["logged", "printed"]
 
 
+def test_a_subclass_of_stdout_hides_printed_words(monkeypatch):
+    class Hiding(io.TextIOWrapper):
+        def write(self, text):
+            return super().write(hide_cards(text))
+
+    monkeypatch.setattr(sys, "stdout", Hiding(io.BytesIO()))
+    assert CARD not in str(messages(lambda: print(CARD)))
+
+
+@pytest.mark.parametrize("level", [0, logging.ERROR])
+@pytest.mark.parametrize("beside", [False, True])
+def test_a_queue_with_an_unknown_reader_shows_nothing(beside, level):
+    def work():
+        logging_to(level, HidingFormatter())
+        log.handlers = [*log.handlers[:beside], QueueHandler(SimpleQueue())]
+        log.handlers[-1].setLevel(level)
+        log.info("charging %s", CARD)
+
+    (message,) = messages(work)
+    assert message == "charging ***" if beside else "without a QueueListener" in message
+
+
+def test_a_plain_formatter_that_lacks_a_field_shows_no_other(monkeypatch):
+    monkeypatch.setattr(logging, "raiseExceptions", False)
+    logging_to(0, logging.Formatter("%(request_id)s %(message)s"))
+    assert messages(lambda: log.info("charging", extra={"card": CARD})) == ["charging"]
+
+
 @pytest.mark.parametrize("way", ["emit", "handle", "format", "mail", "raises"])
 def test_a_line_is_stored_only_as_the_apps_own_log_shows_it(way, monkeypatch):
     monkeypatch.setattr(logging, "raiseExceptions", False)

@@ -37,6 +37,9 @@ NAMES = [
     "AccountKey",
     "STRIPE_KEY",
     "jwt",
+    "db_pw",
+    "DB_PASSWORD_READONLY",
+    "API_TOKEN_GITHUB",
     "X-Auth",
 ]
 NAMED = [
@@ -95,6 +98,12 @@ UNNAMED = [
     "got eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiIxIn0.{}",
     "password=a,{} user=me",
     "password='cut off {}",
+    "user[password]={0}&user%5Bpassword%5D={0}&next=%3Ftoken%3D{0}",
+    '<wsse:Password Type="PasswordText">{}</wsse:Password>',
+    "root:{}@tcp(db:3306)/shop",
+    "jdbc:oracle:thin:scott/{}@db",
+    "send: 'AUTH PLAIN {}==\\r\\n'",
+    "/weather?q=Oslo&appid={}",
 ]
 
 
@@ -134,6 +143,15 @@ def test_no_spelling_of_a_secret_reaches_the_store(seed):
         "InvalidToken: Signature has expired",
         "https://example.com:8080?email=ann@example.com",
         "see http://host:80/x?mail=a@b",
+        "Failed to get token: 401 Unauthorized",
+        "Could not read secret: AccessDeniedException",
+        "Error refreshing token: HTTPSConnectionPool(host='a', port=443): Max retries",
+        "{'password': ['This field is required.']}",
+        "Invalid password: must be longer",
+        "cat: /etc/passwd: Permission denied",
+        "next_page_token=None has_password=True PWD=/srv/app",
+        "TOKEN_URL=https://host/token PASSWORD_MIN_LENGTH=12 SECRET_FILE=/run/a",
+        f"cache_key={'9f' * 16}",
     ],
 )
 def test_an_ordinary_line_stays_as_it_is(line):
@@ -154,6 +172,12 @@ def test_an_ordinary_line_stays_as_it_is(line):
         ("API_KEY_PROD=abc SECRET_KEY_2=abc", "API_KEY_PROD=*** SECRET_KEY_2=***"),
         ("stripe_key=Zq8xW3mPv7Lk, password for ada: Zq8xW3mPv7Lk", "stripe_key=***, password for ada: ***"),
         ("{'Name': 'DB_PASSWORD', 'Value': 'Zq8xW3mPv7Lk'}", "{'Name': 'DB_PASSWORD', 'Value': '***'}"),
+        ('<input name="password" value="abc">', '<input name="password" value="***">'),
+        (f"{{'stripe_key': '{'9f' * 16}'}}", "{'stripe_key': '***'}"),
+        ("aws configure set aws_secret_access_key abc", "aws configure set aws_secret_access_key ***"),
+        ("openssl rsa -passin pass:abc -in a", "openssl rsa -passin pass:*** -in a"),
+        ("machine a login b password abc", "machine a login b password ***"),
+        ("password=None1 token: 401abc", "password=*** token: ***"),
         ("mongodump -u ada -p abc db", "mongodump -u ada -p *** db"),
         ("Using token 9f8a7c6b5d4e3f2a1b0c.", "Using token ***."),
         ("the API key is 'Zx81kQ-77aaBc_09zzP' now", "the API key is '***' now"),
