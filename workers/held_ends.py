@@ -16,19 +16,20 @@ import os
 import pickle
 import signal
 import sys
+import threading
 import time
-from collections import defaultdict
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from itertools import count, takewhile
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError
+from rota.sched.base.storable import clean
 from rota.sched.member.lifecycle import EXIT_SECONDS, until
 from rota.sched.store import open_store
 from rota.sched.store.common.limits.admission import keeps_others_out
-from rota.workers.runtime.left_threads import works_for
+from rota.workers.runtime.left_threads import working_for, works_for
+from rota.workers.runtime.programs import kill, programs_of
 from rota.workers.runtime.shared_files import new_file
 
 if TYPE_CHECKING:
@@ -40,10 +41,13 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
 
-PROGRESS = json.dumps(
-    {"fraction": 1, "note": "its attempt has an outcome, but its code is still running", "works_on": True}
-)
-"""The progress report of a run whose end waits for its code."""
+
+def report_of(attempt: Attempt, outcome: str, *, failed: bool) -> str:
+    """The progress report of a run whose end waits for its code."""
+    names = {each.name for each in working_for(attempt, failed=failed) if isinstance(each, threading.Thread)}
+    where = f", in {', '.join(sorted(names)[:3])}" if names else ""
+    note = f"its attempt has an outcome ({outcome[:200]}), but its code is still running{where[:200]}"
+    return json.dumps({"fraction": 1, "note": clean(note), "works_on": True})
 
 
 @dataclass(eq=False)
@@ -89,7 +93,8 @@ class HeldEnds:
                 if not await self.link.run(_others_wait(self.store, attempt)):
                     break
             if seconds < 1:
-                seconds, attempt.progress = 1.0, PROGRESS
+                outcome = ": ".join(filter(None, (self.ends[attempt].kind, self.ends[attempt].reason)))
+                seconds, attempt.progress = 1.0, report_of(attempt, outcome, failed=attempt.phase != "returned")
         del self._tasks[attempt]
         self.pass_on(attempt, self.ends.pop(attempt), error)
 
@@ -108,7 +113,7 @@ def outlast_here(attempt: Attempt, pools: Pools, *, failed: bool) -> None:
             if tenths % 10 == 0 and not pools.run(_others_wait(pools.store, attempt)):
                 return
         if tenths == 0:
-            attempt.progress = PROGRESS
+            attempt.progress = report_of(attempt, "failed" if failed else "succeeded", failed=failed)
 
 
 def leave_without_threads(url: str, member: int, figures: Mapping[str, Any], ends: list[End], code: int) -> None:
@@ -121,21 +126,8 @@ def leave_without_threads(url: str, member: int, figures: Mapping[str, Any], end
         os.execv(sys.executable, [sys.executable, "-P", "-m", __name__])  # noqa: S606 - this module
 
 
-def _kill_programs() -> None:
-    """Kills the programs that the threads have started, except those with a session of their own. It needs Linux."""
-    children = defaultdict[int, list[int]](list)
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError):  # the process has just ended
-            _, parent, _, session = path.read_text(errors="replace").rpartition(")")[2].split()[:4]
-            children[int(parent)] += [int(path.parent.name)] if int(session) == os.getsid(0) else []
-    for pid in (family := children[os.getpid()]):
-        family += children[pid]
-        with suppress(OSError):
-            os.kill(pid, signal.SIGKILL)
-
-
 def _leave(url: str, member: int, figures: Mapping[str, Any], ends: list[End], code: int) -> int:
-    _kill_programs()
+    kill(programs_of(os.getpid()))
     store = open_store(url)
     with closing(store.link("worker finish")) as link:
         # The messages of these runs have returned to their queues, where they would wait for the end of the lease.

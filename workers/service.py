@@ -501,7 +501,8 @@ class Worker:
         pipeline.return_unstarted()
         await until(lambda: pipeline.idle, self._settings.drain_timeout - rest)
         for attempt in list(pipeline.running.values()):
-            log.warning("handing back run %s, which did not end in time", attempt.run.key)
+            if attempt not in pipeline.held.ends:  # such a run has its outcome
+                log.warning("handing back run %s, which did not end in time", attempt.run.key)
             pipeline.release([attempt])
             pipeline.executor.abandon(attempt)
         await until(lambda: pipeline.idle, 0.7 * rest)

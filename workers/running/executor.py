@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.workers.running.call_handler import WAITING, StartVariables
 from rota.workers.running.failure_log import in_run, release, where_task, where_thread
-from rota.workers.runtime.left_threads import INHERITED_DAEMON, works_for
+from rota.workers.runtime.left_threads import works_for
 from rota.workers.runtime.run_threads import RunThread
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class Executor:
             self._start_thread()
 
     def _start_thread(self) -> None:
-        threading.Thread(target=self._pull, name="handler", daemon=INHERITED_DAEMON).start()
+        threading.Thread(target=self._pull, name="handler", daemon=True).start()
 
     def submit(self, attempts: Iterable[Attempt]) -> None:
         """Starts async attempts at once, and others as soon as a thread or process is free."""

@@ -21,6 +21,7 @@ from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
 from rota.workers.runtime.left_threads import around, count, count_threads, counted, still_works, wrap
+from rota.workers.runtime.started_threads import note_starts
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -121,6 +122,7 @@ def _as_completed(as_completed: Callable[..., Any], fs: Any, **options: Any) -> 
 def count_work() -> None:
     """Makes this process count the threads and tasks of its attempts."""
     count_threads()
+    note_starts()
     around(asyncio, "shield", _shield)
     around(asyncio, "wait", _wait)
     around(asyncio, "as_completed", _as_completed)

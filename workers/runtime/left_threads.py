@@ -1,21 +1,27 @@
 """Knows which threads still work for an attempt, so that its end can wait for them (`workers/held_ends.py`).
 
 Work counts if the handler has waited for it in vain, also from inside a pool. If the attempt has failed, its other calls
-in pools count, too, and so do the threads and greenlets that the app's code has started. After a success these do not
-count, because the handler has meant them to run in the background, perhaps for ever. `left_tasks.py` adds the tasks.
+in pools count, too. After a success these do not count, because the handler has meant them to run in the background.
+`left_tasks.py` adds the tasks, and `started_threads.py` the plain threads.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
+import queue
 import sys
 import threading
+import time
 from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import cache, partial, wraps
+from multiprocessing import active_children
 from multiprocessing.pool import ApplyResult
+from multiprocessing.process import BaseProcess
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.callables import is_of_app
@@ -23,19 +29,20 @@ from rota.sched.handlers.context import CURRENT
 
 if TYPE_CHECKING:
     import subprocess
-    from collections.abc import Callable, Iterable
-    from types import FrameType
+    from collections.abc import Callable, Iterable, Iterator
 
-    Program = subprocess.Popen[Any] | asyncio.subprocess.Process
+    Program = subprocess.Popen[Any] | asyncio.subprocess.Process | BaseProcess
     Work = Future[Any] | asyncio.Future[Any] | threading.Thread | ApplyResult[Any] | Program
+
+log = logging.getLogger("rota.workers.executor")
 
 _WORK: dict[Work, tuple[Any, bool]] = {}
 """Each unfinished call, task or thread, with its attempt, and whether that has waited for it."""
 _DONE = Future.done
-_GO_BETWEENS = frozenset({"threading", "queue", "gevent", "sentry_sdk"})
-"""The packages whose functions may stand between the app's code and the start of a thread, or a wait."""
-INHERITED_DAEMON: Any = type("Inherited", (int,), {})(1)
-"""The `daemon` of a thread that runs handlers. The threads that it starts inherit this value unless the app chooses one."""
+STARTED: dict[Any, Started] = {}
+"""The plain threads and greenlets that the app's code has started."""
+GUESS_SECONDS = 60.0
+"""The longest wait for one of them that the handler has not joined. It may be meant to run for ever."""
 POOL_CALL: ContextVar[PoolCall | None] = ContextVar("pool call", default=None)
 """The call that this thread of a ThreadPoolExecutor is running for an attempt."""
 
@@ -57,16 +64,56 @@ class PoolCall:
             self.attempt = None
 
 
-def _attempt() -> Any:
-    return getattr(CURRENT.get(), "_whole", None) or getattr(POOL_CALL.get(), "attempt", None)
+@dataclass
+class Started:
+    """missed: the handler may have given up on it. until: when the attempt's end stops waiting for it."""
+
+    attempt: Any
+    missed: bool = False
+    until: float | None = None
+
+
+def current_attempt() -> Any:
+    return getattr(CURRENT.get(), "_whole", None) or getattr(_helper(), "attempt", None)
+
+
+def _helper() -> PoolCall | Started | None:
+    return POOL_CALL.get() or (STARTED.get(threading.current_thread()) if STARTED else None)
 
 
 def works_for(attempt: object, *, failed: bool) -> bool:
-    own = (work for work, (owner, awaited) in _WORK.copy().items() if owner is attempt and (awaited or failed))
-    return any(map(_is_working, own))
+    return bool(_WORK or STARTED) and next(working_for(attempt, failed=failed), None) is not None
 
 
-def _is_working(work: Work) -> bool:
+def working_for(attempt: Any, *, failed: bool) -> Iterator[Work]:
+    for work, (owner, awaited) in _WORK.copy().items():
+        if owner is attempt and (awaited or failed) and _is_working(work):
+            yield work
+    # Two passes, because one thread can give work to an idle one, and then end.
+    for thread, its in [each for each in STARTED.copy().items() if each[1].attempt is attempt] * 2:
+        if (failed or its.missed) and _is_working(thread) and not _is_idle(thread):
+            its.until = its.until or time.monotonic() + GUESS_SECONDS
+            if time.monotonic() < its.until:
+                yield thread
+            elif STARTED.pop(thread, None):
+                log.warning(_GOES_ON, attempt.run.key, thread.name, GUESS_SECONDS)
+
+
+_GOES_ON = (
+    "run %s: its thread %r is still running after %g s, and may now overlap with the next job. Stop such a thread in "
+    "`finally`, or start it in a worker hook. To make Rota wait for its end, `join` it with a timeout"
+)
+
+
+def _is_idle(thread: Any) -> bool:
+    """Whether a thread waits for an empty queue, without a timeout."""
+    frame = sys._current_frames().get(getattr(thread, "ident", 0))  # noqa: SLF001 - documented
+    while frame is not None and frame.f_code is not queue.Queue.get.__code__:
+        frame = frame.f_back
+    return frame is not None and frame.f_locals["timeout"] is None and not frame.f_locals["self"].qsize()
+
+
+def _is_working(work: Work) -> bool:  # noqa: PLR0911 - one for each kind
     if isinstance(work, asyncio.Future):
         return not work.done() and work.get_loop().is_running()
     if isinstance(work, Future):
@@ -76,9 +123,11 @@ def _is_working(work: Work) -> bool:
         return not work.ready() and any(worker.is_alive() for worker in workers)
     if isinstance(work, asyncio.subprocess.Process):
         return work.returncode is None and _exists(work.pid)
-    if (dead := getattr(work, "dead", None)) is not None and not isinstance(work, threading.Thread):  # a greenlet
-        return not dead
-    return work.is_alive() if isinstance(work, threading.Thread) else work.poll() is None
+    if isinstance(work, BaseProcess):
+        return work in active_children()
+    if isinstance(work, threading.Thread):
+        return work.ident is None or work.is_alive()  # it may be about to start
+    return work.poll() is None if hasattr(work, "poll") else not getattr(work, "dead", True)  # or a greenlet
 
 
 def _exists(pid: int) -> bool:
@@ -93,58 +142,26 @@ def forget(done: Work) -> None:
 
 
 def count(work: Work, *, awaited: bool) -> None:
-    if (attempt := _attempt()) is not None and (not attempt.over or POOL_CALL.get()):
+    if (attempt := current_attempt()) is not None and (not attempt.over or _helper()):
         _WORK[work] = attempt, awaited or _WORK.get(work) == (attempt, True)
         if isinstance(work, Future | asyncio.Future):
             work.add_done_callback(forget)
         else:
-            for ended in [each for each in _WORK.copy() if not (asyncio.isfuture(each) or _is_working(each))]:
-                _WORK.pop(ended, None)
+            forget_ended()
+
+
+def forget_ended() -> None:
+    for known in (_WORK, STARTED):
+        for ended in [each for each in known.copy() if not (asyncio.isfuture(each) or _is_working(each))]:
+            known.pop(ended, None)
 
 
 def counted(attempt: object) -> list[Work]:
     return [work for work, (owner, _) in _WORK.copy().items() if owner is attempt]
 
 
-def _is_called_by_app(started: object = None) -> bool:
-    """Whether the app's code has called the wrapped function, perhaps through methods of the thread that is being `started`."""
-    frame: FrameType | None = sys._getframe(1)  # noqa: SLF001 - documented
-    while frame is not None:
-        module, code = frame.f_globals.get("__name__", ""), frame.f_code
-        if module.startswith("rota."):
-            if code.co_name not in {"outer", "start_for_attempt"} and module != __name__:
-                return False
-        elif is_of_app(code):
-            return True
-        elif module.partition(".")[0] not in _GO_BETWEENS and frame.f_locals.get("self", frame) is not started:
-            return False
-        frame = frame.f_back
-    return False
-
-
-def _after_start(_: object, thread: threading.Thread) -> None:
-    """A thread that the app has made a daemon may be meant to run for ever, so a failure alone does not make it count."""
-    if (attempt := _attempt()) and _is_called_by_app(thread):
-        vars(thread)["rota_starter"] = id(attempt), attempt.began  # a reference would keep the attempt alive
-        if thread.daemon is INHERITED_DAEMON or not thread.daemon:
-            count(thread, awaited=False)
-
-
-def _after_spawn(greenlet: Any) -> None:
-    if _attempt() and _is_called_by_app(greenlet):
-        count(greenlet, awaited=False)
-
-
-def _after_condition(notified: object, _: threading.Condition) -> None:
-    """A handler that has waited in vain for an event or a queue may have given up on any thread that it has started."""
-    if notified is False and (attempt := _attempt()) and _is_called_by_app():
-        for thread in threading.enumerate():
-            if vars(thread).get("rota_starter") == (id(attempt), attempt.began):
-                still_works(thread)
-
-
 def _submit(submit: Callable[..., Future[Any]], pool: Any, function: Any, /, *args: Any, **more: Any) -> Future[Any]:
-    if (attempt := _attempt()) is None:
+    if (attempt := current_attempt()) is None:
         return submit(pool, function, *args, **more)
     if isinstance(pool, ThreadPoolExecutor) and "Interpreter" not in type(pool).__name__:  # that one pickles its calls
         future = submit(pool, (call := PoolCall(attempt)).run, partial(function, *args, **more))
@@ -260,19 +277,16 @@ def count_threads() -> None:
     around(ThreadPoolExecutor, "submit", _submit)
     around(ProcessPoolExecutor, "submit", _submit)
     around(asyncio, "run_coroutine_threadsafe", _in_other_loop)
-    wrap(threading.Thread, "start", _after_start)
-    wrap(threading.Condition, "wait", _after_condition)
     _wrap_timed(Future, "result", _future_works)
     _wrap_timed(Future, "exception", _future_works)
     wrap(Future, "cancel", _after_cancel)
     wrap(Future, "done", _after_poll)
     wrap(sys.modules[Future.__module__], "_create_and_install_waiters", _before_wait)
     _wrap_timed(threading.Thread, "join", still_works)
+    wrap(BaseProcess, "join", lambda _, process: still_works(process))
     _wrap_timed(ApplyResult, "wait", still_works)
     with suppress(KeyError):
         around(sys.modules["anyio.to_thread"], "run_sync", _in_thread_of_anyio)
-    with suppress(KeyError):
-        sys.modules["gevent"].Greenlet.add_spawn_callback(_after_spawn)
 
 
 def _in_thread_of_anyio(run_sync: Callable[..., Any], func: Callable[..., Any], *args: Any, **options: Any) -> Any:

@@ -20,7 +20,7 @@ from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
-from rota.workers.runtime.left_threads import INHERITED_DAEMON, count
+from rota.workers.runtime.left_threads import count
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -68,7 +68,7 @@ def stuck(seconds: float) -> int:
 
 
 def _start(serve: Callable[[], None]) -> None:
-    threading.Thread(target=serve, name="handler's helper", daemon=INHERITED_DAEMON).start()
+    threading.Thread(target=serve, name="handler's helper", daemon=True).start()
 
 
 def _close_django() -> None:

@@ -210,7 +210,7 @@ def _running(run: Row, status: StatusView) -> Reason:
     if _works_on(run):
         holds = "It keeps its order key" if run.get("order_key") else "It counts toward overlap and limits"
         text = f"{run_text(run)} has an outcome, but {_STILL_RUNNING}. {holds} until that code stops, or {where} is restarted."
-        return Reason("running", text, "rota status")
+        return Reason("running", text, f"rota show {short(run['job_id'])}")
     if cause := status.causes.get(CONNECTION_LIMIT):
         text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some connections ({cause})."
         return Reason("running", f"{text}{stop}", "rota doctor")

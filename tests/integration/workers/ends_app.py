@@ -108,8 +108,7 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
         case "leaves-a-call-in-a-call":
             await blocking(POOL.submit(lambda: wait([POOL.submit(work, name, 1.5)], 0.05)).result)
         case "leaves-a-thread-and-raises":
-            threading.Thread(target=work, args=(name, 1.5)).start()
-            threading.Thread(target=work, args=(f"helper of {name}",), daemon=True).start()
+            threading.Thread(target=lambda: threading.Thread(target=work, args=(name, 1.5)).start()).start()
             raise NoRetry("no answer")
         case "waits-for-an-event":
             threading.Thread(target=work, args=(name, 1.5), daemon=True).start()

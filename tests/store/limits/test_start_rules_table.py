@@ -15,7 +15,6 @@ from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.model.ways import WAYS, Rule
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.schedule import after, every
-from rota.workers.held_ends import PROGRESS
 
 from tests.store.stores import on_every_store
 
@@ -205,7 +204,7 @@ def test_an_explanation_names_the_failed_run_that_keeps_a_slot(place):
         held = client.submit(SEND)
         cell.begin()
         assert [reason.code for reason in client.explain(held)].count("works_on") == 0
-        for report in (PROGRESS, json.dumps({"note": WORKS_ON})):
+        for report in (json.dumps({"works_on": True}), json.dumps({"note": WORKS_ON})):
             cell.end(cell.run, "progress", result=report)
             assert [reason.code for reason in client.explain(held)].count("works_on") == 1
 

@@ -2,9 +2,13 @@
 
 import asyncio
 import logging.handlers
+import multiprocessing
 import queue
 import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
+from multiprocessing.pool import ThreadPool
 from types import SimpleNamespace
 
 import anyio.to_thread
@@ -12,16 +16,18 @@ import pytest
 from rota import App
 from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
+from rota.workers.held_ends import report_of
+from rota.workers.runtime import left_threads
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left, count_work
 from rota.workers.runtime.left_threads import works_for
 
-from tests.waiting import BOUND
+from tests.waiting import BOUND, until
 
 
 class Run:
     def __init__(self):
         count_work()
-        self._whole, self.variables = SimpleNamespace(over=False, began=id(self)), Context()
+        self._whole, self.variables = SimpleNamespace(over=False, run=SimpleNamespace(key="7")), Context()
         self.variables.run(CURRENT.set, self)
 
     def start(self, coroutine):
@@ -106,3 +112,71 @@ def test_an_installed_package_is_of_the_app_once_it_has_a_handler():
     exec(code("payroll_app/tasks.py"), names := {"__name__": "payroll_app.tasks"})
     App("payroll").handler(names["pay"])
     assert [is_of_app(code(f"{package}/threads.py")) for package in ("payroll_app", "payroll_apps")] == [True, False]
+
+
+def started(function, *args, **options):
+    (thread := threading.Thread(target=function, args=args, **options)).start()
+    return thread
+
+
+def in_thread_pool(work):
+    began = threading.Event()
+    with ThreadPool(1) as pool:
+        pool.apply_async(lambda: (began.set(), work()))
+        began.wait()
+
+
+@pytest.mark.parametrize(
+    "leave",
+    [
+        lambda work: started(work, daemon=True),
+        lambda work: started(started, work).join(),
+        lambda work: started(ThreadPoolExecutor(1).submit, work).join(),
+        in_thread_pool,
+    ],
+    ids=["a daemon", "a thread of a thread", "a call of a thread", "a ThreadPool"],
+)
+def test_the_threads_of_a_failed_handler_count_until_they_end(leave):
+    run, stop = Run(), threading.Event()
+    run.variables.run(leave, lambda: stop.wait(BOUND))
+    assert (works_for(run._whole, failed=True), works_for(run._whole, failed=False)) == (True, False)
+    stop.set()
+    until(lambda: not works_for(run._whole, failed=True), "the end of the work")
+
+
+@pytest.mark.parametrize("arrives", [False, True])
+def test_after_a_success_a_thread_counts_only_if_the_latest_wait_was_in_vain(arrives):
+    run, stop, answer = Run(), threading.Event(), threading.Event()
+
+    def handler():
+        started(stop.wait, BOUND, daemon=True)
+        answer.wait(0.001)
+        if arrives:
+            threading.Timer(0.05, answer.set).start()
+            answer.wait(BOUND)
+
+    run.variables.run(handler)
+    assert works_for(run._whole, failed=False) is not (arrives and answer.is_set())
+    stop.set()
+
+
+def test_an_idle_consumer_holds_nothing_up_and_an_endless_thread_only_for_a_while(monkeypatch, caplog):
+    run, stop, inbox = Run(), threading.Event(), queue.Queue()
+    run.variables.run(started, inbox.get)
+    until(lambda: not works_for(run._whole, failed=True), "the consumer to be idle")
+    assert not caplog.text
+    monkeypatch.setattr(left_threads, "GUESS_SECONDS", 0.05)
+    run.variables.run(started, stop.wait, BOUND, name="flusher")
+    assert "flusher" in report_of(run._whole, "dead", failed=True)
+    until(lambda: not works_for(run._whole, failed=True), "the end of the wait")
+    assert caplog.text.count("run 7: its thread 'flusher' is still running") == 1
+    inbox.put(stop.set())
+
+
+def test_a_process_counts_if_its_join_has_timed_out():
+    run, process = Run(), multiprocessing.get_context("spawn").Process(target=time.sleep, args=[BOUND])
+    run.variables.run(lambda: (process.start(), process.join(0.01)))
+    assert works_for(run._whole, failed=False)
+    process.kill()
+    process.join()
+    assert not works_for(run._whole, failed=False)

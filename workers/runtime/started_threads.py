@@ -1,0 +1,65 @@
+"""Notes the plain threads and greenlets that the app's code starts during an attempt (`left_threads.py`).
+
+A thread that a library starts does not count, because the library may keep it for ever.
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+import threading
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.handlers.callables import is_of_app
+from rota.workers.runtime.left_threads import STARTED, Started, around, current_attempt, forget_ended, wrap
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+_GO_BETWEENS = ("threading", "queue", "gevent", "sentry_sdk", "multiprocessing.pool", "multiprocessing.dummy")
+"""The modules whose functions may stand between the app's code and the start of a thread, or a wait."""
+_WRAPPERS = ("rota.workers.runtime.left_threads", "rota.workers.running.log_capture", __name__)
+
+
+def _is_called_by_app(started: object = None) -> bool:
+    """Whether the app's code has called the wrapped function, perhaps through methods of the thread that is being `started`."""
+    frame = getattr(inspect.currentframe(), "f_back", None)
+    while frame is not None:
+        module = frame.f_globals.get("__name__", "")
+        if is_of_app(frame.f_code) and not module.startswith("rota."):
+            return True
+        if not (module.startswith(_GO_BETWEENS + _WRAPPERS) or frame.f_locals.get("self", frame) is started):
+            return False
+        frame = frame.f_back
+    return False
+
+
+def _note(thread: Any) -> None:
+    if (attempt := current_attempt()) and _is_called_by_app(thread):
+        forget_ended()
+        STARTED[thread] = Started(attempt)
+
+
+def _start(start: Callable[[threading.Thread], None], thread: threading.Thread) -> None:
+    _note(thread)  # before the thread can start others
+    try:
+        start(thread)
+    except RuntimeError:
+        STARTED.pop(thread, None)
+        raise
+
+
+def _after_wait(notified: object, _: threading.Condition) -> None:
+    """If a handler's latest wait for an event or a queue was in vain, it may have given up on its threads."""
+    if STARTED and (attempt := current_attempt()) and threading.current_thread() not in STARTED:
+        own = [each for each in STARTED.copy().values() if each.attempt is attempt]
+        for each in own if own and _is_called_by_app() else ():
+            each.missed = notified is False
+
+
+def note_starts() -> None:
+    around(threading.Thread, "start", _start)
+    wrap(threading.Condition, "wait", _after_wait)
+    # Without gevent's patches, a greenlet stands still once its handler has ended.
+    if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("time"):
+        sys.modules["gevent"].Greenlet.add_spawn_callback(_note)
