@@ -4,6 +4,7 @@ import importlib
 import logging
 import os
 import signal
+import subprocess
 import time
 from pathlib import Path
 
@@ -60,8 +61,10 @@ def soft():
 
 
 @shared_task(name="shop.hang", base=Noting, bind=True)
-def hang(self):
+def hang(self, *, program=False):
     """Ends when a file has its id as the name."""
+    if program:
+        note("program", subprocess.Popen(["sleep", "600"]).pid)
     logging.getLogger("shop").warning("task %s waits", self.request.id)
     note("began", self.request.id)
     while not (Path(os.environ["FOLDER"]) / self.request.id).exists():

@@ -213,7 +213,7 @@ def test_rota_worker_serves_handlers_too_and_stops_at_its_drain_timeout(project)
     worker = project.start("rota", "--drain-timeout", "4s")
     with Client.open(project.fleet.store) as client:
         assert client.wait(client.submit(Call("greet", {}, "native")), timeout=BOUND) == "hello"
-        cancelled, stopped = project.hanging(), project.hanging()
+        cancelled, stopped = (project.hanging(kwargs={"program": True}) for _ in range(2))
         client.cancel(cancelled.id, running=True)
     project.ended(cancelled)
     assert (cancelled.state, project.outcome(cancelled)) == ("REVOKED", "cancelled")
@@ -224,9 +224,12 @@ def test_rota_worker_serves_handlers_too_and_stops_at_its_drain_timeout(project)
     assert project.notes("began").count([stopped.id]) == 1
     assert project.notes("on_failure") == [[stopped.id, "WorkerLostError"]]
     assert project.ended(shop.pid.delay()) == threads.pid
-    in_thread = project.hanging()
+    in_thread = project.hanging(kwargs={"program": True})
     threads.send_signal(signal.SIGTERM)
     assert threads.wait(BOUND) == 0
+    assert project.notes("worker_shutdown")[-1] == [str(threads.pid)]
+    programs = [int(pid) for (pid,) in project.notes("program")]
+    project.fleet.until("the end of the programs", lambda: [*map(alive, programs)] == [False] * 3)
     with Client.open(project.fleet.store) as client:  # only the end of its process has given up the run
         project.fleet.until("the loss", lambda: [run["losses"] for run in client.get(in_thread.id).runs] == [1])
 

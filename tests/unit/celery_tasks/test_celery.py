@@ -1,12 +1,14 @@
 """Celery's tasks in a sandbox: what is sent, how it runs, and what the result backend hears. Processes are in tests/integration."""
 
 import math
+import time
 import uuid
 from contextlib import nullcontext
 from contextvars import copy_context
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from types import SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -18,7 +20,7 @@ from kombu.common import Broadcast
 from kombu.exceptions import EncodeError, OperationalError
 from psycopg.errors import InsufficientPrivilege
 from rota import Call, Each, Limit, Unreachable, UsageError
-from rota.contrib.celery import adopt, beat, groups, messages
+from rota.contrib.celery import adopt, beat, groups, messages, sending
 from rota.sched.client import plans
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.scheduler.simulated import SimulatedScheduler
@@ -213,6 +215,25 @@ def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(cele
     failures.append(Unreachable("the store is away"))
     with pytest.raises(OperationalError, match="the store is away"):
         celery.note.apply_async(retry=False)
+
+
+def test_a_chain_goes_on_after_an_outage_that_outlasts_the_retry_policy(celery, start, monkeypatch):
+    failures, submit, pauses = [], sending._submit, []
+
+    @celery.task(shared=False)
+    def first():
+        failures.extend([Unreachable("the store is away")] * 20)
+
+    def unless_away(*args, **options):
+        if failures:
+            raise failures.pop()
+        submit(*args, **options)
+
+    box = start()
+    monkeypatch.setattr(sending, "_submit", unless_away)
+    monkeypatch.setattr(sending, "time", SimpleNamespace(monotonic=time.monotonic, sleep=pauses.append))
+    (first.si() | celery.note.si("next")).apply_async()
+    assert (outcomes(box.run_due()), celery.calls, len(pauses)) == (["succeeded"] * 2, [(("next",), {})], 20)
 
 
 def test_a_sender_waits_for_the_store_as_its_retry_policy_says(celery, start, monkeypatch):

@@ -85,7 +85,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             self.connection.tolerantly("is dropping Celery's events", lambda: self._post(message, exchange, key))
         elif (task := in_protocol_2(message)) is None:
             # An rpc:// result need not have a listener.
-            if not (self._post(message, exchange, key) or "correlation_id" in message["properties"]):
+            posted = sending.despite_outage(lambda: self._post(message, exchange, key))
+            if not (posted or "correlation_id" in message["properties"]):
                 raise UsageError(f"nothing listens to {exchange or key!r}, and this is not a task. {_ONLY_TASKS}")
         elif (queues := self._queues(celery, exchange, key)) is None:
             self._post(message, exchange, key)

@@ -16,14 +16,18 @@ from rota.contrib.celery.routes import TRANSPORT
 from rota.sched.apps.several_apps import queues_of
 from rota.sched.base.weights import parse_queues
 from rota.sched.client import default
-from rota.sched.member.lifecycle import end_after, end_at_once
+from rota.sched.member.lifecycle import LAST_ACTS, end_after, end_at_once
 from rota.sched.model.celery_tasks import name_of
+from rota.workers.runtime.programs import kill, programs_of
 
 if TYPE_CHECKING:
     from rota.sched.apps.app import App
     from rota.workers.hosted.host import Start
 
 log = logging.getLogger("rota.celery")
+
+HOOK_SECONDS = 1.0
+"""The time for the receivers of `worker_shutdown`, if the worker has to exit while tasks run in its threads."""
 
 
 def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
@@ -48,9 +52,10 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
     loads = bool(natives or start.main or own.worker_hooks[1:] or not all(h.hosted for h in own.handlers.values()))
     queues = {h.queue for h in own.handlers.values() if not h.hosted}.union(*map(queues_of, natives))
     launch = celery.rota_launch = Launch(settings, () if settings.queues else queues, loads, start.prepare, start.main)
-    stopping = threading.Event()
+    stopping, workers = threading.Event(), list[Any]()
+    signals.worker_init.connect(lambda sender, **_: workers.append(sender), weak=False)
 
-    def drain() -> None:
+    def drain(worker: Any) -> None:
         """Kills the tasks that still run shortly before the drain timeout. Celery itself would wait for them for ever.
 
         They have to end before the bridge, the child process that stores outcomes, hands their runs to other workers.
@@ -59,10 +64,11 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
             each.terminate()
         if launch.intake is not None:
             launch.intake.drain()
-            time.sleep(max(0.0, settings.drain_timeout - min(3.0, settings.drain_timeout / 2) - 0.2))
-            if launch.intake.feeder.runs_threads:  # the bridge counts their runs as lost once this process has ended
-                log.warning("exiting, because only that stops the tasks in this worker's threads")
-                end_at_once(0)
+            left = settings.drain_timeout - min(3.0, settings.drain_timeout / 2) - 0.2
+            time.sleep(max(0.0, left - HOOK_SECONDS))
+            if launch.intake.feeder.runs_threads:
+                _exit_with_threads(worker, [each.pid for each in forks])
+            time.sleep(max(0.0, min(left, HOOK_SECONDS)))
             launch.intake.feeder.abandon()
 
     @signals.worker_shutting_down.connect  # type: ignore[untyped-decorator]
@@ -70,7 +76,7 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
         if not stopping.is_set():
             stopping.set()
             end_after(settings.drain_timeout)
-            threading.Thread(target=drain, daemon=True).start()
+            threading.Thread(target=drain, args=workers, daemon=True).start()
 
     try:
         code = celery.start(_words(celery, own, start))
@@ -81,6 +87,15 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
     if launch.error is not None:
         raise launch.error
     return 0 if stopping.is_set() else code or 0, launch.value
+
+
+def _exit_with_threads(worker: Any, others: list[int | None]) -> None:
+    """Ends this process, with the programs of its tasks. The bridge then counts their runs as lost."""
+    log.warning("exiting, because only that stops the tasks in this worker's threads")
+    (hooks := threading.Thread(target=signals.worker_shutdown.send, args=[worker], daemon=True)).start()
+    hooks.join(HOOK_SECONDS)
+    LAST_ACTS.append(lambda _: kill(programs_of(os.getpid(), spare=others)))
+    end_at_once(0)
 
 
 def _words(celery: Any, own: App, start: Start) -> list[str]:
@@ -110,13 +125,13 @@ def _words(celery: Any, own: App, start: Start) -> list[str]:
         log.warning("the pool %s does not recycle processes, so --max-runs and --max-memory do not apply to it", pool)
     words += ["--max-tasks-per-child", str(settings.max_runs)] if settings.max_runs else []
     words += ["--max-memory-per-child", str(settings.max_memory // 1024)] if settings.max_memory else []
+    known = {name_of(name): name for name in queue_names(celery)}
     if settings.queues:
-        known = {name_of(name): name for name in queue_names(celery)}
         conf.task_create_missing_queues = True
         words += ["--queues", ",".join(known.get(queue, queue) for queue in parse_queues(settings.queues))]
     elif routed := sorted({h.queue for h in own.handlers.values() if h.hosted} - own.queues):
         log.warning(
             "as in Celery, this worker does not consume the queues %s unless you name them with --queue",
-            ", ".join(routed),
+            ", ".join(known.get(queue, queue) for queue in routed),
         )
     return words

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import time
 from contextlib import suppress
@@ -17,6 +18,7 @@ from rota.contrib.celery.running import REQUEUE_SECONDS
 from rota.contrib.celery.tickets import Returned, Ticket, in_pool
 from rota.sched.handlers.exceptions import NoRetry, Snooze
 from rota.workers.hosted import host, pool_logs
+from rota.workers.runtime.programs import kill, programs_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -147,8 +149,7 @@ class Taken:
         """
         self.ticket.attempt.cancelled = True
         if self.request is not None and not self._revoked:
-            with suppress(NotImplementedError):
-                self.request.terminate(self.pool, signal.SIGKILL)
+            self._with_programs(partial(self.request.terminate, self.pool, signal.SIGKILL))
 
     def abandon(self, why: str) -> None:
         """Ends the attempt now, and kills its process."""
@@ -160,5 +161,11 @@ class Taken:
 
     def _kill(self) -> None:
         if self.pid is not None:
-            with suppress(NotImplementedError, ProcessLookupError):
-                self.pool.terminate_job(self.pid, signal.SIGKILL)
+            self._with_programs(partial(self.pool.terminate_job, self.pid, signal.SIGKILL))
+
+    def _with_programs(self, kill_task: Callable[[], None]) -> None:
+        """Kills the task's process, and then the programs that it has started. Celery would leave those running."""
+        programs = programs_of(self.pid) if self.pid and self.pid != os.getpid() else []
+        with suppress(NotImplementedError, ProcessLookupError):
+            kill_task()
+        kill(programs)

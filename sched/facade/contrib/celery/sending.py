@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import itertools
+import logging
 import threading
 import time
 from collections import Counter, deque
@@ -16,7 +17,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from celery._state import _get_active_apps, get_current_app
 from rota.contrib.celery import messages
@@ -41,6 +42,9 @@ if TYPE_CHECKING:
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
 
+T = TypeVar("T")
+log = logging.getLogger("rota.celery")
+
 MOST_TWINS = 20
 """The most live jobs with one task id that a revoke can cancel.
 
@@ -48,6 +52,8 @@ Further ones are discarded only by the workers that have received the revoke.
 """
 QUICK_SECONDS = 3.0
 PAUSE_SECONDS = 5.0
+OUTAGE_SECONDS = 900.0
+"""The longest time that a task waits for the store, to send a message."""
 
 
 @dataclass(frozen=True)
@@ -270,19 +276,43 @@ def transaction() -> tuple[object, ...]:
 
 def _block() -> Any:
     """Returns the open `ctx.transaction()` block, if there is one."""
+    return (attempt := _attempt()) and attempt.block
+
+
+def _attempt() -> Any:
     if (ctx := current_run()) is None:
         return None
     from rota.workers.running.adapters import AdaptedRun  # noqa: PLC0415 - a process that only sends imports no worker
 
-    return AdaptedRun(ctx).attempt.block
+    return AdaptedRun(ctx).attempt
 
 
-@highest_limit()
+def despite_outage(send_once: Callable[[], T]) -> T:
+    """In a task, this repeats a send until the store is back, as Celery waits for RabbitMQ. Otherwise an outage would break a chain."""
+    deadline, pause = time.monotonic() + OUTAGE_SECONDS, 0.0
+    while True:
+        try:
+            with without_waiting_for_rights():
+                return send_once()
+        except Unreachable as error:
+            in_task = (attempt := _attempt()) and attempt.handler.hosted and not attempt.over
+            if not in_task or any(transaction()) or time.monotonic() > deadline:
+                raise
+            if not pause:
+                log.warning("a task waits for the store, to send its messages: %s", error)
+            time.sleep(pause := min(pause + 0.1, 1.0))
+
+
 def submit(batch: Sequence[Sent], *, repeated: bool = False) -> None:
     """Stores the jobs for messages. If kombu repeats a publish, the request is identical, so no second job is stored.
 
     repeated: the sending task is running for a second time, so it may have sent these messages before.
     """
+    despite_outage(partial(_submit, batch, repeated=repeated))
+
+
+@highest_limit()
+def _submit(batch: Sequence[Sent], *, repeated: bool) -> None:
     if len(batch) > 1:
         items = [Submission(sent.call, sent.when, key_of(sent.task_id), **sent.options) for sent in batch]
         # Fall back to single submits, which find a free key or raise their own error.
