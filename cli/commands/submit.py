@@ -37,7 +37,7 @@ from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.filters import split_pairs
 from rota.sched.model.job import Call
 from rota.sched.model.names import find_handler
-from rota.sched.model.waits import due_waits_for
+from rota.sched.model.waits import AWAITED, due_waits_for
 from rota.sched.timing.advice import advice
 from rota.sched.timing.schedule import Schedule
 
@@ -281,11 +281,8 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
 
 def _edited(done: Edited) -> Iterator[str]:
     yield f"version {done.version}" if done.changed else f"nothing to change, version {done.version}"
-    waits = {
-        "jobs": "waits for other jobs",
-        "turn": f"waits for its turn, and runs at {done.next} at the earliest",
-    }
-    yield waits.get(due_waits_for(done.due), f"next at {done.next}")
+    awaited = AWAITED.get(due_waits_for(done.due))
+    yield f"waits for {awaited}, and runs at {done.next} at the earliest" if awaited else f"next at {done.next}"
     if done.runs or done.skipped:
         yield f"ticks that were already due: {done.runs} run" + (", the others are skipped" if done.skipped else "")
     if done.run:

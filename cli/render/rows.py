@@ -20,7 +20,7 @@ from rota.sched.model.edits import change_text
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.order import COUNTED
 from rota.sched.model.policy import stored_field
-from rota.sched.model.waits import waits_for
+from rota.sched.model.waits import AWAITED, waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -59,7 +59,7 @@ def _policy(name: str, value: object) -> str:
 
 def awaited_text(job: Row) -> str:
     """Names what a job without a due time waits for. Empty for all other jobs."""
-    return {"jobs": "other jobs", "turn": "its turn"}.get(waits_for(job), "")
+    return AWAITED.get(waits_for(job), "")
 
 
 def next_run(job: Row) -> str:

@@ -10,7 +10,7 @@ from rota.sched.base.ids import RunKey, short
 from rota.sched.client import plans
 from rota.sched.client.redrive import judging
 from rota.sched.client.show import naming
-from rota.sched.model.waits import waits_for
+from rota.sched.model.waits import AWAITED, waits_for
 
 if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
@@ -47,8 +47,8 @@ def _instead(view: JobView, name: str, *, of_run: bool) -> str:
         return f"it is dead, and `rota redrive {name}` runs it again"
     if view.job and not (of_run and view.history):
         job = short(view.id)
-        if waits_for(view.job) in {"jobs", "turn"}:
-            return f"it waits for other jobs, and `rota explain {job}` says which ones"
+        if awaited := AWAITED.get(waits_for(view.job)):
+            return f"it waits for {awaited}, and `rota explain {job}` says more"
         start = f"rota trigger {job}" if view.job["schedule"] else f"rota update {job} --in 0s"
         return f"its next run has not started, and `{start}` starts a run now"
     return f"it has ended, and `rota show {name}` says how. Submit the job again to repeat it"

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, Self, Supp
 from rota.sched.base import submitter
 from rota.sched.base.errors import Conflict
 from rota.sched.base.shell import argument
+from rota.sched.model import waits
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.timing.schedule import Once, Schedule, When
 
@@ -226,6 +227,11 @@ class NewJob(NamedTuple):
     continues: str | None = None
     signal: NewSignal | None = None
     max_delay: float | None = None
+
+    @property
+    def waiting_due(self) -> str | None:
+        """The due time to store for a one-off job. None if it waits only for its time."""
+        return waits.waiting_due(needs=self.policy.needs, order_key=self.order_key)
 
     @property
     def family(self) -> list[NewJob]:

@@ -36,6 +36,8 @@ nothing: it is running, or on its way to a worker.
 DUE: dict[WaitsFor, str] = {"jobs": NEEDS, "turn": BEHIND}
 READY: dict[WaitsFor, str] = {"turn": BEHIND, "limit": HELD}
 """The due time of a job that waits for each of these, and the `ready_at` of such a run."""
+AWAITED: dict[WaitsFor, str] = {"jobs": "other jobs", "turn": "its turn"}
+"""The words for each kind in DUE, as in `waits for its turn`."""
 
 
 def waits_for(row: Mapping[str, Any]) -> WaitsFor:

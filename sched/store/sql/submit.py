@@ -11,7 +11,6 @@ from rota.sched.model.access import Sender
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, repetition
 from rota.sched.model.planning import first_due
 from rota.sched.model.policy import to_columns
-from rota.sched.model.waits import waiting_due
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
@@ -192,7 +191,7 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
     }
     if isinstance(job.when, Once):
         tick = rfc3339(job.when.at) if job.when.at else shifted(now, job.when.after or 0.0)
-        start = waiting_due(needs=job.policy.needs, order_key=job.order_key) or max(tick, now)
+        start = job.waiting_due or max(tick, now)
         return row | {"recurring": False, "scheduled_for": tick, "next_run_at": start}
     first, due, mark = first_due(job.when, job.id, datetime.fromisoformat(now))
     return row | {

@@ -263,7 +263,7 @@ class LockedJob:
         if isinstance(new.when, Once):
             at = new.when.at
             assert at is not None
-            stays = at == place.cursor or due_waits_for(rfc3339(place.due)) == "turn"
+            stays = at == place.cursor or due_waits_for(rfc3339(place.due)) != "time"
             return Amended(Advance((), (), at, place.due if stays else max(at, now), place.missed))
         assert new.when is not None
         old = self.old.when

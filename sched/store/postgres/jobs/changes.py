@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancel, Cancelled
+from rota.sched.model.waits import DUE
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
@@ -76,7 +77,7 @@ with gone as (delete from rota.job where id = %(id)s returning *),
 remembered as ({REMEMBER})
 insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
 select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, {JOB_TO_HISTORY}, 0, 0,
-  case when needs is not null or {job_waits_for("turn")} then scheduled_for else next_run_at end
+  case when needs is not null or {" or ".join(map(job_waits_for, DUE))} then scheduled_for else next_run_at end
 from gone returning 1
 """
 

@@ -18,7 +18,6 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, repetition
-from rota.sched.model.waits import waiting_due
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
     JOBS,
@@ -342,7 +341,7 @@ def _store(
     """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
     # Jobs that wait for others also need the column `due`, as schedules do.
-    parts["recurring"] |= any(job.policy.needs or job.order_key for job in jobs)
+    parts["recurring"] |= any(job.waiting_due for job in jobs)
     text = submit_text(**parts, new_queues=new_queues, always_wake=always_wake)
     rows = yield Query(text, _arrays(jobs, _given(**parts), now))
     answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id in _ids(rows)}
@@ -368,7 +367,7 @@ def _timing(job: NewJob, now: datetime | None) -> tuple[Any, ...]:
     """The columns `_TIMING` of a job. `tick` is None if the store's clock sets it."""
     when = job.when
     if isinstance(when, Once):
-        waiting = waiting_due(needs=job.policy.needs, order_key=job.order_key)
+        waiting = job.waiting_due
         return False, when.at, when.after or 0, None, waiting and datetime.fromisoformat(waiting), None
     from rota.sched.model.planning import first_due
 
