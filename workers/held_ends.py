@@ -16,7 +16,6 @@ import os
 import pickle
 import signal
 import sys
-import threading
 import time
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
@@ -28,7 +27,7 @@ from rota.sched.base.storable import clean
 from rota.sched.member.lifecycle import EXIT_SECONDS, until
 from rota.sched.store import open_store
 from rota.sched.store.common.limits.admission import keeps_others_out
-from rota.workers.runtime.left_threads import working_for, works_for
+from rota.workers.runtime.left_threads import name_of, working_for, works_for
 from rota.workers.runtime.programs import kill, programs_of
 from rota.workers.runtime.shared_files import new_file
 
@@ -44,7 +43,7 @@ if TYPE_CHECKING:
 
 def report_of(attempt: Attempt, outcome: str, *, failed: bool) -> str:
     """The progress report of a run whose end waits for its code."""
-    names = {each.name for each in working_for(attempt, failed=failed) if isinstance(each, threading.Thread)}
+    names = set(map(name_of, working_for(attempt, failed=failed)))
     where = f", in {', '.join(sorted(names)[:3])}" if names else ""
     note = f"its attempt has an outcome ({outcome[:200]}), but its code is still running{where[:200]}"
     return json.dumps({"fraction": 1, "note": clean(note), "works_on": True})

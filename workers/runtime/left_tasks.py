@@ -1,4 +1,4 @@
-"""Counts the asyncio tasks that a handler has given up on, and what a failed one has left in its variables (`left_threads.py`).
+"""Counts the asyncio tasks that a handler has given up on, and those that a failed one has left (`left_threads.py`).
 
 Only tasks that the run has started count. Rota cancels one only if the handler was waiting for it when it failed, and no
 other run is. Any other task may be meant to go on, for example to send an alert.
@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 import gc
 import subprocess
+from collections.abc import Collection
 from contextlib import suppress
 from contextvars import Context
 from functools import cache
-from itertools import chain, islice
 from traceback import walk_tb
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
@@ -20,7 +20,18 @@ from weakref import WeakSet
 from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
-from rota.workers.runtime.left_threads import around, count, count_threads, counted, still_works, wrap
+from rota.workers.runtime.left_threads import (
+    STARTED,
+    Started,
+    around,
+    count,
+    count_threads,
+    counted,
+    current_attempt,
+    forget,
+    still_works,
+    wrap,
+)
 from rota.workers.runtime.started_threads import note_starts
 
 if TYPE_CHECKING:
@@ -52,32 +63,27 @@ def _give_up(task: asyncio.Task[Any], *, awaited: bool = True) -> None:
     count(task, awaited=awaited)
 
 
-def count_left(error: BaseException | None, depth: int = 3) -> None:
-    """Counts what a failed handler has left in the variables of the functions that its error has passed.
-
-    It counts the run's own tasks, and a program for which the handler was waiting.
-    """
-    for frame, _ in walk_tb(error.__traceback__) if error and not isinstance(error, Suspend) else ():
-        if (module := frame.f_globals.get("__name__", "")) in {"subprocess", "asyncio.subprocess"}:
-            if isinstance(program := frame.f_locals.get("self"), subprocess.Popen | asyncio.subprocess.Process):
-                still_works(program)
-        elif frame.f_code is _WAIT:
-            for task in filter(_is_own, frame.f_locals.get("fs", ())):
-                _give_up(task)
-        elif is_of_app(frame.f_code) and not module.startswith("rota."):
-            for task in filter(_is_own, chain.from_iterable(map(_parts, list(frame.f_locals.values())))):
-                still_works(task)
-    if error and error.__cause__ and depth:  # such as the cancel that `asyncio.timeout` has converted
-        count_left(error.__cause__, depth - 1)
+def count_left(error: BaseException | None) -> None:
+    """Counts the tasks that a failed handler has left, and the tasks and programs for which it was waiting."""
+    if error is None or isinstance(error, Suspend):
+        return
+    with suppress(RuntimeError):  # a sync handler has no loop
+        for task in filter(_is_own, asyncio.all_tasks()):
+            STARTED[task] = Started(current_attempt())
+            task.add_done_callback(forget)
+    for _depth in range(4):  # also its causes, such as the cancel that `asyncio.timeout` has converted
+        for frame, _ in walk_tb(error.__traceback__):
+            if frame.f_globals.get("__name__") in {"subprocess", "asyncio.subprocess"}:
+                if isinstance(program := frame.f_locals.get("self"), subprocess.Popen | asyncio.subprocess.Process):
+                    still_works(program)
+            elif frame.f_code is _WAIT:
+                for task in filter(_is_own, frame.f_locals.get("fs", ())):
+                    _give_up(task)
+        if (error := error.__cause__) is None:
+            return
 
 
 _WAIT = asyncio.tasks.wait.__code__
-
-
-def _parts(value: Any) -> list[Any]:
-    """A value, or the first members of a plain collection. It asks only `type`, which does not evaluate a lazy object."""
-    members = chain(value, value.values()) if type(value) is dict else value
-    return list(islice(members, 10_000)) if type(value) in {list, tuple, set, dict} else [value]
 
 
 def cancel_tasks(attempt: object) -> None:
@@ -104,8 +110,8 @@ def _shield(shield: Callable[[Any], Any], arg: Any) -> Any:
 def _wait(wait: Callable[..., Any], fs: Any, **options: Any) -> Any:
     """With a timeout, the handler may give up on these tasks. The losers of a race may be meant to run for ever."""
     timed = options.get("timeout") is not None and options.get("return_when") != asyncio.FIRST_COMPLETED
-    for task in filter(_is_own, _parts(fs)):
-        count(task, awaited=timed)
+    for task in filter(_is_own, fs) if timed and isinstance(fs, Collection) else ():
+        count(task, awaited=True)
     return wait(fs, **options)
 
 

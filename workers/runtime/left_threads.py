@@ -40,7 +40,7 @@ _WORK: dict[Work, tuple[Any, bool]] = {}
 """Each unfinished call, task or thread, with its attempt, and whether that has waited for it."""
 _DONE = Future.done
 STARTED: dict[Any, Started] = {}
-"""The plain threads and greenlets that the app's code has started."""
+"""The plain threads, tasks, greenlets and processes that the app's code has started."""
 GUESS_SECONDS = 60.0
 """The longest wait for one of them that the handler has not joined. It may be meant to run for ever."""
 POOL_CALL: ContextVar[PoolCall | None] = ContextVar("pool call", default=None)
@@ -87,7 +87,7 @@ def works_for(attempt: object, *, failed: bool) -> bool:
 
 def working_for(attempt: Any, *, failed: bool) -> Iterator[Work]:
     for work, (owner, awaited) in _WORK.copy().items():
-        if owner is attempt and (awaited or failed) and _is_working(work):
+        if owner is attempt and (awaited or failed) and _is_working(work) and not _is_idle(work):
             yield work
     # Two passes, because one thread can give work to an idle one, and then end.
     for thread, its in [each for each in STARTED.copy().items() if each[1].attempt is attempt] * 2:
@@ -96,18 +96,31 @@ def working_for(attempt: Any, *, failed: bool) -> Iterator[Work]:
             if time.monotonic() < its.until:
                 yield thread
             elif STARTED.pop(thread, None):
-                log.warning(_GOES_ON, attempt.run.key, thread.name, GUESS_SECONDS)
+                log.warning(_GOES_ON, attempt.run.key, name_of(thread), GUESS_SECONDS)
 
 
 _GOES_ON = (
-    "run %s: its thread %r is still running after %g s, and may now overlap with the next job. Stop such a thread in "
-    "`finally`, or start it in a worker hook. To make Rota wait for its end, `join` it with a timeout"
+    "run %s: its %s is still running after %g s, and may now overlap with the next job. If it never ends, stop it in "
+    "`finally`, or start it in a worker hook. If it is only slow, wait for it with a timeout, and Rota waits for its end"
 )
 
 
-def _is_idle(thread: Any) -> bool:
-    """Whether a thread waits for an empty queue, without a timeout."""
-    frame = sys._current_frames().get(getattr(thread, "ident", 0))  # noqa: SLF001 - documented
+def name_of(work: Any) -> str:
+    if isinstance(work, asyncio.Task):
+        return f"task {getattr(work.get_coro(), '__qualname__', '')!r}"
+    if isinstance(work, threading.Thread | BaseProcess):
+        return f"{'process' if isinstance(work, BaseProcess) else 'thread'} {work.name!r}"
+    return type(work).__name__
+
+
+def _is_idle(work: Any) -> bool:
+    """Whether a thread or task waits for an empty queue, without a timeout."""
+    if isinstance(work, asyncio.Task):
+        inner: Any = work.get_coro()
+        while (code := getattr(inner, "cr_code", None)) and code is not asyncio.Queue.get.__code__:
+            inner = inner.cr_await if is_of_app(code) else None
+        return bool(code and inner.cr_frame.f_locals["self"].empty())
+    frame = sys._current_frames().get(getattr(work, "ident", 0))  # noqa: SLF001 - documented
     while frame is not None and frame.f_code is not queue.Queue.get.__code__:
         frame = frame.f_back
     return frame is not None and frame.f_locals["timeout"] is None and not frame.f_locals["self"].qsize()
@@ -139,6 +152,7 @@ def _exists(pid: int) -> bool:
 
 def forget(done: Work) -> None:
     _WORK.pop(done, None)
+    STARTED.pop(done, None)
 
 
 def count(work: Work, *, awaited: bool) -> None:

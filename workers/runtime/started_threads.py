@@ -1,4 +1,4 @@
-"""Notes the plain threads and greenlets that the app's code starts during an attempt (`left_threads.py`).
+"""Notes the plain threads, greenlets and processes that the app's code starts during an attempt (`left_threads.py`).
 
 A thread that a library starts does not count, because the library may keep it for ever.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import inspect
 import sys
 import threading
+from multiprocessing.process import BaseProcess
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.callables import is_of_app
@@ -59,6 +60,7 @@ def _after_wait(notified: object, _: threading.Condition) -> None:
 
 def note_starts() -> None:
     around(threading.Thread, "start", _start)
+    wrap(BaseProcess, "start", lambda _, process: _note(process))
     wrap(threading.Condition, "wait", _after_wait)
     # Without gevent's patches, a greenlet stands still once its handler has ended.
     if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("time"):

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 LATE_SECONDS = 30.0
 """If a retry has not started this many seconds after its time, the explanation says that it is late."""
-_STILL_RUNNING = "its handler or one of its threads is still running"
+_STILL_RUNNING = "its handler or one of its threads or tasks is still running"
 
 
 def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] = ()) -> list[Reason]:
@@ -210,7 +210,7 @@ def _running(run: Row, status: StatusView) -> Reason:
     if _works_on(run):
         holds = "It keeps its order key" if run.get("order_key") else "It counts toward overlap and limits"
         text = f"{run_text(run)} has an outcome, but {_STILL_RUNNING}. {holds} until that code stops, or {where} is restarted."
-        return Reason("running", text, f"rota show {short(run['job_id'])}")
+        return Reason("running", text, "rota status")
     if cause := status.causes.get(CONNECTION_LIMIT):
         text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some connections ({cause})."
         return Reason("running", f"{text}{stop}", "rota doctor")

@@ -21,7 +21,7 @@ from rota.workers.runtime import left_threads
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left, count_work
 from rota.workers.runtime.left_threads import works_for
 
-from tests.waiting import BOUND, until
+from tests.waiting import BOUND, until, until_async
 
 
 class Run:
@@ -162,9 +162,10 @@ def test_after_a_success_a_thread_counts_only_if_the_latest_wait_was_in_vain(arr
 
 def test_an_idle_consumer_holds_nothing_up_and_an_endless_thread_only_for_a_while(monkeypatch, caplog):
     run, stop, inbox = Run(), threading.Event(), queue.Queue()
-    run.variables.run(started, inbox.get)
+    consumer = run.variables.run(started, inbox.get)
     until(lambda: not works_for(run._whole, failed=True), "the consumer to be idle")
-    assert not caplog.text
+    run.variables.run(consumer.join, 0.001)
+    assert (works_for(run._whole, failed=True), caplog.text) == (False, "")
     monkeypatch.setattr(left_threads, "GUESS_SECONDS", 0.05)
     run.variables.run(started, stop.wait, BOUND, name="flusher")
     assert "flusher" in report_of(run._whole, "dead", failed=True)
@@ -175,8 +176,29 @@ def test_an_idle_consumer_holds_nothing_up_and_an_endless_thread_only_for_a_whil
 
 def test_a_process_counts_if_its_join_has_timed_out():
     run, process = Run(), multiprocessing.get_context("spawn").Process(target=time.sleep, args=[BOUND])
-    run.variables.run(lambda: (process.start(), process.join(0.01)))
+    run.variables.run(process.start)
+    assert (works_for(run._whole, failed=True), works_for(run._whole, failed=False)) == (True, False)
+    run.variables.run(process.join, 0.01)
     assert works_for(run._whole, failed=False)
     process.kill()
     process.join()
     assert not works_for(run._whole, failed=False)
+
+
+async def test_a_failed_handler_waits_for_no_idle_task_and_for_an_endless_one_only_a_while(monkeypatch, caplog):
+    monkeypatch.setattr(left_threads, "GUESS_SECONDS", 0.05)
+    run, tasks, inbox = Run(), [], asyncio.Queue()
+
+    async def consume():
+        await inbox.get()
+
+    async def handler(function):
+        tasks.append(asyncio.create_task(function()))
+        await asyncio.sleep(0)
+        raise KeyError
+
+    assert not await Run().fails(handler(consume))
+    assert await run.fails(handler(work))
+    await until_async(lambda: not works_for(run._whole, failed=True))
+    assert "run 7: its task 'work' is still running" in caplog.text
+    assert all(task.cancel() for task in tasks)
