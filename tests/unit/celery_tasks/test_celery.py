@@ -236,6 +236,39 @@ def test_a_chain_goes_on_after_an_outage_that_outlasts_the_retry_policy(celery, 
     assert (outcomes(box.run_due()), celery.calls, len(pauses)) == (["succeeded"] * 2, [(("next",), {})], 20)
 
 
+def test_a_retry_with_other_arguments_during_an_outage_does_not_repeat_the_task(celery, start, monkeypatch):
+    failures, get, seen = [], rota.Client.get, []
+
+    @celery.task(shared=False, bind=True)
+    def first(self, n):
+        seen.append(n)
+        if len(seen) == 1:
+            failures.extend([Unreachable("the store is away"), None] * 2)
+            raise self.retry(args=[2], countdown=0)
+
+    def unless_away(*args):
+        if failures and (failure := failures.pop(0)):
+            raise failure
+        return get(*args)
+
+    box = start()
+    monkeypatch.setattr(rota.Client, "get", unless_away)
+    first.delay(1)
+    box.advance("1h")
+    assert (seen, failures) == ([1, 2], [])
+
+
+def test_a_task_whose_run_was_given_to_another_worker_calls_no_errback_and_sends_once(celery, start):
+    @celery.task(shared=False, acks_late=True)
+    def first():
+        rota.current_run()._attempt.drop()
+
+    box = start()
+    (first.si() | celery.note.si("next")).apply_async(link_error=celery.note.si("errback"))
+    box.advance("1h")
+    assert celery.calls == [(("next",), {})]
+
+
 def test_a_sender_waits_for_the_store_as_its_retry_policy_says(celery, start, monkeypatch):
     box, pauses, carry_out = start(), [], rota.Client._do
 

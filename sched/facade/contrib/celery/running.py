@@ -158,14 +158,16 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
 
 
 def _send_rest(sender: Sender, own: Sequence[Sent]) -> None:
-    continuing = sending.held_back(sender.ctx.job_id, [*filter(sender.is_continued_by, sender.later), *own])
+    own = [*filter(sender.is_continued_by, sender.later), *own]
+    continuing = sending.despite_outage(partial(sending.held_back, sender.ctx.job_id, own))
     rest = [*(sent for sent in sender.later if not sender.is_continued_by(sent)), *continuing]
     if sender.pending:
         commits.commit(sender.ctx, rest)
     elif rest:
         sending.submit(rest, repeated=sender.repeats)
     if continuing:
-        sending.pass_on_changes(sender.ctx.job_id, {sent.task_id for sent in continuing})
+        ids = {sent.task_id for sent in continuing}
+        sending.despite_outage(partial(sending.pass_on_changes, sender.ctx.job_id, ids))
 
 
 def _read(task: Any, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:

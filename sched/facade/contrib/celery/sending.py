@@ -13,7 +13,7 @@ import threading
 import time
 from collections import Counter, deque
 from contextlib import contextmanager, suppress
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
@@ -21,11 +21,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from celery._state import _get_active_apps, get_current_app
 from rota.contrib.celery import messages
-from rota.sched.base.errors import Conflict, NotFound, Unreachable, UsageError
+from rota.sched.base.errors import Conflict, NotFound, Superseded, Unreachable, UsageError
 from rota.sched.base.sizes import highest_limit
 from rota.sched.client import default
 from rota.sched.handlers.callables import signature_of
-from rota.sched.handlers.context import current_run
+from rota.sched.handlers.context import CURRENT, current_run
 from rota.sched.model.celery_tasks import REPORTS, REVOKED, name_of
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
@@ -232,8 +232,19 @@ def send(*batch: Sent) -> None:
     if sender.pending or any(map(sender.is_continued_by, others)):
         sender.later += others
     else:
-        submit(others, repeated=sender.repeats)
+        _submit_even_if_lost(others, sender)
     sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
+
+
+def _submit_even_if_lost(batch: Sequence[Sent], sender: Sender) -> None:
+    """A task whose worker has lost its run still sends, as on RabbitMQ. Celery would take a refusal for a failure, and call errbacks."""
+    try:
+        submit(batch, repeated=sender.repeats)
+    except Superseded:
+        if sender.attempt.over or any(transaction()):
+            raise
+        (outside := copy_context()).run(CURRENT.set, None)
+        outside.run(submit, batch, repeated=True)
 
 
 def _in_transaction() -> deque[str]:
