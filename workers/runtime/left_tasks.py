@@ -21,18 +21,16 @@ from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
 from rota.workers.runtime.left_threads import (
-    STARTED,
     Started,
     around,
     count,
     count_threads,
     counted,
     current_attempt,
-    forget,
     still_works,
     wrap,
 )
-from rota.workers.runtime.started_threads import note_starts
+from rota.workers.runtime.started_threads import OF_APP, keep_task, note_starts
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -55,7 +53,8 @@ def _is_own(value: Any, *, of_app: bool = True) -> bool:
         return False
     code, variables = getattr(value.get_coro(), "cr_code", None), variables_of(value)
     running = getattr(value.get_coro(), "cr_running", False)
-    return variables.get(CURRENT) is run and not running and (not of_app or bool(code and is_of_app(code)))
+    fits = not of_app or value in OF_APP or bool(code and is_of_app(code))
+    return variables.get(CURRENT) is run and not running and fits
 
 
 def _give_up(task: asyncio.Task[Any], *, awaited: bool = True) -> None:
@@ -69,8 +68,7 @@ def count_left(error: BaseException | None) -> None:
         return
     with suppress(RuntimeError):  # a sync handler has no loop
         for task in filter(_is_own, asyncio.all_tasks()):
-            STARTED[task] = Started(current_attempt())
-            task.add_done_callback(forget)
+            keep_task(task, Started(current_attempt()))
     for _depth in range(4):  # also its causes, such as the cancel that `asyncio.timeout` has converted
         for frame, _ in walk_tb(error.__traceback__):
             if frame.f_globals.get("__name__") in {"subprocess", "asyncio.subprocess"}:

@@ -19,6 +19,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache, partial, wraps
+from importlib import import_module
 from multiprocessing import active_children
 from multiprocessing.pool import ApplyResult
 from multiprocessing.process import BaseProcess
@@ -299,8 +300,8 @@ def count_threads() -> None:
     _wrap_timed(threading.Thread, "join", still_works)
     wrap(BaseProcess, "join", lambda _, process: still_works(process))
     _wrap_timed(ApplyResult, "wait", still_works)
-    with suppress(KeyError):
-        around(sys.modules["anyio.to_thread"], "run_sync", _in_thread_of_anyio)
+    if "anyio" in sys.modules:  # it may import its modules lazily
+        around(import_module("anyio.to_thread"), "run_sync", _in_thread_of_anyio)
 
 
 def _in_thread_of_anyio(run_sync: Callable[..., Any], func: Callable[..., Any], *args: Any, **options: Any) -> Any:

@@ -1,25 +1,39 @@
-"""Notes the plain threads, greenlets and processes that the app's code starts during an attempt (`left_threads.py`).
+"""Notes the plain threads, tasks, greenlets and processes that the app's code starts during an attempt (`left_threads.py`).
 
 A thread that a library starts does not count, because the library may keep it for ever.
 """
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import sys
 import threading
+from dataclasses import replace
 from multiprocessing.process import BaseProcess
 from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
 
 from rota.sched.handlers.callables import is_of_app
-from rota.workers.runtime.left_threads import STARTED, Started, around, current_attempt, forget_ended, wrap
+from rota.sched.handlers.context import CURRENT
+from rota.workers.runtime.left_threads import STARTED, Started, around, current_attempt, forget, forget_ended, wrap
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_GO_BETWEENS = ("threading", "queue", "gevent", "sentry_sdk", "multiprocessing.pool", "multiprocessing.dummy")
-"""The modules whose functions may stand between the app's code and the start of a thread, or a wait."""
-_WRAPPERS = ("rota.workers.runtime.left_threads", "rota.workers.running.log_capture", __name__)
+_GO_BETWEENS = (
+    "asyncio",
+    "threading",
+    "queue",
+    "gevent",
+    "sentry_sdk",
+    "multiprocessing.pool",
+    "multiprocessing.dummy",
+)
+"""The modules whose functions may stand between the app's code and the start of a thread or task, or a wait."""
+OF_APP: WeakSet[Any] = WeakSet()
+"""The tasks that the app's code has created, also those that run a library's coroutine."""
+_WRAPPERS = ("rota.workers.runtime.left_", "rota.workers.running.log_capture", __name__)
 
 
 def _is_called_by_app(started: object = None) -> bool:
@@ -38,7 +52,21 @@ def _is_called_by_app(started: object = None) -> bool:
 def _note(thread: Any) -> None:
     if (attempt := current_attempt()) and _is_called_by_app(thread):
         forget_ended()
-        STARTED[thread] = Started(attempt)
+        parent = STARTED.get(threading.current_thread())
+        STARTED[thread] = Started(attempt, until=parent and parent.until)
+
+
+def keep_task(task: asyncio.Task[Any], started: Started) -> None:
+    STARTED[task] = started
+    task.add_done_callback(forget)
+
+
+def _after_create(task: asyncio.Task[Any] | None, loop: asyncio.AbstractEventLoop) -> None:
+    """Only a failure makes a task count (`left_tasks.py`). After that, so do the tasks that it creates."""
+    if task and CURRENT.get() and _is_called_by_app():
+        OF_APP.add(task)
+        if parent := STARTED.get(asyncio.current_task(loop)):
+            keep_task(task, replace(parent))
 
 
 def _start(start: Callable[[threading.Thread], None], thread: threading.Thread) -> None:
@@ -61,6 +89,7 @@ def _after_wait(notified: object, _: threading.Condition) -> None:
 def note_starts() -> None:
     around(threading.Thread, "start", _start)
     wrap(BaseProcess, "start", lambda _, process: _note(process))
+    wrap(asyncio.BaseEventLoop, "create_task", _after_create)
     wrap(threading.Condition, "wait", _after_wait)
     # Without gevent's patches, a greenlet stands still once its handler has ended.
     if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("time"):

@@ -209,7 +209,10 @@ def _running(run: Row, status: StatusView) -> Reason:
     where = f"worker {member['id']} on {member['host']} (pid {member['pid']})"
     if _works_on(run):
         holds = "It keeps its order key" if run.get("order_key") else "It counts toward overlap and limits"
-        text = f"{run_text(run)} has an outcome, but {_STILL_RUNNING}. {holds} until that code stops, or {where} is restarted."
+        text = (
+            f"{run_text(run)} has an outcome, but {_STILL_RUNNING}. {holds} until that code stops, or {where} is restarted. "
+            "For a thread or task that the handler has not waited for, that takes a minute at most. `rota show` names the code."
+        )
         return Reason("running", text, "rota status")
     if cause := status.causes.get(CONNECTION_LIMIT):
         text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some connections ({cause})."

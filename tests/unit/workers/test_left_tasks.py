@@ -202,3 +202,23 @@ async def test_a_failed_handler_waits_for_no_idle_task_and_for_an_endless_one_on
     await until_async(lambda: not works_for(run._whole, failed=True))
     assert "run 7: its task 'work' is still running" in caplog.text
     assert all(task.cancel() for task in tasks)
+
+
+@pytest.mark.parametrize("way", ["of a library's coroutine", "of a task that was left"])
+async def test_a_failed_handler_waits_for_a_task(way):
+    run, go, tasks = Run(), asyncio.Event(), []
+
+    async def dispatch():
+        await go.wait()
+        tasks.append(asyncio.create_task(work()))
+
+    async def handler():
+        tasks.append(asyncio.create_task(asyncio.sleep(BOUND) if "library" in way else dispatch()))
+        raise KeyError
+
+    assert await run.fails(handler())
+    go.set()
+    await asyncio.sleep(0.01)
+    assert works_for(run._whole, failed=True)
+    tasks[-1].cancel()
+    await until_async(lambda: not works_for(run._whole, failed=True))
