@@ -269,6 +269,34 @@ def test_a_task_whose_run_was_given_to_another_worker_calls_no_errback_and_sends
     assert celery.calls == [(("next",), {})]
 
 
+def test_a_write_waits_for_the_end_of_an_outage(celery, start, monkeypatch):
+    failures, submit = [], sending._submit
+
+    @celery.task(shared=False)
+    def charge():
+        rota.current_run().write("insert into charge values (7)")
+        failures.append(Unreachable("the store is away"))
+
+    def unless_away(*args, **options):
+        if failures:
+            raise failures.pop()
+        submit(*args, **options)
+
+    with (box := start()).transaction() as connection:
+        connection.execute(text("create table charge (id int)"))
+    monkeypatch.setattr(sending, "_submit", unless_away)
+    (charge.si() | celery.note.si("next")).apply_async(link_error=celery.note.si("errback"))
+    assert (outcomes(box.run_due()), celery.calls) == (["succeeded"] * 2, [(("next",), {})])
+    with box.transaction() as connection:
+        assert connection.execute(text("select id from charge")).all() == [(7,)]
+
+
+@pytest.mark.parametrize("returned", [False, True])
+def test_a_run_whose_loss_was_taken_back_may_still_have_sent_its_messages(returned):
+    attempt = SimpleNamespace(checkpoint=None, run=SimpleNamespace(returned=returned))
+    assert sending.Sender(None, attempt, {"delivery_info": {"redelivered": False}}).repeats is returned
+
+
 def test_a_sender_waits_for_the_store_as_its_retry_policy_says(celery, start, monkeypatch):
     box, pauses, carry_out = start(), [], rota.Client._do
 

@@ -40,8 +40,12 @@ def commit(ctx: Any, batch: Sequence[sending.Sent]) -> None:
     Pending writes are those that the task has recorded with `ctx.write` or `ctx.follow`. Unlike `ctx.follow`, this
     function does not limit the number of jobs.
     """
-    with ctx.transaction():
-        sending.submit(batch)
+
+    def once() -> None:
+        with ctx.transaction():
+            sending.submit(batch)
+
+    sending.despite_outage(once)
 
 
 def checkpoint(sender: sending.Sender, backend: Any) -> str:

@@ -129,7 +129,9 @@ class Sender:
     @property
     def repeats(self) -> bool:
         """Whether an earlier execution of the task may have sent the same messages."""
-        return bool(self.request["delivery_info"]["redelivered"] or self.attempt.checkpoint)
+        # A worker that had only lost its connection takes back the loss, which `redelivered` reads.
+        again = self.attempt.checkpoint or self.attempt.run.returned
+        return bool(self.request["delivery_info"]["redelivered"] or again)
 
     def is_continued_by(self, sent: Sent) -> bool:
         """Whether a message is the task's retry, or is part of its replacement."""
@@ -299,7 +301,10 @@ def _attempt() -> Any:
 
 
 def despite_outage(send_once: Callable[[], T]) -> T:
-    """In a task, this repeats a send until the store is back, as Celery waits for RabbitMQ. Otherwise an outage would break a chain."""
+    """In a task, this repeats a send until the store is back, as Celery waits for RabbitMQ. Otherwise an outage would break a chain.
+
+    It does not repeat a commit that may have succeeded.
+    """
     deadline, pause = time.monotonic() + OUTAGE_SECONDS, 0.0
     while True:
         try:
@@ -307,10 +312,10 @@ def despite_outage(send_once: Callable[[], T]) -> T:
                 return send_once()
         except Unreachable as error:
             in_task = (attempt := _attempt()) and attempt.handler.hosted and not attempt.over
-            if not in_task or any(transaction()) or time.monotonic() > deadline:
+            if not in_task or attempt.commit == "sent" or any(transaction()) or time.monotonic() > deadline:
                 raise
             if not pause:
-                log.warning("a task waits for the store, to send its messages: %s", error)
+                log.warning("a task waits for the store, to send its messages or commit its writes: %s", error)
             time.sleep(pause := min(pause + 0.1, 1.0))
 
 
