@@ -247,6 +247,10 @@ class App:
         """
         if function is None:
             return partial(self.handler, **options)
+        if "order_key" in options:
+            raise TypeError(
+                "a handler takes no order_key: give it to each submit, as in client.submit(call, order_key=...)"
+            )
         if self.qualified and options.get("name") is None and callable(function):
             options["name"] = qualified_name(function)
         handler: Handler[..., Any] = Handler(function, self.name, **options)

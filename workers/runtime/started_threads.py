@@ -33,10 +33,15 @@ _GO_BETWEENS = (
 """The modules whose functions may stand between the app's code and the start of a thread or task, or a wait."""
 OF_APP: WeakSet[Any] = WeakSet()
 """The tasks that the app's code has created, also those that run a library's coroutine."""
-_WRAPPERS = ("rota.workers.runtime.left_", "rota.workers.running.log_capture", __name__)
+_WRAPPERS = (
+    "rota.workers.runtime.left_",
+    "rota.workers.running.log_capture",
+    "rota.workers.running.shared_tasks",
+    __name__,
+)
 
 
-def _is_called_by_app(started: object = None) -> bool:
+def is_called_by_app(started: object = None) -> bool:
     """Whether the app's code has called the wrapped function, perhaps through methods of the thread that is being `started`."""
     frame = getattr(inspect.currentframe(), "f_back", None)
     while frame is not None:
@@ -50,7 +55,7 @@ def _is_called_by_app(started: object = None) -> bool:
 
 
 def _note(thread: Any) -> None:
-    if (attempt := current_attempt()) and _is_called_by_app(thread):
+    if (attempt := current_attempt()) and is_called_by_app(thread):
         forget_ended()
         parent = STARTED.get(threading.current_thread())
         STARTED[thread] = Started(attempt, until=parent and parent.until)
@@ -63,7 +68,7 @@ def keep_task(task: asyncio.Task[Any], started: Started) -> None:
 
 def _after_create(task: asyncio.Task[Any] | None, loop: asyncio.AbstractEventLoop) -> None:
     """Only a failure makes a task count (`left_tasks.py`). After that, so do the tasks that it creates."""
-    if task and CURRENT.get() and _is_called_by_app():
+    if task and CURRENT.get() and is_called_by_app():
         OF_APP.add(task)
         if parent := STARTED.get(asyncio.current_task(loop)):
             keep_task(task, replace(parent))
@@ -82,7 +87,7 @@ def _after_wait(notified: object, _: threading.Condition) -> None:
     """If a handler's latest wait for an event or a queue was in vain, it may have given up on its threads."""
     if STARTED and (attempt := current_attempt()) and threading.current_thread() not in STARTED:
         own = [each for each in STARTED.copy().values() if each.attempt is attempt]
-        for each in own if own and _is_called_by_app() else ():
+        for each in own if own and is_called_by_app() else ():
             each.missed = notified is False
 
 

@@ -541,6 +541,21 @@ def test_a_task_can_declare_its_order_key(celery, start):
     assert celery.calls == [3, 1, 2]
 
 
+@pytest.mark.parametrize("serializer", ["json", "pickle"])
+def test_chunks_and_maps_have_the_order_key_of_their_task(celery, start, serializer):
+    celery.conf.task_serializer = serializer
+
+    @celery.task(shared=False, order_key="ledger")
+    def post(_amount): ...
+
+    box = start()
+    post.chunks([(1,), (2,)], 1).apply_async()
+    post.map([3]).delay()
+    post.starmap([(4,)]).delay()
+    celery.add.starmap([(1, 2)]).delay()
+    assert [job["order_key"] for job in box.client.jobs() if not job["schedule"]].count("ledger") == 4
+
+
 def test_routes_and_signatures_can_give_an_order_key(celery, start):
     celery.conf.task_routes = {"shop.add": {"order_key": "routed"}}
     box = start()

@@ -11,6 +11,7 @@ import tracemalloc
 from contextvars import ContextVar
 from logging.handlers import MemoryHandler, QueueHandler, QueueListener, SMTPHandler
 from queue import SimpleQueue
+from types import SimpleNamespace
 
 import loguru
 import pytest
@@ -21,6 +22,7 @@ from rota import App, Retry, UsageError
 from rota.cli.logs import _Stderr
 from rota.cli.render.rows import log_line
 from rota.sched.base import masks
+from rota.sched.handlers.context import CURRENT
 from rota.testing import Sandbox
 from rota.workers.attempts.log_buffer import END, ROOM, LogBuffer, ReadLog, parse, with_log
 
@@ -372,6 +374,28 @@ def test_a_task_and_its_threads_keep_what_they_print_but_a_thread_without_the_co
         thread.join()
 
     assert messages(work) == ["in a task", "in its thread"]
+
+
+def test_a_consumer_that_one_run_has_started_logs_nothing_for_another():
+    inbox, tasks = asyncio.Queue(), []
+
+    async def mailer():
+        while True:
+            log.info("mail to %s", await inbox.get())
+
+    async def as_other_run():
+        CURRENT.set(SimpleNamespace(_whole=SimpleNamespace(began=0, over=False)))
+        await inbox.put("Bob")
+
+    async def handler():
+        tasks.append(asyncio.create_task(mailer()))
+        await inbox.put("Alice")
+        await asyncio.sleep(0)
+        await asyncio.create_task(as_other_run())
+        await asyncio.sleep(0)
+        log.info("done with %s mails left", inbox.qsize())
+
+    assert messages(lambda: asyncio.run(handler())) == ["mail to Alice", "done with 0 mails left"]
 
 
 def test_loguru_and_structlog_need_no_setup(capsys):

@@ -75,10 +75,11 @@ class Sent:
         call = Call(name_of(headers["task"]), arguments, name_of(queue))
         timeout = (headers.get("timelimit") or [None])[0] or None
         # Celery passes on the options of a task's decorator only if it knows them.
-        order = {
-            name: message["properties"].get(name, getattr(task, name, None))
-            for name in ("order_key", "release_on_dead")
-        }
+        options, ordered = message["properties"], task
+        if headers["task"] in {"celery.map", "celery.starmap"}:  # they call another task in their own process
+            inner = messages.unpack(arguments, messages.checksum(arguments), [message["content-type"]]).kwargs["task"]
+            options, ordered = {**(inner.get("options") or {}), **options}, task and celery.tasks.get(inner["task"])
+        order = {name: options.get(name, getattr(ordered, name, None)) for name in ("order_key", "release_on_dead")}
         return cls(call, str(headers["id"]), instant(headers.get("eta")), timeout, **order)
 
     @property
