@@ -363,7 +363,7 @@ class App:
         return function
 
     def mask(self, function: Mask) -> Mask:
-        """Registers a function that hides secrets in the logs, errors and tracebacks that Rota stores or prints.
+        """Registers a function that hides secrets in the logs, errors and tracebacks that Rota stores or shows.
 
             import re
 

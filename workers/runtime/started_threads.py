@@ -12,7 +12,7 @@ import threading
 from dataclasses import replace
 from multiprocessing.process import BaseProcess
 from typing import TYPE_CHECKING, Any
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, ref
 
 from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
@@ -31,8 +31,8 @@ _GO_BETWEENS = (
     "multiprocessing.dummy",
 )
 """The modules whose functions may stand between the app's code and the start of a thread or task, or a wait."""
-OF_APP: WeakSet[Any] = WeakSet()
-"""The tasks that the app's code has created, also those that run a library's coroutine."""
+OF_APP: WeakKeyDictionary[Any, ref[Any] | None] = WeakKeyDictionary()
+"""The tasks that the app's code has created, also those that run a library's coroutine, each with the task that created it."""
 _WRAPPERS = (
     "rota.workers.runtime.left_",
     "rota.workers.running.log_capture",
@@ -58,7 +58,7 @@ def _note(thread: Any) -> None:
     if (attempt := current_attempt()) and is_called_by_app(thread):
         forget_ended()
         parent = STARTED.get(threading.current_thread())
-        STARTED[thread] = Started(attempt, until=parent and parent.until)
+        STARTED[thread] = Started(attempt, until=parent.until if parent else None)
 
 
 def keep_task(task: asyncio.Task[Any], started: Started) -> None:
@@ -69,8 +69,8 @@ def keep_task(task: asyncio.Task[Any], started: Started) -> None:
 def _after_create(task: asyncio.Task[Any] | None, loop: asyncio.AbstractEventLoop) -> None:
     """Only a failure makes a task count (`left_tasks.py`). After that, so do the tasks that it creates."""
     if task and CURRENT.get() and is_called_by_app():
-        OF_APP.add(task)
-        if parent := STARTED.get(asyncio.current_task(loop)):
+        OF_APP[task] = ref(creator) if (creator := asyncio.current_task(loop)) else None
+        if parent := STARTED.get(creator):
             keep_task(task, replace(parent))
 
 

@@ -376,12 +376,14 @@ def test_a_task_and_its_threads_keep_what_they_print_but_a_thread_without_the_co
     assert messages(work) == ["in a task", "in its thread"]
 
 
-def test_a_consumer_that_one_run_has_started_logs_nothing_for_another():
+@pytest.mark.parametrize("timed", [False, True])
+def test_a_consumer_that_one_run_has_started_logs_nothing_for_another(timed):
     inbox, tasks = asyncio.Queue(), []
 
     async def mailer():
         while True:
-            log.info("mail to %s", await inbox.get())
+            log.info("mail to %s", await (asyncio.wait_for(inbox.get(), 600) if timed else inbox.get()))
+            inbox.task_done()
 
     async def as_other_run():
         CURRENT.set(SimpleNamespace(_whole=SimpleNamespace(began=0, over=False)))
@@ -390,12 +392,27 @@ def test_a_consumer_that_one_run_has_started_logs_nothing_for_another():
     async def handler():
         tasks.append(asyncio.create_task(mailer()))
         await inbox.put("Alice")
-        await asyncio.sleep(0)
+        await inbox.join()
         await asyncio.create_task(as_other_run())
-        await asyncio.sleep(0)
+        await inbox.join()
         log.info("done with %s mails left", inbox.qsize())
 
     assert messages(lambda: asyncio.run(handler())) == ["mail to Alice", "done with 0 mails left"]
+
+
+def test_a_task_that_borrows_from_a_pool_of_all_runs_keeps_its_lines():
+    pool = asyncio.Queue()
+
+    async def use():
+        log.info("using %s", connection := await pool.get())
+        pool.put_nowait(connection)
+
+    async def handler(*new):
+        for connection in new:
+            pool.put_nowait(connection)
+        await asyncio.gather(use(), use())
+
+    assert messages(lambda: asyncio.run(handler(1))) == messages(lambda: asyncio.run(handler())) == ["using 1"] * 2
 
 
 def test_loguru_and_structlog_need_no_setup(capsys):
