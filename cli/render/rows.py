@@ -303,6 +303,7 @@ def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:
         **run,
         "retry_at": None if running or run["state"] == "sleeping" else run["retry_at"],
         "missed": "too many to count" if run["missed"] is None else run["missed"],
+        "progress": None if "works_on" in (run.get("progress") or ()) else run.get("progress"),  # `explain` has that
         "checkpoint": None if run["checkpoint"] is None else brief(run["checkpoint"]),
     }
     for name, text in _NOTES.items():

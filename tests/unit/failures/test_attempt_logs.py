@@ -376,13 +376,17 @@ def test_a_task_and_its_threads_keep_what_they_print_but_a_thread_without_the_co
     assert messages(work) == ["in a task", "in its thread"]
 
 
-@pytest.mark.parametrize("timed", [False, True])
+@pytest.mark.parametrize("timed", ["no", "get", "a helper"])
 def test_a_consumer_that_one_run_has_started_logs_nothing_for_another(timed):
     inbox, tasks = asyncio.Queue(), []
 
+    async def helper():
+        return await inbox.get()
+
     async def mailer():
         while True:
-            log.info("mail to %s", await (asyncio.wait_for(inbox.get(), 600) if timed else inbox.get()))
+            read = helper() if timed == "a helper" else inbox.get()
+            log.info("mail to %s", await (read if timed == "no" else asyncio.wait_for(read, 600)))
             inbox.task_done()
 
     async def as_other_run():
@@ -413,6 +417,13 @@ def test_a_task_that_borrows_from_a_pool_of_all_runs_keeps_its_lines():
         await asyncio.gather(use(), use())
 
     assert messages(lambda: asyncio.run(handler(1))) == messages(lambda: asyncio.run(handler())) == ["using 1"] * 2
+
+    async def add():
+        pool.put_nowait(2)
+
+    messages(lambda: asyncio.run(add()))
+    messages(lambda: asyncio.run(handler()))  # it gets that connection from a run that has taken none
+    assert sorted(messages(lambda: asyncio.run(handler()))) == ["using 1", "using 2"]
 
 
 def test_loguru_and_structlog_need_no_setup(capsys):
