@@ -108,7 +108,7 @@ _GOES_ON = (
 
 def name_of(work: Any) -> str:
     if isinstance(work, asyncio.Task):
-        return f"task {getattr(work.get_coro(), '__qualname__', '')!r}"
+        return f"task {getattr(work.get_coro(), '__qualname__', 'that closes a generator')!r}"
     if isinstance(work, threading.Thread | BaseProcess):
         return f"{'process' if isinstance(work, BaseProcess) else 'thread'} {work.name!r}"
     return type(work).__name__

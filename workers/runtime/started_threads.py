@@ -68,7 +68,11 @@ def keep_task(task: asyncio.Task[Any], started: Started) -> None:
 
 def _after_create(task: asyncio.Task[Any] | None, loop: asyncio.AbstractEventLoop) -> None:
     """Only a failure makes a task count (`left_tasks.py`). After that, so do the tasks that it creates."""
-    if task and CURRENT.get() and is_called_by_app():
+    if not (task and CURRENT.get()):
+        return
+    if type(task.get_coro()).__name__ == "async_generator_athrow":  # asyncio closes a generator that a loop has left
+        keep_task(task, Started(current_attempt(), missed=True))
+    elif is_called_by_app():
         OF_APP[task] = ref(creator) if (creator := asyncio.current_task(loop)) else None
         if parent := STARTED.get(creator):
             keep_task(task, replace(parent))

@@ -210,9 +210,8 @@ def _running(run: Row, status: StatusView) -> Reason:
     if _works_on(run):
         holds = "It keeps its order key" if run.get("order_key") else "It counts toward overlap and limits"
         text = (
-            f"{run_text(run)} has an outcome, but {_STILL_RUNNING}. {holds} until that code stops, or {where} is restarted. "
-            "For a thread or task that the handler has not waited for, that takes a minute at most. "
-            f"The worker reports that {run['progress'].get('note')}."
+            f"{run_text(run)}: {run['progress'].get('note', _STILL_RUNNING)}. {holds} until that code stops, or {where} is "
+            "restarted. For a thread or task that the handler has not waited for, that takes a minute at most."
         )
         return Reason("running", text, "rota status")
     if cause := status.causes.get(CONNECTION_LIMIT):

@@ -222,3 +222,22 @@ async def test_a_failed_handler_waits_for_a_task(way):
     assert works_for(run._whole, failed=True)
     tasks[-1].cancel()
     await until_async(lambda: not works_for(run._whole, failed=True))
+
+
+async def test_the_clean_up_of_a_generator_that_a_handler_has_left_counts_after_a_success():
+    run, saved = Run(), asyncio.Event()
+
+    async def stream():
+        try:
+            yield
+        finally:
+            await saved.wait()
+
+    async def handler():
+        async for _ in stream():
+            break
+
+    await run.start(handler())
+    assert works_for(run._whole, failed=False)
+    saved.set()
+    await until_async(lambda: not works_for(run._whole, failed=False))
