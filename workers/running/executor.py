@@ -25,6 +25,7 @@ from rota.workers.running.call_handler import WAITING, StartVariables
 from rota.workers.running.failure_log import in_run, release, where_task, where_thread
 from rota.workers.runtime.left_threads import works_for
 from rota.workers.runtime.run_threads import RunThread
+from rota.workers.runtime.started_threads import note_closing_generators
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable
@@ -60,6 +61,7 @@ class Executor:
 
     def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
+        note_closing_generators()
         self._start_variables = StartVariables(copy_context(), self._wait)
         self._todo: deque[Attempt] = deque()
         self._calls: queue.SimpleQueue[bool] = queue.SimpleQueue()

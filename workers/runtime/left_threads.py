@@ -23,6 +23,7 @@ from importlib import import_module
 from multiprocessing import active_children
 from multiprocessing.pool import ApplyResult
 from multiprocessing.process import BaseProcess
+from types import AsyncGeneratorType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.callables import is_of_app
@@ -33,7 +34,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     Program = subprocess.Popen[Any] | asyncio.subprocess.Process | BaseProcess
-    Work = Future[Any] | asyncio.Future[Any] | threading.Thread | ApplyResult[Any] | Program
+    Work = (
+        Future[Any] | asyncio.Future[Any] | threading.Thread | ApplyResult[Any] | Program | AsyncGeneratorType[Any, Any]
+    )
 
 log = logging.getLogger("rota.workers.executor")
 
@@ -108,10 +111,10 @@ _GOES_ON = (
 
 def name_of(work: Any) -> str:
     if isinstance(work, asyncio.Task):
-        return f"task {getattr(work.get_coro(), '__qualname__', 'that closes a generator')!r}"
+        return f"task {getattr(work.get_coro(), '__qualname__', '')!r}"
     if isinstance(work, threading.Thread | BaseProcess):
         return f"{'process' if isinstance(work, BaseProcess) else 'thread'} {work.name!r}"
-    return type(work).__name__
+    return f"generator {work.__qualname__!r}" if isinstance(work, AsyncGeneratorType) else type(work).__name__
 
 
 def _is_idle(work: Any) -> bool:
@@ -137,6 +140,8 @@ def _is_working(work: Work) -> bool:  # noqa: PLR0911 - one for each kind
         return not work.ready() and any(worker.is_alive() for worker in workers)
     if isinstance(work, asyncio.subprocess.Process):
         return work.returncode is None and _exists(work.pid)
+    if isinstance(work, AsyncGeneratorType):
+        return work.ag_frame is not None
     if isinstance(work, BaseProcess):
         return work in active_children()
     if isinstance(work, threading.Thread):

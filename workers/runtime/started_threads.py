@@ -68,11 +68,7 @@ def keep_task(task: asyncio.Task[Any], started: Started) -> None:
 
 def _after_create(task: asyncio.Task[Any] | None, loop: asyncio.AbstractEventLoop) -> None:
     """Only a failure makes a task count (`left_tasks.py`). After that, so do the tasks that it creates."""
-    if not (task and CURRENT.get()):
-        return
-    if type(task.get_coro()).__name__ == "async_generator_athrow":  # asyncio closes a generator that a loop has left
-        keep_task(task, Started(current_attempt(), missed=True))
-    elif is_called_by_app():
+    if task and CURRENT.get() and is_called_by_app():
         OF_APP[task] = ref(creator) if (creator := asyncio.current_task(loop)) else None
         if parent := STARTED.get(creator):
             keep_task(task, replace(parent))
@@ -103,3 +99,23 @@ def note_starts() -> None:
     # Without gevent's patches, a greenlet stands still once its handler has ended.
     if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("time"):
         sys.modules["gevent"].Greenlet.add_spawn_callback(_note)
+
+
+def note_closing_generators() -> None:
+    """Makes an attempt's end wait while the running loop closes an async generator that the handler has left."""
+    loop, usual = asyncio.get_running_loop(), sys.get_asyncgen_hooks().finalizer
+
+    def close(generator: Any) -> None:
+        loop.create_task(generator.aclose()).add_done_callback(lambda _: forget(generator))
+
+    def finalize(generator: Any) -> None:
+        if (attempt := current_attempt()) and not loop.is_closed():
+            STARTED[generator] = Started(
+                attempt, missed=True
+            )  # now, because the attempt may end before the task exists
+            loop.call_soon_threadsafe(close, generator)
+        elif usual:
+            usual(generator)
+
+    if getattr(usual, "__module__", None) != __name__:
+        sys.set_asyncgen_hooks(finalizer=finalize)

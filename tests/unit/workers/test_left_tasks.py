@@ -20,6 +20,7 @@ from rota.workers.held_ends import report_of
 from rota.workers.runtime import left_threads
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left, count_work
 from rota.workers.runtime.left_threads import works_for
+from rota.workers.runtime.started_threads import note_closing_generators
 
 from tests.waiting import BOUND, until, until_async
 
@@ -233,11 +234,19 @@ async def test_the_clean_up_of_a_generator_that_a_handler_has_left_counts_after_
         finally:
             await saved.wait()
 
-    async def handler():
-        async for _ in stream():
-            break
+    async def rows():
+        async for each in stream():
+            yield each
 
-    await run.start(handler())
-    assert works_for(run._whole, failed=False)
+    async def handler():
+        async for _ in rows():
+            break
+        return works_for(run._whole, failed=False)  # the attempt may end before the loop has begun to close it
+
+    note_closing_generators()
+    assert await run.start(handler())
+    for _ in range(10):
+        assert works_for(run._whole, failed=False)
+        await asyncio.sleep(0)
     saved.set()
     await until_async(lambda: not works_for(run._whole, failed=False))
