@@ -52,6 +52,7 @@ from rota.workers.runtime.forks import separate_forks
 from rota.workers.runtime.left_tasks import count_work
 from rota.workers.runtime.left_threads import works_for
 from rota.workers.runtime.run_threads import Threads
+from rota.workers.runtime.started_threads import note_closing_generators
 
 if TYPE_CHECKING:
     import socket
@@ -211,9 +212,11 @@ class _Child:
         error = attempt.handler_ended(error)
         jitter = CHANCE.random()
         end = judge(attempt, value, error, jitter, time.monotonic() - attempt.began)
-        if works_for(attempt, failed=error is not None):
-            self._send({"handler ended": True})
-            outlast_here(attempt, self._pools, failed=error is not None)
+        outlast = partial(self._outlast, attempt, failed=error is not None)
+        if attempt.handler.is_async:  # what it has left needs the loop
+            event_loop.run_in(self._loop, asyncio.to_thread(outlast))
+        else:
+            outlast()
         end = end_alone(self._pools, attempt, end, jitter)
         attempt.report = None  # a thread that the handler left behind may still use the context
         release(error)
@@ -221,12 +224,18 @@ class _Child:
         attempt.result = attempt.variables = None
         return end, facts
 
+    def _outlast(self, attempt: Attempt, *, failed: bool) -> None:
+        if works_for(attempt, failed=failed):
+            self._send({"handler ended": True})
+            outlast_here(attempt, self._pools, failed=failed)
+
     def _call(self, attempt: Attempt) -> Any:
         value = RunContext(attempt, self._pools, self._trust).invoke()
         return self._await(value) if attempt.in_loop else value
 
     def _await(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
         self._awaited = coroutine
+        self._loop.get_loop().call_soon(note_closing_generators)  # each run of the loop sets asyncio's hooks again
         return event_loop.run_in(self._loop, coroutine)
 
     def _write_awaited(self, *_: object) -> None:

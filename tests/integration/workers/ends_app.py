@@ -50,6 +50,13 @@ async def fail():
     raise ConnectionError("later")
 
 
+async def rows(name):
+    try:
+        yield
+    finally:
+        await work_in_task(name, 50)
+
+
 async def with_tasks(way, name):
     if way == "leaves-tasks":
         later = asyncio.create_task(work_in_task(name, 50))
@@ -57,6 +64,9 @@ async def with_tasks(way, name):
         async with asyncio.timeout(0.05):
             await asyncio.wait([asyncio.create_task(work_in_task(name, 30_000))])
             await asyncio.gather(later, *others)
+    elif way == "leaves-a-generator":
+        async for _ in rows(name):
+            break
     elif way == "shields":
         with suppress(TimeoutError):
             await asyncio.wait_for(asyncio.shield(work_in_task(name, 50)), 0.05)
@@ -119,7 +129,7 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
                 subprocess.Popen(program).wait(0.05)  # noqa: ASYNC220 - it hardly waits
             except subprocess.TimeoutExpired as error:
                 raise NoRetry("too slow") from error
-        case "leaves-tasks" | "shields" | "waits-for-tasks" if blocking is asyncio.to_thread:
+        case "leaves-tasks" | "leaves-a-generator" | "shields" | "waits-for-tasks" if blocking is asyncio.to_thread:
             await with_tasks(way, name)
         case "leaves-tasks":
             raise TimeoutError
@@ -162,3 +172,6 @@ def follows(name: str) -> None:
 @app.handler(limit=Limit("one", running=1))
 def limited(ctx: Context, way: str, name: str) -> None:
     finish(act(ctx, way, name, in_place))
+
+
+async_process = app.handler(retry=RETRY, name="async_process", isolate="process")(in_task)

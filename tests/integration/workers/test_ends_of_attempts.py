@@ -7,7 +7,7 @@ import pytest
 from rota import Client
 
 from tests.integration.conftest import fleet_on
-from tests.integration.workers.ends_app import HANDLERS, follows, limited
+from tests.integration.workers.ends_app import HANDLERS, async_process, follows, limited
 from tests.waiting import BOUND
 
 WAYS = {
@@ -25,6 +25,7 @@ WAYS = {
     "waits-for-an-event": "succeeded",
     "leaves-a-program": "dead",
     "leaves-tasks": "dead",
+    "leaves-a-generator": "succeeded",
     "shields": "succeeded",
     "waits-for-tasks": "succeeded",
     "leaves-a-call-of-a-thread-pool": "succeeded",
@@ -133,3 +134,14 @@ def test_a_limit_waits_for_a_thread_that_was_left_after_the_commit(jobs):
     jobs.client.wait(jobs.client.submit(limited.call("works-after-its-commit", "second")), timeout=BOUND)
     notes = jobs.notes.read_text().splitlines()
     assert "first" not in notes[notes.index("second") :]
+
+
+@pytest.mark.parametrize("jobs", ["process"], indirect=True)
+def test_an_isolated_process_keeps_its_loop_running_for_what_an_async_handler_has_left(jobs):
+    jobs.fleet.start("worker", "--concurrency", "2")
+    for way in ("leaves-a-generator", "shields"):
+        jobs.client.submit(async_process.call(way, way), order_key=way)
+        jobs.client.submit(follows.call(f"after {way}"), order_key=way)
+        jobs.until_noted(f"after {way}")
+        notes = jobs.notes.read_text().splitlines()
+        assert notes[: notes.index(f"after {way}")].count(way) == 51
