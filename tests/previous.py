@@ -12,6 +12,11 @@ import venv
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+CORRECTED = {
+    # Its scheduler never noticed a job whose queue has no row. The housekeeping now stores that queue.
+    "0.5.0": {"tests/integration/odd_rows.py": """    "queue is unknown": {"queue": "'nowhere'"},\n"""},
+}
+"""For each release, the cases of its tests that expect a wrong result. `make test-upgrade` leaves them out."""
 
 
 def commits() -> dict[str, str]:
@@ -56,3 +61,7 @@ if __name__ == "__main__":
         unpack(Path(sys.argv[1]), newest())
     except LookupError as error:
         sys.exit(str(error))
+    for name, case in CORRECTED.get(newest(), {}).items():
+        (path := Path(sys.argv[1], name)).write_text(
+            path.read_text(encoding="utf-8").replace(case, ""), encoding="utf-8"
+        )
