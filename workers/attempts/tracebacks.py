@@ -17,6 +17,8 @@ _CALLERS = (
 """The modules whose frames come before those of a handler, or execute its writes."""
 _STEPS = os.path.join(os.path.dirname(os.path.dirname(__file__)), "running", "step")  # noqa: PTH118, PTH120 - no file is opened
 """The start of the files whose frames lie between those of a handler and those of its step."""
+_WRAPPERS = ("left_threads.py", "started_threads.py", "shared_tasks.py")
+"""The files of Rota that wrap functions of `threading` and asyncio."""
 
 
 def traceback_of(error: BaseException) -> str:
@@ -33,7 +35,7 @@ def traceback_of(error: BaseException) -> str:
         for of_callers, part in parts:
             frames = list(part)
             if not of_callers or (each.stack and not any(frame.filename.startswith(_STEPS) for frame in frames)):
-                each.stack += frames
+                each.stack += [frame for frame in frames if not (of_callers and frame.filename.endswith(_WRAPPERS))]
         todo += filter(None, [each.__cause__, each.__context__, *(each.exceptions or ())])
     return "".join(whole.format())
 
