@@ -1,4 +1,4 @@
-"""Finds and kills the programs that a handler has started, so that they do not work on beside its next attempt."""
+"""Finds and kills the programs that a handler has started, so that they do not overlap with its next attempt."""
 
 from __future__ import annotations
 
