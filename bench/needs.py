@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import statistics
 import time
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from itertools import pairwise, product
 from typing import TYPE_CHECKING
 
@@ -104,28 +104,43 @@ def chain(options: argparse.Namespace) -> dict[str, float]:
 
 
 def beside(options: argparse.Namespace) -> dict[str, float]:
-    """Run plain jobs next to waiting batches of one member, and next to as many jobs that are stored for later."""
-    figures: dict[str, float] = {}
-    for name in ("stored", "waiting"):
-        with own_postgres() as server, open_bench(server.url) as bench, Client.open(bench.store) as client:
+    """Run plain jobs next to waiting batches of one member, and next to as many jobs that are stored for later.
+
+    The difference is smaller than the machine's drift, so both stores stay up, and take short turns.
+    """
+    benches, pids = dict[str, Bench](), dict[str, list[int]]()
+    with ExitStack() as stack:
+        for name in ("stored", "waiting"):
+            server = stack.enter_context(own_postgres(f"bench-{name}"))
+            bench = benches[name] = stack.enter_context(open_bench(server.url, f"rota_bench_{name}"))
             later = (live.call(), after("30d"))
             batches = [Submission(live.call(), needs=[later]) for _ in range(options.jobs)]
-            client.submit_many(batches if name == "waiting" else [later] * 2 * options.jobs)
+            with Client.open(bench.store) as client:
+                client.submit_many(batches if name == "waiting" else [later] * 2 * options.jobs)
             bench.db.execute("vacuum analyze")
-            with members(bench) as pids:
-                pids.append(server_pids(server)["postgres"])
-                time.sleep(QUIET_SECONDS)
-                before = sum(usage(pid).cpu for pid in pids)
-                time.sleep(options.seconds)
-                used = sum(usage(pid).cpu for pid in pids) - before
-                figures[f"idle_percent_{name}"] = 100 * used / options.seconds
-                client.pause_queue(call().queue or "")
-                bench.submit(options.jobs, call)
-                bench.db.execute("checkpoint")
-                client.resume_queue(call().queue or "")
-                bench.wait_idle()
-            figures[f"{name}_per_s"] = bench.value(RATE)
+            pids[name] = [*stack.enter_context(members(bench)), server_pids(server)["postgres"]]
+        time.sleep(QUIET_SECONDS)
+        before = {name: sum(usage(pid).cpu for pid in each) for name, each in pids.items()}
+        time.sleep(options.seconds)
+        used = {name: sum(usage(pid).cpu for pid in each) - before[name] for name, each in pids.items()}
+        rates: dict[str, list[float]] = {name: [] for name in benches}
+        for name in ("stored", "waiting", "waiting", "stored") * 3:
+            rates[name].append(one_turn(benches[name], options.jobs // 3))
+    figures = {f"idle_percent_{name}": 100 * used[name] / options.seconds for name in benches}
+    figures |= {f"{name}_per_s": statistics.harmonic_mean(rates[name]) for name in benches}
     return figures | {"of_stored": figures["waiting_per_s"] / figures["stored_per_s"]}
+
+
+def one_turn(bench: Bench, jobs: int) -> float:
+    """Give running members a backlog of plain jobs, and return its rate."""
+    with Client.open(bench.store) as client:
+        client.pause_queue(call().queue or "")
+        bench.db.execute("truncate rota.history")
+        bench.submit(jobs, call)
+        bench.db.execute("checkpoint")
+        client.resume_queue(call().queue or "")
+    bench.wait_idle()
+    return float(bench.value(RATE))
 
 
 def children(options: argparse.Namespace) -> dict[str, float]:
