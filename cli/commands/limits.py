@@ -9,6 +9,7 @@ from rota.cli.common import add_group, command
 from rota.cli.options import MAY_BE_EMPTY, REASON, count, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text, seconds
+from rota.sched.client.explain.reasons import why_paused
 from rota.sched.model.limits import NEVER, EnforceLimits, PauseLimit, SetLimit, UnsetLimit
 
 if TYPE_CHECKING:
@@ -118,4 +119,4 @@ def _state(row: Row) -> str:
         return "testing whether the service is back" if row["trying"] else "holds runs" if row["held"] else "open"
     until = "it is resumed" if row["paused_until"] == NEVER else output.when(row["paused_until"])
     who = f" by {row['paused_by']}" if row["paused_by"] else ""
-    return f"paused until {until}{who}" + (f": {row['paused_reason']}" if row["paused_reason"] else "")
+    return f"paused until {until}{who}{why_paused(row)}"

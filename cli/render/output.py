@@ -226,6 +226,11 @@ def duration(seconds: float | None) -> str:
     return "-" if seconds is None else rough_text(seconds)
 
 
+def by_state(counts: Mapping[str, int]) -> str:
+    """Formats numbers of jobs or runs by state, such as `1 dead, 9,999 succeeded`."""
+    return ", ".join(f"{number:,} {state}" for state, number in counts.items())
+
+
 def paused_text(by: str | None, at: str | None, reason: str | None) -> str:
     """Describes a pause: who paused it, when and why. There is no name if a scheduler paused the job."""
     named = f"paused by {by} since {when(at)} UTC" if by else "paused"

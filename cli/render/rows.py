@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 from rota.cli.render import output
 from rota.cli.render.output import brief
-from rota.cli.render.steps import left_out, signal_lines, step_lines, steps_of, whole_duration
+from rota.cli.render.steps import end_of, left_out, signal_lines, step_lines, steps_of, whole_duration
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
 from rota.sched.client.explain.needs import waits_text
-from rota.sched.client.explain.reasons import is_sleep
+from rota.sched.client.explain.reasons import is_sleep, run_id
 from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.limits.held import is_paused
@@ -65,11 +65,6 @@ def awaited_text(job: Row) -> str:
 def next_run(job: Row) -> str:
     """The time of a job's next run. A job that waits for other jobs, or for its turn, has none yet."""
     return "" if awaited_text(job) else output.when(job["next_run_at"])
-
-
-def member_states(needs: Row) -> str:
-    """The numbers of a job's members by state, such as `1 dead, 9,999 succeeded`."""
-    return ", ".join(f"{number:,} {state}" for state, number in needs["states"].items())
 
 
 def job_state(job: Row) -> str:
@@ -124,7 +119,7 @@ def task_lines(view: JobView) -> list[str]:
 
 
 _RUN: Columns = {
-    "RUN": lambda run: output.run_id(run["job_id"], run["scheduled_for"]),
+    "RUN": run_id,
     "HANDLER": handler_text,
     "QUEUE": "queue",
 }
@@ -229,7 +224,7 @@ def _future(view: JobView, job: Row) -> Iterator[str]:
     start = f"waits for {awaited}" if (awaited := awaited_text(job)) else f"next at {job['next_run_at']}"
     yield f"  {named}{job['handler']} on {job['queue']}, {start}, version {job['version']}"
     if view.needs:
-        yield f"  {waits_text(view)} ({member_states(view.needs)})"
+        yield f"  {waits_text(view)} ({output.by_state(view.needs['states'])})"
     yield "  " + ", ".join(filter(None, [schedule(job) or "once", policies(job)]))
     yield f"  args {arguments(job)}"
     if job["runs_left"] is not None:
@@ -249,11 +244,11 @@ def failed_part(error: Row) -> str:
 
 def _run(title: str, run: Row, state: str, more: Iterable[str], *, whole: bool, trace: bool) -> Iterator[str]:
     """Describes a run. With `whole`, also its arguments. With `trace`, also its logs, and the traceback of its latest error."""
-    key, ended = output.run_id(run["job_id"], run["scheduled_for"]), run.get("ended_at") or run.get("died_at")
+    ended = end_of(run)
     took = f", took {output.duration(seconds_between(run['begun_at'], ended))}" if ended and run["begun_at"] else ""
     took = took if (span := whole_duration(run)) is None else f", took {output.duration(span)} since it was due"
     attempt = "" if state == "sleeping" else f", attempt {run['attempt']}"
-    yield f"{title} {key}: {state}{attempt}{took}, {run['handler']} on {run['queue']}"
+    yield f"{title} {run_id(run)}: {state}{attempt}{took}, {run['handler']} on {run['queue']}"
     if why := reason(run):
         yield f"  {why}"
     if whole:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 from rota.cli.render.output import cut, duration, when, wrapped
 from rota.sched.base.ids import short
+from rota.sched.client.explain.reasons import why_paused
 from rota.sched.model import order
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.order import STUCK, behind_text
@@ -161,8 +162,7 @@ def _queues(view: StatusView, width: int) -> list[Text]:
         cells = (cut(q["name"], name), ready, consumers, q["cap"], f"{q['dead']}{more}")
         lines.append(Text(form.format(*cells), "yellow" if q["paused"] or q["capped"] else ""))
         if q["paused"]:
-            why = f": {q['paused_reason']}" if q["paused_reason"] else ""
-            lines.append(Text(cut(f"  paused by {q['paused_by']}{why}", width), "yellow"))
+            lines.append(Text(cut(f"  paused by {q['paused_by']}{why_paused(q)}", width), "yellow"))
         elif q["capped"]:
             lines.append(Text("  capped: jobs wait in the store until the workers catch up", "yellow"))
     return lines
@@ -178,8 +178,7 @@ def _limits(view: StatusView, width: int) -> list[Text]:
             cells = (cut(limit["name"], name), limit["active"], limit["held"], when(limit["since"]) or "-")
             lines.append(Text(form.format(*cells), "yellow" if limit["paused_until"] else ""))
         if limit["paused_until"]:
-            why = f": {limit['paused_reason']}" if limit["paused_reason"] else ""
-            lines.append(Text(cut(f"  paused by {limit['paused_by']}{why}", width), "yellow"))
+            lines.append(Text(cut(f"  paused by {limit['paused_by']}{why_paused(limit)}", width), "yellow"))
         if keys := [each["key"] for each in limit["paused_keys"]]:
             lines.append(Text(cut(f"  paused keys ({len(keys)}): {', '.join(keys[:width])}", width), "yellow"))
     return lines if len(lines) > 2 else []

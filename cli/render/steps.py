@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.cli.render.output import brief, duration, when
+from rota.cli.render.output import brief, by_state, duration, when
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.client.explain.reasons import is_sleep
 from rota.sched.model.steps import CANCELLED, EARLIER, SHOWN, SHOWN_BYTES
@@ -31,12 +31,14 @@ def steps_of(view: JobView, run: Row) -> list[Row]:
     return own
 
 
+def end_of(run: Row) -> str | None:
+    """The time at which a run has ended or died. None for a live run."""
+    return run.get("ended_at") or run.get("died_at")
+
+
 def whole_duration(run: Row) -> float | None:
     """The seconds from a run's scheduled time to its end, if it has slept or was redriven. Otherwise None."""
-    end, longer = (
-        run.get("ended_at") or run.get("died_at"),
-        run.get("lineage") or any(map(is_sleep, run["errors"] or [])),
-    )
+    end, longer = end_of(run), run.get("lineage") or any(map(is_sleep, run["errors"] or []))
     return max(0.0, seconds_between(run["scheduled_for"], end)) if end and longer and not run.get("backfill") else None
 
 
@@ -59,7 +61,7 @@ def step_text(step: Row, most: int = 200) -> str:  # noqa: PLR0911 - one for eac
         failed = f"failed{times}, with {step['error'][:most]}{acted}"
         return "was cancelled by its handler" if step["error"] == CANCELLED else failed
     if children := step.get("children"):
-        states = ", ".join(f"{number:,} {state}" for state, number in children["states"].items())
+        states = by_state(children["states"])
         until = f" until {when(step['until'])} UTC" if step["until"] and not step["ended_at"] else ""
         verb = "called" if step["ended_at"] else "was waiting for" if step["over"] else "waits for"
         return f"{verb} {count_text(children['members'], 'child', 'children')}{until}{f' ({states})' * bool(states)}"

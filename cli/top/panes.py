@@ -14,6 +14,7 @@ from rota.cli.render.status import Rates, picture
 from rota.cli.render.trends import changes_text, failed_text, of_handler, rate_text
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import short
+from rota.sched.client.explain.reasons import run_id
 from rota.sched.model.celery_tasks import handler_text, task_of
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 
@@ -37,7 +38,7 @@ class Pane(NamedTuple):
     read: returns the rows, given a client and filters. None for queues, which come with the status.
     filters: the names of the filters that apply to its rows.
     columns: the title, the width and the value of each column.
-    keys: for each key on the keyboard, a function that returns the name of the action for a row.
+    keys: for each key on the keyboard, the name of its action. On a paused row, "pause" becomes "resume".
     target: returns the fields by which an action selects a row.
     """
 
@@ -45,16 +46,8 @@ class Pane(NamedTuple):
     read: Callable[[Client, Mapping[str, Any]], Iterable[Mapping[str, Any]]] | None
     filters: Collection[str]
     columns: Sequence[tuple[str, int, Callable[[Row], object]]]
-    keys: Mapping[str, Callable[[Row], str]]
+    keys: Mapping[str, str]
     target: Callable[[Row], dict[str, str]]
-
-
-def _job(row: Row) -> dict[str, str]:
-    return {"id": row["name"] or short(row["id"])}
-
-
-def _run(row: Row) -> dict[str, str]:
-    return {"id": output.run_id(row["job_id"], row["scheduled_for"])}
 
 
 def _both(title: str, width: int, text: Callable[[HandlerPeriod], str]) -> tuple[str, int, Callable[[Row], object]]:
@@ -79,8 +72,8 @@ PANES = (
             ("SCHEDULE", 20, rows.schedule),
             ("STATE", 0, rows.listed_state),
         ],
-        {"p": lambda job: "resume" if job["paused"] else "pause", "t": lambda _: "trigger", "c": lambda _: "cancel"},
-        _job,
+        {"p": "pause", "t": "trigger", "c": "cancel"},
+        lambda job: {"id": job["name"] or short(job["id"])},
     ),
     Pane(
         "Runs",
@@ -93,8 +86,8 @@ PANES = (
             ("QUEUE", 10, lambda run: run["queue"]),
             ("REASON", 0, rows.reason),
         ],
-        {"c": lambda _: "cancel"},
-        _run,
+        {"c": "cancel"},
+        lambda run: {"id": run_id(run)},
     ),
     Pane(
         "Dead",
@@ -106,7 +99,7 @@ PANES = (
             ("LATEST (UTC)", 12, lambda cause: output.when(cause["last_at"])[5:16]),
             ("CAUSE", 0, lambda cause: cause["cause"]),
         ],
-        {"r": lambda _: "redrive", "x": lambda _: "discard"},
+        {"r": "redrive", "x": "discard"},
         runs_of,
     ),
     Pane(
@@ -120,7 +113,7 @@ PANES = (
             ("DEAD", 6, lambda queue: queue["dead"]),
             ("STATE", 0, lambda queue: f"paused by {queue['paused_by']}" if queue["paused"] else ""),
         ],
-        {"p": lambda queue: "resume" if queue["paused"] else "pause"},
+        {"p": "pause"},
         lambda queue: {"queue": queue["name"]},
     ),
     Pane(
@@ -247,8 +240,8 @@ class Top:
             selection = [option(name, value) for name, value in target.items() if name != "limit"]
             words = ["show", target["id"]] if "id" in target else ["dead", *selection]
             self._page, self._cursor = self._output(words + more).splitlines(), 0
-        elif choose := pane.keys.get(key):
-            action = ACTIONS[choose(row)]
+        elif chosen := pane.keys.get(key):
+            action = ACTIONS["resume" if chosen == "pause" and row["paused"] else chosen]
             self._asked = command(action, {**{each.name: each.value for each in action.inputs}, **target}) + more
 
     def _output(self, words: list[str]) -> str:
@@ -298,8 +291,7 @@ class Top:
             return Text("Up and Down scroll   Esc goes back", "dim")
         if self._filter:
             return Text(f"/{self._filter}   Esc shows all", "bold")
-        keys = {key: ACTIONS[choose({"paused": False})].title for key, choose in pane.keys.items()} if pane else {}
-        acts = "".join(f"   {key} {title.lower()}" for key, title in keys.items())
+        acts = "".join(f"   {key} {ACTIONS[name].title.lower()}" for key, name in pane.keys.items()) if pane else ""
         return Text(f"Enter opens   / filters{acts}   q quits" if pane else "1 to 6 change the view   q quits", "dim")
 
 

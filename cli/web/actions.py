@@ -15,12 +15,13 @@ from subprocess import DEVNULL, PIPE
 from typing import TYPE_CHECKING, Any
 
 from rota.cli.actions import ACTIONS, Action, invocation
+from rota.cli.render.output import by_state
 from rota.cli.web.filters import filled, keywords
 from rota.cli.web.formats import FILTERS, described, label, of_jobs
 from rota.cli.web.run_lists import LISTS, MOST, selection
 from rota.sched.base.errors import UsageError
-from rota.sched.base.ids import id_range
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
+from rota.sched.client.lists import full_id
 from rota.sched.client.members import dead_below
 from rota.sched.model.celery_tasks import handler_text, is_editable
 from rota.sched.model.filters import RUN_FILTERS, one_line
@@ -123,7 +124,7 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
     if len(states) <= NAMED:
         rows = await of_jobs(desk.client, {LISTS[query["rows"]].kind: [_job(each) for each in states]})
         fields |= await _named(desk, action, [row for each in states if (row := rows.get(_job(each)))])
-    fields["states"] = ", ".join(f"{n:,} {state}" for state, n in Counter(states.values()).most_common())
+    fields["states"] = by_state(dict(Counter(states.values()).most_common()))
     if more:
         fields["states"] += f". More than {MOST:,} match: repeat this for the others"
     return _page(action, fields | {each.name: each.value for each in action.inputs if each.name != "members"})
@@ -143,10 +144,9 @@ async def _redrivable(desk: Desk, targets: list[str]) -> list[str]:
 
 def _job(target: str) -> str:
     """Returns the job id from the name of a ticked row. Raises UsageError unless it is a full id."""
-    span = id_range(target.partition("@")[0])
-    if span is None or span.low != span.high:
+    if not (job := full_id(target.partition("@")[0])):
         raise UsageError(f"{target!r} is not a row of a list: go back and tick the rows again")
-    return span.low
+    return job
 
 
 def again(form: Query, error: str) -> Context:

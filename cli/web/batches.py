@@ -6,11 +6,12 @@ import shlex
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.cli.render.output import by_state
 from rota.cli.web.charts import shares
 from rota.cli.web.formats import of_jobs, of_members
 from rota.sched.base.errors import NotFound, NotMigrated, UsageError
-from rota.sched.base.ids import check_target, id_range, short
-from rota.sched.client.lists import check_state
+from rota.sched.base.ids import check_target, short
+from rota.sched.client.lists import check_state, full_id
 from rota.sched.model.needs import ADDED, MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
@@ -80,13 +81,12 @@ def _count(store: waiters.Waiting, target: str, named: int) -> Steps[tuple[str, 
 async def _shown(client: Reader, job: str, needs: Row, page: Page) -> dict[str, Any]:
     counts, dead = needs["states"], needs["dead"][: waiters.NAMED]
     states = {each: counts[each] for each in _ORDER if each in counts}
-    label = ", ".join(f"{count:,} {each}" for each, count in states.items())
     return {
         "id": job,
         "members": sum(states.values()),
         "direct": needs["direct"]["members"],
         "states": states,
-        "bar": shares(states, f"the members: {label}"),
+        "bar": shares(states, f"the members: {by_state(states)}"),
         "dead": await client.judged((await of_jobs(client, {"dead": dead} if dead else {})).values()),
         "page": page,
         "rows": await of_members(client, page.members),
@@ -102,10 +102,9 @@ async def _all(client: Reader, job: str, after: str) -> Page:
     start: waiters.Place = (job, *waiters.START[1:])
     if after:
         place, _, member = after.partition(":")
-        span = id_range(member)
-        if not (place.isdecimal() and len(place) <= 10 and int(place) <= ADDED and span and span.low == span.high):
+        if not (place.isdecimal() and len(place) <= 10 and int(place) <= ADDED and (last := full_id(member))):
             raise _no_member(after)
-        start = job, int(place), span.low
+        start = job, int(place), last
     read = transaction(pinned=True, reads=True)(keeping_needs(client.store).member_rows)
     rows = await client.run(read(start, SHOWN + 1, results=False))
     following = "{}:{}".format(*rows[SHOWN - 1]) if len(rows) > SHOWN else ""

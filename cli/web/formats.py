@@ -76,7 +76,7 @@ def took(run: Row) -> str:
     """The duration of an ended run's last attempt. That of a run which has slept or was redriven includes those times."""
     if (whole := steps.whole_duration(run)) is not None:
         return rough_text(whole)
-    end = run.get("ended_at") or run.get("died_at")
+    end = steps.end_of(run)
     return rough_text(max(0.0, seconds_between(run["begun_at"], end))) if end and run["begun_at"] else ""
 
 
@@ -116,7 +116,7 @@ def state(run: Row) -> str:
 
 def latest(run: Row) -> Any:
     """When a run ended, or else when its last attempt began."""
-    return run.get("ended_at") or run.get("died_at") or run["begun_at"]
+    return steps.end_of(run) or run["begun_at"]
 
 
 def run_id(run: Row) -> str:

@@ -9,7 +9,7 @@ from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.render.rows import failed_part
-from rota.cli.render.steps import left_out, steps_of, wakes_at
+from rota.cli.render.steps import end_of, left_out, steps_of, wakes_at
 from rota.cli.web.batches import batch
 from rota.cli.web.formats import described, duration, run_id
 from rota.sched.base.durations import rfc3339, seconds_between
@@ -166,7 +166,7 @@ def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
     found += _breaks(run, steps)
     if run.get("retry_at") and run.get("state") != "sleeping":
         found.append(Moment(max(run["retry_at"], failed), "the next attempt starts"))
-    if end := run.get("ended_at") or run.get("died_at"):
+    if end := end_of(run):
         outcome = run.get("outcome", "dead")
         found.append(Moment(end if outcome == "succeeded" else max(end, failed), outcome, bad=outcome == "dead"))
     found.sort(key=lambda each: (each.at, not each.redriven))
@@ -191,7 +191,7 @@ def _wake(run: Row) -> list[Moment]:
     """The end of a run's latest sleep. A run that was cancelled in its sleep still has the time at which it would have woken."""
     if run.get("state") == "sleeping":
         return [Moment(at, "the wait ends")] if (at := wakes_at(run)) else []
-    end, claimed = run.get("ended_at") or run.get("died_at"), run["claimed_at"]
+    end, claimed = end_of(run), run["claimed_at"]
     if not claimed or (end and claimed > end):
         return []
     return [*[Moment(run["due_at"], "due again")] * (run["due_at"] <= claimed), Moment(claimed, _CLAIMED)]

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from rota.sched.base.arguments import check_count, check_flags, quoted
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import id_range
+from rota.sched.client.plans import Plan, named
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.job import JobRef
@@ -24,7 +25,6 @@ from rota.sched.store.views import LISTED_JOB_STATES, Filter
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Mapping, Sequence
 
-    from rota.sched.client.plans import Plan
     from rota.sched.model.filters import Selection
     from rota.sched.store.protocol import Store
     from rota.sched.store.views import CauseRow, DayRow, JobRow, Page, RowKind, RunRow
@@ -215,19 +215,23 @@ def last_runs(store: Store, jobs: Iterable[str | JobRef], limit: int) -> Plan[di
     check_count(limit, "limit")
     if isinstance(jobs, str | bytes | JobRef) or not isinstance(jobs, Iterable):
         raise UsageError(f"jobs is {quoted(jobs)}: give a list of full ids")
-    found: dict[str, list[RunRow]] = {_full_id(job): [] for job in jobs}
+    found: dict[str, list[RunRow]] = {_checked_id(named(job)): [] for job in jobs}
     for kind in ("history", "dead") if found else ():
         for run in (yield from Listing[Any](kind, Filter(jobs=list(found), limit=limit)).next_page(store)):
             found[run["job_id"]].append(run)
     return {job: sorted(runs, key=itemgetter("scheduled_for"), reverse=True)[:limit] for job, runs in found.items()}
 
 
-def _full_id(job: object) -> str:
-    job = job.id if isinstance(job, JobRef) else job
-    span = id_range(job) if isinstance(job, str) else None
-    if span is None or span.low != span.high:
+def _checked_id(job: object) -> str:
+    if not (found := isinstance(job, str) and full_id(job)):
         raise UsageError(f"jobs has {quoted(job)}: give the full id of each job")
-    return span.low
+    return found
+
+
+def full_id(text: str) -> str | None:
+    """Returns a job id in its canonical form. None if the text is only a prefix, or no id at all."""
+    span = id_range(text)
+    return span.low if span and span.low == span.high else None
 
 
 def only_of_dead(which: Mapping[str, Any]) -> str | None:

@@ -16,7 +16,7 @@ from rota.sched.base.arguments import check_flags
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import check_target
 from rota.sched.client.lists import Listing, check_state
-from rota.sched.client.show import named
+from rota.sched.client.plans import Plan, named
 from rota.sched.model.edits import Pause, PauseResult, Resume
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
@@ -29,7 +29,6 @@ from rota.sched.store.views import Filter
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rota.sched.client.plans import Plan
     from rota.sched.model.access import Sender
     from rota.sched.model.edits import Cancelled
     from rota.sched.model.job import JobRef

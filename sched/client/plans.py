@@ -18,6 +18,7 @@ from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import NotMigrated, Refused, RotaError, Unreachable
 from rota.sched.client.alarm import Nap
 from rota.sched.handlers.context import CURRENT
+from rota.sched.model.job import JobRef
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
 from rota.sched.store.shared_links import LockedError
 from rota.sched.store.transaction import Transaction, Work
@@ -25,7 +26,7 @@ from rota.sched.store.transaction import Transaction, Work
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rota.sched.model.job import JobRef, NewJob
+    from rota.sched.model.job import NewJob
     from rota.sched.store.protocol import Store
 
 T = TypeVar("T")
@@ -36,6 +37,11 @@ PAUSES = (0.1, 0.4, 1.5)
 """The delays before each retry of a request with an unknown outcome, in seconds."""
 LOCK_PAUSES = 0.1, 1.0
 """The first and the longest pause between two tries of a transaction that meets a lock."""
+
+
+def named(target: T | JobRef) -> T | str:
+    """Returns the id of a `JobRef`, and any other target unchanged."""
+    return target.id if isinstance(target, JobRef) else target
 
 
 def single(txn: Transaction[T]) -> Plan[T]:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from rota.sched.client import plans
 from rota.sched.client.base import Base, listing, request
+from rota.sched.client.plans import Plan, named
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -15,7 +16,6 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.client.explain import Reason
     from rota.sched.client.lists import Listing
-    from rota.sched.client.plans import Plan
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.filters import JobKeywords, RunKeywords
     from rota.sched.model.job import JobRef
@@ -40,7 +40,7 @@ class ReadMethods(Base):
         Raises:
             NotFound: the job does not exist.
         """
-        from rota.sched.client.show import named, naming, showing
+        from rota.sched.client.show import naming, showing
 
         job, tick = yield from naming(self.store, named(target))
         return (yield from showing(self.store, job, tick))
@@ -252,6 +252,5 @@ class ReadMethods(Base):
             NotFound: the job does not exist. A full id always gets an explanation.
         """
         from rota.sched.client.explain import explaining
-        from rota.sched.client.show import named
 
         return (yield from explaining(self.store, named(target)))

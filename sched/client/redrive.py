@@ -16,12 +16,12 @@ from rota.sched.base.ids import RunKey, check_target, split_run
 from rota.sched.base.shell import argument
 from rota.sched.client.lists import by_task_name
 from rota.sched.client.members import dead_below
-from rota.sched.client.show import named, naming
+from rota.sched.client.plans import Plan, named
+from rota.sched.client.show import naming
 from rota.sched.model import request as requests
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import check_new_args
 from rota.sched.model.filters import RUN_FILTERS, Which, checked
-from rota.sched.model.job import JobRef
 from rota.sched.model.steps import check_name
 from rota.sched.store.common.redrive import with_refusals
 from rota.sched.store.optional import RedriveArguments, lacks
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from datetime import datetime
     from typing import Unpack
 
-    from rota.sched.client.plans import Plan
+    from rota.sched.model.job import JobRef
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
     from rota.sched.store.views import Page, Row
@@ -97,7 +97,7 @@ def selecting(
             runs += [RunKey(row["job_id"], row["scheduled_for"]) for row in page.rows]
         return dead_filter(runs) if runs else None
     check_supported(store, which)
-    names = [name.id if isinstance(name, JobRef) else name for name in given]
+    names: list[str | RunKey] = [named(name) for name in given]
     until = which.get("until")
     if until is not None and names and (yield from _only_jobs(store, names)):
         until, which = utc(until, "until"), {**which, "until": None}
@@ -173,16 +173,12 @@ def how_to_redrive(
     )
 
 
-def why_discarded(by: str, reason: str | None) -> str:
-    """Returns the reason that history records for discarded runs. Raises UsageError if `reason` cannot be stored."""
-    check_text("" if reason is None else reason, "reason", requests.REASON_LIMIT)
-    return f"discarded by {by}: {reason}" if reason else f"discarded by {by}"
-
-
 def redriving(
-    store: Store, which: DeadFilter, how: Redrive, *, progress: Progress | None = None, dry_run: bool = False
+    store: Store, which: DeadFilter | None, how: Redrive, *, progress: Progress | None = None, dry_run: bool = False
 ) -> Plan[DeadResult]:
     """Runs dead runs again. Raises UsageError if no handler accepts the new arguments."""
+    if which is None:
+        return DeadResult()
     if how.arg and lacks(store, RedriveArguments):
         raise UsageError("this store cannot change single arguments in a redrive: give all of them, with args")
     rate = how.per_second
@@ -191,10 +187,14 @@ def redriving(
     return (yield from _walk(lambda portion: store.redrive(portion, how), which, progress, rate, dry_run=dry_run))
 
 
-def discarding(
-    store: Store, which: DeadFilter, why: str, *, progress: Progress | None = None, dry_run: bool = False
+def discarding(  # noqa: PLR0913 - the fields of the request
+    store: Store, which: DeadFilter | None, by: str, reason: str | None, *, progress: Progress | None, dry_run: bool
 ) -> Plan[DeadResult]:
     """Moves dead runs to history. If a run was redriven and is alive again, the live run is not affected."""
+    check_text("" if reason is None else reason, "reason", requests.REASON_LIMIT)
+    if which is None:
+        return DeadResult()
+    why = f"discarded by {by}: {reason}" if reason else f"discarded by {by}"
     return (yield from _walk(lambda portion: store.discard(portion, why), which, progress, dry_run=dry_run))
 
 

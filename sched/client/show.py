@@ -17,7 +17,6 @@ from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.base.stored_words import SERIES, Skip
 from rota.sched.model.declared_schedules import stored_schedule
-from rota.sched.model.job import JobRef
 from rota.sched.model.states import SLEEPING
 from rota.sched.store.common.children import family
 from rota.sched.store.common.order import keeping_order, place_in_line
@@ -121,11 +120,6 @@ def _is_tick(schedule: Schedule, tick: str, anchor: str) -> bool:
 
 
 # Parsing a target, which can be a job, a run (`JOB@TIME`), or an idempotency key that looks like a run.
-
-
-def named(target: str | JobRef) -> str:
-    """Returns the id of a `JobRef`, and any other target unchanged."""
-    return target.id if isinstance(target, JobRef) else target
 
 
 def naming(store: Store, target: str) -> Plan[tuple[str, str | None]]:

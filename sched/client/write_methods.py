@@ -8,6 +8,7 @@ from rota.sched.base.deprecation import warn_user
 from rota.sched.base.ids import RunKey
 from rota.sched.client import plans
 from rota.sched.client.base import Base, request
+from rota.sched.client.plans import Plan, named
 from rota.sched.model import request as requests
 from rota.sched.timing.schedule import Once
 
@@ -17,7 +18,6 @@ if TYPE_CHECKING:
     from typing import Unpack
 
     from rota.sched.client.apply import AnyApp, Applied
-    from rota.sched.client.plans import Plan
     from rota.sched.client.redrive import Progress
     from rota.sched.model.backfill import Backfilled
     from rota.sched.model.dead import DeadResult
@@ -155,14 +155,12 @@ class WriteMethods(Base):
             NotFound: the job, queue or handler does not exist.
         """
         from rota.sched.client.cancel import cancelling
-        from rota.sched.client.show import named
         from rota.sched.model.edits import Cancel
 
         change = Cancel(self.name, reason, running=running)
         how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress, "members": members}
-        target = None if target is None else named(target)
         borrowed = connection is not None
-        plan = cancelling(self.store, target, change, which, state=state, limit=limit, borrowed=borrowed, **how)
+        plan = cancelling(self.store, named(target), change, which, state=state, limit=limit, borrowed=borrowed, **how)
         return (yield from plans.relay(plan, lambda txn: (connection, txn)) if borrowed else plan)
 
     @request
@@ -208,7 +206,6 @@ class WriteMethods(Base):
             NotFound: the job does not exist or has already ended.
             Conflict: the job has another version. The message says who changed it.
         """
-        from rota.sched.client.show import named
         from rota.sched.handlers.signature import by_name
         from rota.sched.model.edits import Update
 
@@ -240,7 +237,6 @@ class WriteMethods(Base):
             NotFound: the job does not exist or has already ended.
         """
         from rota.sched.client.members import pausing
-        from rota.sched.client.show import named
         from rota.sched.model.edits import Pause
 
         return (yield from pausing(self.store, named(target), Pause(self._by(by), reason, members=members)))
@@ -255,7 +251,6 @@ class WriteMethods(Base):
         Takes the same arguments as `pause`, and raises the same errors.
         """
         from rota.sched.client.members import pausing
-        from rota.sched.client.show import named
         from rota.sched.model.edits import Resume
 
         return (yield from pausing(self.store, named(target), Resume(self._by(by), reason, members=members)))
@@ -273,7 +268,6 @@ class WriteMethods(Base):
             NotFound: the job does not exist or has already ended.
             Refused: the job runs only once, or another run is alive and the overlap policy is not "allow".
         """
-        from rota.sched.client.show import named
         from rota.sched.model.edits import Trigger
 
         change = Trigger(self._by(by), reason)
@@ -293,9 +287,8 @@ class WriteMethods(Base):
             Refused: no such run waits for a retry. The message names the state and the command that helps.
         """
         from rota.sched.client.retry import retrying
-        from rota.sched.client.show import named
 
-        return (yield from retrying(self.store, target if isinstance(target, RunKey) else named(target)))
+        return (yield from retrying(self.store, named(target)))
 
     @request
     def backfill(  # noqa: PLR0913 - keywords
@@ -332,7 +325,6 @@ class WriteMethods(Base):
             UsageError: the range is invalid or has more than 100,000 ticks, or the store cannot backfill.
         """
         from rota.sched.client.backfill import backfilling
-        from rota.sched.client.show import named
         from rota.sched.model.backfill import Backfill
 
         how = Backfill(named(target), start, end, self.name, unknown=unknown, dry=dry_run)
@@ -407,7 +399,7 @@ class WriteMethods(Base):
             Refused: the job has ended, is a schedule, or has 10,000 signals. A dead run keeps the signal for its redrive.
             Conflict: the key belongs to another signal of the job.
         """
-        from rota.sched.client.show import named, naming
+        from rota.sched.client.show import naming
         from rota.sched.model.steps import new_signal
         from rota.sched.store.common.steps import keeping_steps, send_signal
 
@@ -466,12 +458,9 @@ class WriteMethods(Base):
         """
         from rota.sched.client.redrive import how_to_redrive, redriving, selecting
         from rota.sched.handlers.signature import by_name
-        from rota.sched.model.dead import DeadResult
 
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
         how = how_to_redrive(self.name, by_name(args), per_second, by_name(set_arg), from_step)
-        if chosen is None:
-            return DeadResult()
         done = yield from redriving(self.store, chosen, how, progress=progress, dry_run=dry_run)
         _warn_if_dropped("the dry run of the redrive" if dry_run else "the redrive", sorted(done.dropped), "set_arg")
         return done
@@ -491,11 +480,7 @@ class WriteMethods(Base):
 
         Selects the runs in the same way as `redrive`, and takes the same `dry_run` and `progress`.
         """
-        from rota.sched.client.redrive import discarding, selecting, why_discarded
-        from rota.sched.model.dead import DeadResult
+        from rota.sched.client.redrive import discarding, selecting
 
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
-        why = why_discarded(self.name, reason)
-        if chosen is None:
-            return DeadResult()
-        return (yield from discarding(self.store, chosen, why, progress=progress, dry_run=dry_run))
+        return (yield from discarding(self.store, chosen, self.name, reason, progress=progress, dry_run=dry_run))

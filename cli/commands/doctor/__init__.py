@@ -23,6 +23,7 @@ from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.ids import NAME
 from rota.sched.base.version import __version__
 from rota.sched.broker.choice import STORE as STORE_BROKER
+from rota.sched.client.explain.reasons import why_paused
 from rota.sched.member.heartbeat import clock_offset
 from rota.sched.store import open_store
 from rota.sched.store.common.doctor import READ_ONLY
@@ -154,8 +155,9 @@ def _members(status: StatusView) -> Iterator[Check]:
             yield Check("silent", "warning", text, remedy)
     for queue in status.queues:
         if queue["paused"]:
-            why = f": {queue['paused_reason']}" if queue["paused_reason"] else ""
-            text = f"queue {queue['name']} is paused by {queue['paused_by']} since {queue['paused_at']}{why}"
+            text = (
+                f"queue {queue['name']} is paused by {queue['paused_by']} since {queue['paused_at']}{why_paused(queue)}"
+            )
             yield Check("paused", "warning", text, f"`rota resume --queue {queue['name']}` ends the pause")
         if not NAME.fullmatch(queue["name"]):
             text = f"the name of queue {queue['name']!r:.100} is invalid, so its jobs do not run"
@@ -169,12 +171,8 @@ def _members(status: StatusView) -> Iterator[Check]:
         text = f"{count_text(len(status.overdue), 'schedule is', 'schedules are')} overdue: {names}{more}"
         yield Check("overdue", "warning", text, "`rota explain NAME` says why")
     for problem in status.degraded:
-        if problem not in {
-            "parked",
-            "history_late",
-            "handler_clash",
-            "read_only",
-        }:  # other checks report these in detail
+        # Other checks report these in detail.
+        if problem not in {"parked", "history_late", "handler_clash", "read_only"}:
             yield Check(problem, "failed", *status.problem(problem))
 
 

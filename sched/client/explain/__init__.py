@@ -20,6 +20,7 @@ from rota.sched.client.explain.order import of_blocker, of_turn, with_first
 from rota.sched.client.explain.reasons import Reason as Reason
 from rota.sched.client.explain.reasons import action_of, trouble
 from rota.sched.client.explain.upcoming import blocked, not_due
+from rota.sched.client.lists import full_id
 from rota.sched.client.plans import Plan, single
 from rota.sched.client.redrive import judging
 from rota.sched.client.show import naming, showing
@@ -136,10 +137,9 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
     try:
         view = yield from showing(store, job, tick)
     except NotFound:
-        span = id_range(job)
-        if tick or span is None or span.low != span.high:
+        if tick or not (whole := full_id(job)):
             raise
-        view = JobView(span.low, None)
+        view = JobView(whole, None)
     schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
     status = known or (yield from single(store.status()))
     view = yield from _judged(store, view)

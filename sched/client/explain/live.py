@@ -18,6 +18,7 @@ from rota.sched.client.explain.reasons import (
     command,
     is_sleep,
     missing_members,
+    pause_text,
     queue_of,
     queue_paused,
     run_id,
@@ -106,8 +107,7 @@ def _paused(run: Row, job: Row | None) -> Iterator[Reason]:
     if (is_paused(run) or run.get("paused_by")) and not (job and job["paused"]):
         text = f"{run_text(run)} waits, because its job is paused."
         if run.get("paused_by"):
-            why = f": {run['paused_reason']}" if run["paused_reason"] else ""
-            text = f"{run['paused_by']} paused it at {time_text(run['paused_at'])}{why}."
+            text = pause_text(run, "it")
         if not waits_for_resume(run):
             text += " The current attempt continues, but no retry starts until the job is resumed."
         yield Reason("paused", text, command("resume", short(run["job_id"])))

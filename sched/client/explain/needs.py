@@ -14,26 +14,21 @@ if TYPE_CHECKING:
     from rota.sched.store.views import JobView
 
 
-def _counts(view: JobView) -> tuple[int, int, int]:
-    """Counts all members, the members that the job still waits for, and the dead ones among these."""
-    assert view.needs is not None
-    return view.needs["members"], view.needs["left"], view.needs["blocking"]
-
-
 def waits_text(view: JobView) -> str:
     """The progress of a job that has `needs`, such as `waits for 3 of 10,000 jobs; one is dead`."""
-    members, left, dead = _counts(view)
+    assert view.needs is not None
+    members, left, dead = view.needs["members"], view.needs["left"], view.needs["blocking"]
     text = f"waits for {left:,} of {members:,} job{'s' * (members != 1)}"
     return f"{text}; {'one is' if dead == 1 else f'{dead:,} are'} dead" if dead else text
 
 
 def of_waiter(view: JobView, status: StatusView) -> Reason:
     assert view.needs is not None
-    (_, left, dead), job = _counts(view), short(view.id)
+    dead, job = view.needs["blocking"], short(view.id)
     if dead:
         remedy = command("redrive", view.needs["dead"][0] if dead == 1 else f"--members-of {job}")
         return Reason("dead_member", f"It {waits_text(view)}.", remedy)
-    if left:
+    if view.needs["left"]:
         deep = view.needs["members"] > view.needs["direct"]["members"]
         return Reason("needs", f"It {waits_text(view)}.", f"rota members {job}{' --deep' * deep}")
     text = "All jobs that it needs have ended."

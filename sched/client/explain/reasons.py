@@ -58,8 +58,12 @@ def queue_paused(queue: Row) -> Reason:
 
 
 def pause_text(row: Row, what: str) -> str:
-    why = f": {row['paused_reason']}" if row["paused_reason"] else ""
-    return f"{row['paused_by'] or 'Rota'} paused {what} at {time_text(row['paused_at'])}{why}."
+    return f"{row['paused_by'] or 'Rota'} paused {what} at {time_text(row['paused_at'])}{why_paused(row)}."
+
+
+def why_paused(row: Row) -> str:
+    """The reason of a pause after a colon, for the end of a sentence. Empty if the pause has no reason."""
+    return f": {row['paused_reason']}" if row["paused_reason"] else ""
 
 
 def missing_members(due: str, queue: str, status: StatusView) -> Iterator[Reason]:
