@@ -715,7 +715,7 @@ MUTATIONS = (
     Mutation(
         "forked-processes-keep-the-connection",
         0,
-        (Edit(CHILD, "    os.close(connection.detach())\n", ""),),
+        (Edit(CHILD, "    close_in_forks(connection)\n", ""),),
         (PROCESSES + "test_the_error_for_a_dead_process_says_how_it_died",),
     ),
     Mutation(

@@ -34,9 +34,10 @@ from rota.sched.member.lifecycle import STOP_SIGNALS, end_after, end_at_once, hi
 from rota.sched.member.monitor import close_port
 from rota.sched.model.celery_tasks import REPORTS
 from rota.sched.store.transaction import transaction
-from rota.workers.hosted.line import Order, close_in_forks, decode, encode
+from rota.workers.hosted.line import Order, decode, encode
 from rota.workers.running.isolated import Isolated
 from rota.workers.runtime import event_loop
+from rota.workers.runtime.forks import close_in_forks
 from rota.workers.service import Worker
 
 if TYPE_CHECKING:

@@ -31,8 +31,9 @@ from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import MOST_TRANSACTIONS, Pools
 from rota.workers.held_ends import outlast_here
-from rota.workers.hosted.line import Described, close_in_forks, decode, encode
+from rota.workers.hosted.line import Described, decode, encode
 from rota.workers.running.context import RunContext
+from rota.workers.runtime.forks import close_in_forks
 from rota.workers.runtime.left_tasks import count_work
 
 if TYPE_CHECKING:

@@ -23,13 +23,11 @@ From the host:
 
 from __future__ import annotations
 
-import os
 import pickle
 import struct
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
-    import socket
     from collections.abc import Callable, Sequence
 
     from rota.sched.member.settings import Settings
@@ -78,16 +76,6 @@ class Order(NamedTuple):
     run: Begun
     started: bool
     unknown_after: float
-
-
-def close_in_forks(end: socket.socket) -> None:
-    """Closes a socket in forked children. Each side notices the other's death only if no fork keeps the socket open."""
-
-    def close() -> None:
-        if end.fileno() >= 0:
-            os.close(end.detach())
-
-    os.register_at_fork(after_in_child=close)
 
 
 def encode(*message: object) -> bytes:

@@ -48,7 +48,7 @@ from rota.workers.running.failure_log import frames_of, release
 from rota.workers.running.last_words import ASK, LastWords
 from rota.workers.running.printed_lines import Streams
 from rota.workers.runtime import event_loop, sentry_scopes
-from rota.workers.runtime.forks import separate_forks
+from rota.workers.runtime.forks import close_in_forks, separate_forks
 from rota.workers.runtime.left_tasks import count_work
 from rota.workers.runtime.left_threads import works_for
 from rota.workers.runtime.run_threads import Threads
@@ -98,7 +98,7 @@ def live(
         signal.signal(number, _leave_to_worker)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)  # the worker has blocked them for the start
     separate_forks()
-    os.register_at_fork(after_in_child=partial(_forked, connection))
+    close_in_forks(connection)
     with output[0] as file:
         words = LastWords(settings.attempt_log, descriptor=os.dup(file.fileno()))
     streams = Streams(output[1], settings.attempt_log)
@@ -111,16 +111,6 @@ def live(
 
 def _leave_to_worker(*_: object) -> None:
     """Ignores a signal. A service manager may signal all processes, but only the worker reacts with a drain."""
-
-
-def _forked(connection: socket.socket) -> None:
-    """Closes the socket in a process that a handler has forked.
-
-    Otherwise the fork would keep the socket open, and the worker would not notice when the handler's process ends.
-    """
-    if connection.fileno() < 0:  # the fork of a fork
-        return
-    os.close(connection.detach())
 
 
 class _Reporting(Attempt):

@@ -13,9 +13,12 @@ import threading
 import traceback
 from contextlib import suppress
 from functools import cache
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from rota.sched.member.lifecycle import STOP_SIGNALS
+
+if TYPE_CHECKING:
+    import socket
 
 depth = 0
 """The number of forks between the original process and this one. Code that has saved it can detect a fork.
@@ -39,6 +42,16 @@ def free_in_forks() -> threading.Lock:
     if hasattr(os, "register_at_fork"):
         os.register_at_fork(before=lock.acquire, after_in_parent=lock.release, after_in_child=lock.release)
     return lock
+
+
+def close_in_forks(end: socket.socket) -> None:
+    """Closes a socket in forked children. Each side notices the other's death only if no fork keeps the socket open."""
+
+    def close() -> None:
+        if end.fileno() >= 0:  # the fork of a fork no longer has it
+            os.close(end.detach())
+
+    os.register_at_fork(after_in_child=close)
 
 
 @cache
