@@ -36,7 +36,7 @@ FEW, SHORT = 32, 250
 LONGEST = 1 << 16
 """Printed text without a newline counts as a line once it has more bytes than this, which is the capacity of a pipe."""
 _LINE = b"%d\xfe%d\xfe%b\xfe%b\xff" + END
-_COLOURS = re.compile(r"\x1b\[[0-9;]*m")
+COLOURS = re.compile(r"\x1b\[[0-9;]*m")
 
 
 class Line(NamedTuple):
@@ -159,7 +159,7 @@ def masked(text: str, most: int) -> str:
 
     It first removes colour codes, which could keep a secret from being recognized.
     """
-    return _shortened(clean(mask_text(_COLOURS.sub("", _shortened(text, 8 * most)))), most)
+    return _shortened(clean(mask_text(COLOURS.sub("", _shortened(text, 8 * most)))), most)
 
 
 def _shortened(text: str, most: int) -> str:
@@ -192,7 +192,7 @@ def _whole(lines: Sequence[Line]) -> Iterator[Line]:
         elif logger or not level:
             yield from parts
             continue
-        hidden = mask_text(_COLOURS.sub("", text)).split("\n")
+        hidden = mask_text(COLOURS.sub("", text)).split("\n")
         yield from (
             part._replace(message=message)
             for part, message in zip(chain(parts, repeat(parts[-1])), hidden, strict=False)

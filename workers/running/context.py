@@ -81,8 +81,8 @@ class RunContext:
         self.attempt, self.fence = run.attempt, run.fence
         self.deadline = None if timeout is None else datetime.now(UTC) + timedelta(seconds=timeout)
         self._limit = math.inf if timeout is None else (attempt.started or time.monotonic()) + timeout
-        self._thread = threading.get_ident()
         """The deadline on the monotonic clock. `cancelled` uses it, because the clock of `deadline` can jump."""
+        self._thread = threading.get_ident()
 
     @property
     def _attempt(self) -> Attempt:
@@ -93,12 +93,11 @@ class RunContext:
     @property
     def _steps(self) -> RunSteps:
         with TURN:
-            if self._own_steps is None:
-                self._own_steps = RunSteps(self._whole, self._pools, self._limit, self._thread)
-                self._own_steps.progress = self._progress
-                early, self._gave_up = self._gave_up, ()
-            else:
+            if self._own_steps is not None:
                 return self._own_steps
+            self._own_steps = RunSteps(self._whole, self._pools, self._limit, self._thread)
+            self._own_steps.progress = self._progress
+            early, self._gave_up = self._gave_up, ()
         for race in early:
             self._own_steps.threads.give_up(race=race)
         return self._own_steps
@@ -218,11 +217,8 @@ class RunContext:
     def call(
         self, name: str, /, call: Any, when: When | None = None, *, return_exceptions: bool = False, **options: Any
     ) -> Any:
-        return run_now(
-            step_calls.call_one(
-                self._steps, name, call, when, options, **self._calling(return_exceptions, awaited=False)
-            )
-        )
+        how = self._calling(return_exceptions, awaited=False)
+        return run_now(step_calls.call_one(self._steps, name, call, when, options, **how))
 
     def acall(
         self, name: str, /, call: Any, when: When | None = None, *, return_exceptions: bool = False, **options: Any
@@ -231,9 +227,8 @@ class RunContext:
         return self._to_await(name, step_calls.call_one(self._steps, name, call, when, options, **how))
 
     def call_all(self, name: str, /, calls: Any, *, return_exceptions: bool = False, **options: Any) -> list[Any]:
-        return run_now(
-            step_calls.call_all(self._steps, name, calls, options, **self._calling(return_exceptions, awaited=False))
-        )
+        how = self._calling(return_exceptions, awaited=False)
+        return run_now(step_calls.call_all(self._steps, name, calls, options, **how))
 
     def acall_all(self, name: str, /, calls: Any, *, return_exceptions: bool = False, **options: Any) -> Any:
         how = self._calling(return_exceptions, awaited=True)

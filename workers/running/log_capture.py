@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
-from rota.workers.attempts.log_buffer import LogBuffer
+from rota.workers.attempts.log_buffer import COLOURS, LogBuffer
 from rota.workers.running.shared_tasks import SERVES_OTHERS, watch_queues
 from rota.workers.runtime import forks
 
@@ -61,7 +61,7 @@ _NO_APP = frozenset({"rota", "_pytest"})
 _PLAIN = _NO_APP | {"builtins", "logging", "rich", "_io", "codecs", "colorama"}
 """The packages whose log handlers, formatters and streams hide nothing."""
 _WHOLE_MESSAGE = re.compile(r"%\(message\)-?\d*s|\{message(:[^.}]*)?\}|\$message")
-_WORD, _COLOUR = re.compile(r"\w+"), re.compile(r"\x1b\[[0-9;]*m")
+_WORD = re.compile(r"\w+")
 _ESCAPE = re.compile(r"\\(?:u([0-9a-f]{4})|[nrt])")
 
 
@@ -412,7 +412,7 @@ def _within(shown: str) -> Callable[[str], str]:
 
     It keeps a word only as often as that line has it, because a secret can equal a harmless word.
     """
-    plain = _COLOUR.sub("", shown)
+    plain = COLOURS.sub("", shown)
     unescaped = _ESCAPE.sub(lambda found: chr(int(found[1], 16)) if found[1] else " ", plain)
     left = Counter(_WORD.findall(plain)) | Counter(_WORD.findall(unescaped))
 
@@ -420,7 +420,7 @@ def _within(shown: str) -> Callable[[str], str]:
         left[word[0]] -= 1
         return word[0] if left[word[0]] >= 0 or word[0] in {"None", "True", "False"} else "***"
 
-    return lambda text: _WORD.sub(checked, _COLOUR.sub("", text)) if shown else text
+    return lambda text: _WORD.sub(checked, COLOURS.sub("", text)) if shown else text
 
 
 def _text(record: logging.LogRecord, extra: Collection[str], shown: str) -> str:

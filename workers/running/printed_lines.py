@@ -29,11 +29,9 @@ _STREAMS = {1: "stdout", 2: "stderr"}
 
 def write_all(descriptor: int, data: bytes) -> None:
     """Writes all of the data. Ignores errors, because a worker has to go on even if its output is closed."""
-    try:
+    with suppress(OSError):
         while data:
             data = data[os.write(descriptor, data) :]
-    except OSError:
-        return
 
 
 # In the worker.

@@ -11,11 +11,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.errors import RotaError, Superseded, Unreachable
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, Suspend, UnknownArgument
 from rota.sched.model.policy import Retry
-from rota.sched.model.steps import (
-    SHOWN_BYTES,
-    Step,
-    timer_name,
-)
+from rota.sched.model.steps import SHOWN_BYTES, Step, timer_name
 from rota.sched.store.common.steps import stored_steps
 from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import describe
@@ -43,9 +39,8 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
         steps.cancelled_results.append(call.name)
     call.number = call.number or (call.stored.number if call.stored else steps.new_number(call))
     row = steps.row_of(call)._replace(error=None, turn=steps.seen)
-    data = {
-        "after": [steps.number, steps.changes]
-    }  # a commit or a clean-up may have delayed it (`Order._delay_cancel`)
+    # A commit or a clean-up may have delayed the cancel (`Order._delay_cancel`).
+    data = {"after": [steps.number, steps.changes]}
     steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task, data))
 
 
@@ -141,9 +136,8 @@ def _packed(failure: Failure, then: str) -> Step:
     if error is None:
         return row
     data = failure.data | {"then": then, "last": step.last, "retries": step.retry is not None}
-    return row._replace(
-        result=json.dumps(data).ljust(SHOWN_BYTES + 1)
-    )  # so long that no client shows it, because it is not masked
+    # The result is not masked, so it has to be so long that no client shows it.
+    return row._replace(result=json.dumps(data).ljust(SHOWN_BYTES + 1))
 
 
 def packed(call: Call, error: BaseException) -> dict[str, Any]:

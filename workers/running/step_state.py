@@ -16,12 +16,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.handlers.exceptions import NoRetry
-from rota.sched.model.steps import (
-    MOST_STEPS,
-    RUN_LIMIT,
-    Step,
-    call_name,
-)
+from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name
 from rota.sched.store.common.steps import keep_calls, keeping_steps
 from rota.sched.store.transaction import run_awaited
 from rota.workers.attempts.attempt import FailedStep, Halt

@@ -12,12 +12,7 @@ from rota.sched.base.durations import seconds, seconds_between
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import loads
 from rota.sched.handlers.exceptions import NoRetry, NoSignal
-from rota.sched.model.steps import (
-    MOST_AWAITED,
-    Step,
-    Wait,
-    check_name,
-)
+from rota.sched.model.steps import MOST_AWAITED, Step, Wait, check_name
 from rota.sched.store.common.steps import decide
 from rota.workers.attempts.judge_attempt import DETAILS, wait_again
 from rota.workers.commits.transaction import TURN

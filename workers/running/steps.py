@@ -24,12 +24,7 @@ from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageErro
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend
 from rota.sched.handlers.steps import retry_of
-from rota.sched.model.steps import (
-    Step,
-    call_name,
-    check_name,
-    in_turns,
-)
+from rota.sched.model.steps import Step, call_name, check_name, in_turns
 from rota.sched.store.common.children import ends_of_calls
 from rota.sched.store.common.steps import first_signals, stored_steps
 from rota.sched.store.transaction import run_now, transaction

@@ -110,9 +110,8 @@ def note_closing_generators() -> None:
 
     def finalize(generator: Any) -> None:
         if (attempt := current_attempt()) and not loop.is_closed():
-            STARTED[generator] = Started(
-                attempt, missed=True
-            )  # now, because the attempt may end before the task exists
+            # It has to count from now on, because the attempt may end before the task exists.
+            STARTED[generator] = Started(attempt, missed=True)
             loop.call_soon_threadsafe(close, generator)
         elif usual:
             usual(generator)
