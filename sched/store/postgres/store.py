@@ -66,7 +66,7 @@ if TYPE_CHECKING:
     from rota.sched.store.postgres.reading import doctor, latest_rows, lists
     from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, sweep
     from rota.sched.store.protocol import Store
-    from rota.sched.store.transaction import Steps, Work
+    from rota.sched.store.transaction import Work
     from rota.sched.store.user_writes import Patience, Write
     from rota.sched.store.views import Check
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine

@@ -134,23 +134,6 @@ def _lack(runs: Iterable[Run], now: str, after: float) -> Steps[list[Run]]:
 
 @transaction()
 def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
-    return (yield from _settle(store, ends))
-
-
-@transaction()
-def commit_checkpoint(store: Base, end: End) -> Steps[dict[RunKey, Standing]]:
-    """Like `settle` for one checkpoint, but also stores a copy that outlasts a redrive.
-
-    A changed checkpoint shows progress, so it resets the run's count of lost workers.
-    """
-    refused = yield from _settle(store, [end])
-    if not refused and (yield from _keep_checkpoint(end.key, str(end.result))):
-        runs = yield from store.runs_of([end.key])
-        yield from store.write(run._replace(losses=0) for run in runs.values() if run.losses)
-    return refused
-
-
-def _settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
     keys, refused = {end.key for end in ends}, []
     if any(end.waits for end in ends):
         runs, locked = (yield from store.runs_of(keys)), dict[RunKey, Run]()
@@ -177,6 +160,19 @@ def _settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
 
 
 @transaction()
+def commit_checkpoint(store: Base, end: End) -> Steps[dict[RunKey, Standing]]:
+    """Like `settle` for one checkpoint, but also stores a copy that outlasts a redrive.
+
+    A changed checkpoint shows progress, so it resets the run's count of lost workers.
+    """
+    refused = yield from settle(store, [end]).steps()
+    if not refused and (yield from _keep_checkpoint(end.key, str(end.result))):
+        runs = yield from store.runs_of([end.key])
+        yield from store.write(run._replace(losses=0) for run in runs.values() if run.losses)
+    return refused
+
+
+@transaction()
 def compare(
     store: Base,
     member: int,
@@ -189,7 +185,7 @@ def compare(
     owned = {(key, run.fence or 0): run for key, run in runs.items() if run.state == "running" and run.owner == member}
     lost = {ref: run for ref, run in owned.items() if ref not in executing}
     back = [unknown_to_worker(*ref, run.attempt, run.cancel_requested) for ref, run in lost.items()]
-    yield from _settle(store, [*back, *progress])
+    yield from settle(store, [*back, *progress]).steps()
     return {ref for ref, run in owned.items() if run.cancel_requested and ref in executing}
 
 
@@ -206,8 +202,8 @@ def _standings(keys: Collection[RunKey], runs: dict[RunKey, Run], now: str) -> S
 
 def _keep_checkpoint(key: RunKey, text: str) -> Steps[bool]:
     """Stores the checkpoint of a locked run. Returns whether it differs from the one before."""
-    if rows := (yield Query(sa.select(t.run_checkpoint.c.value).where(*_checkpoint_of(key)))):
-        yield Query(sa.update(t.run_checkpoint).where(*_checkpoint_of(key)).values(value=text))
+    if rows := (yield Query(sa.select(t.run_checkpoint.c.value).where(t.of_run(t.run_checkpoint, key)))):
+        yield Query(sa.update(t.run_checkpoint).where(t.of_run(t.run_checkpoint, key)).values(value=text))
     else:
         yield Query(sa.insert(t.run_checkpoint), [{**key._asdict(), "value": text}])
     return not rows or rows[0][0] != text
@@ -220,9 +216,5 @@ def _with_checkpoint(run: Run) -> Steps[Run]:
     """
     if run.checkpoint is not None or not (run.lineage or run.backfill):
         return run
-    rows = yield Query(sa.select(t.run_checkpoint.c.value).where(*_checkpoint_of(run.key)))
+    rows = yield Query(sa.select(t.run_checkpoint.c.value).where(t.of_run(t.run_checkpoint, run.key)))
     return run._replace(checkpoint=rows[0][0]) if rows else run
-
-
-def _checkpoint_of(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
-    return t.run_checkpoint.c.job_id == key.job_id, t.run_checkpoint.c.scheduled_for == key.scheduled_for

@@ -22,7 +22,7 @@ from rota.sched.store.sql.start_signals import unbegun
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Mapping
 
     from rota.sched.model.access import Sender
     from rota.sched.model.edits import Cancel
@@ -32,12 +32,6 @@ if TYPE_CHECKING:
 
 _FIRST, _LAST = "0", "z"
 """The `scheduled_for` of the two placeholder runs. They sort before and after all real times, which are text."""
-
-
-def reserve_keys(ids: Collection[str]) -> Steps[None]:
-    """Locks idempotency keys. A missing one gets a row that counts as expired, so that there is a row to lock."""
-    if ids:
-        yield from insert_missing(t.key, [{"id": each} for each in sorted(ids)])
 
 
 def latest(store: Base) -> Base:

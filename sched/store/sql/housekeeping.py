@@ -14,8 +14,8 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.sql.clock_changes import follow_clock
 from rota.sched.store.sql.events import drop_excess
-from rota.sched.store.sql.on_conflict import LIVE_OR_DEAD
 from rota.sched.store.sql.overdue import check_expected
+from rota.sched.store.sql.tables import LIVE_OR_DEAD
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:

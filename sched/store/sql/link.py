@@ -76,17 +76,11 @@ def connect(engine: sa.Engine, deadline: float) -> sa.Connection:
         _DEADLINE.reset(token)
 
 
-def limited(connection: sa.Connection, steps: Steps[T], deadline: float) -> Steps[T]:
+def _limited(driver: Any, steps: Steps[T], deadline: float) -> Steps[T]:
     """Adds a deadline to the *steps* of a transaction, a generator that yields its queries.
 
-    With PyMySQL, each statement and the commit fail if the server has not answered by `deadline`.
+    `driver` is a connection of PyMySQL. Each statement and the commit fail if the server has not answered by `deadline`.
     """
-    if connection.dialect.driver != "pymysql":
-        return steps
-    return _limited(connection.connection.dbapi_connection, steps, deadline)
-
-
-def _limited(driver: Any, steps: Steps[T], deadline: float) -> Steps[T]:
     rows: Any = None
     try:
         while True:
@@ -238,7 +232,10 @@ class Link:
         connection = self._connection or self._open(deadline)
         connection.info[READS] = txn.reads
         with connection.begin() as transaction:
-            value = drive(connection, limited(connection, _with_lock_limit(connection, txn), deadline))
+            steps = _with_lock_limit(connection, txn)
+            if connection.dialect.driver == "pymysql":
+                steps = _limited(connection.connection.dbapi_connection, steps, deadline)
+            value = drive(connection, steps)
             if txn.dry:
                 transaction.rollback()
             self._committing = not txn.dry
@@ -369,7 +366,7 @@ def is_contention(error: BaseException) -> bool:
 
 def _collided(error: exc.DBAPIError) -> bool:
     """Whether another transaction was in the way. An integrity error means that it has just stored the same row."""
-    return isinstance(error, exc.IntegrityError) or _locked(error) or _code(error) in _COLLISIONS
+    return isinstance(error, exc.IntegrityError) or is_contention(error)
 
 
 def _read_only(error: BaseException | None) -> bool:

@@ -115,8 +115,7 @@ def note_starts(starts: Sequence[tuple[RunKey, int]]) -> Steps[None]:
 
 @transaction(reads=True)
 def has_started(key: RunKey, attempt: int) -> Steps[bool]:
-    noted = sa.select(_s.attempt).where(_s.job_id == key.job_id, _s.scheduled_for == key.scheduled_for)
-    return bool((yield Query(noted.where(_s.attempt == attempt))))
+    return bool((yield Query(sa.select(_s.attempt).where(t.of_run(t.run_start, key), _s.attempt == attempt))))
 
 
 @transaction()

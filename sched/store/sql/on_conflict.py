@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from rota.sched.model.run import Run
     from rota.sched.store.sql.base import Base
 
-LIVE_OR_DEAD = sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead")
 _FORMER = sa.select(t.former_key).where(t.former_key.c.job_id.in_(KEYS))
 _MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(KEYS))
 
@@ -46,10 +45,7 @@ def without_stopped(runs: Iterable[Run], now: str) -> Steps[dict[RunKey, Run]]:
 
 
 def is_stopped(key: RunKey) -> Steps[bool]:
-    r = t.run.c
-    cancelled = sa.select(r.job_id).where(
-        r.job_id == key.job_id, r.scheduled_for == key.scheduled_for, r.cancel_reason.is_not(None)
-    )
+    cancelled = sa.select(t.run.c.job_id).where(t.of_run(t.run, key), t.run.c.cancel_reason.is_not(None))
     return bool((yield Query(cancelled)) or (yield from replacements([key.job_id])))
 
 
@@ -66,7 +62,7 @@ def has_future(job_id: str) -> Steps[bool]:
 
 
 def is_there(job_id: str) -> Steps[bool]:
-    return (yield from _exists(job_id, LIVE_OR_DEAD))
+    return (yield from _exists(job_id, t.LIVE_OR_DEAD))
 
 
 def note_replaced(job_id: str, replacement: str) -> Steps[None]:

@@ -183,7 +183,7 @@ def _page(store: Base, day: str, after: str) -> Steps[Page]:
     rows: list[Any] = yield Query(
         sa.select(*brief(t.run.c), _late_result(t.run.c)).where(*where).order_by(*order).limit(PAGE)
     )
-    last = "{ended_at} {job_id} {scheduled_for}".format_map(_mapping(rows[-1])) if len(rows) == PAGE else None
+    last = "{ended_at} {job_id} {scheduled_for}".format_map(rows[-1]._asdict()) if len(rows) == PAGE else None
     return Page([_shown("history", row) for row in rows], last)
 
 
@@ -223,7 +223,7 @@ def status(store: Base) -> Steps[StatusView]:
     dead_runs = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
     dead = {queue: (count, latest) for queue, count, latest in (yield Query(dead_runs))}
     rows = yield Query(sa.select(t.queue).order_by(t.queue.c.name))
-    queues = [{**_mapping(row), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
+    queues = [{**row._asdict(), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
     last = (yield from store.rows("dead", Filter(limit=1))) if dead else []
     days = yield from _days(store)
     ((keep,),) = yield Query(sa.select(t.store.c.keep_s))
@@ -323,14 +323,9 @@ def _late_result(c: Any) -> sa.Label[Any]:
     return sa.case(((due | c.goes_on) & (worker == "live"), "pending"), (due, "lost")).label("late_result")
 
 
-def _mapping(row: Any) -> Row:
-    """The columns of a row by name."""
-    return dict(row._mapping)  # noqa: SLF001 - this is how SQLAlchemy documents it
-
-
 def _shown(kind: RowKind, row: Any, *, queue_paused: bool = False, overdue: Mapping[str, Row] | None = None) -> Row:
     """A row with the columns of its kind, ready for JSON. `overdue` has the overdue jobs by id."""
-    stored: Row = _mapping(row) | {"policy": from_columns(row)}
+    stored: Row = row._asdict() | {"policy": from_columns(row)}
     if stored.get("state") == "retrying" and stored["retry_at"] == stored["claimed_at"]:
         stored["state"] = SLEEPING
     more: Row = {

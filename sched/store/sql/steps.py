@@ -40,10 +40,6 @@ _CALLS_THAT_ARE_OVER = _CALLS.where(
 )
 
 
-def _of(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
-    return _s.job_id == key.job_id, _s.scheduled_for == key.scheduled_for
-
-
 def _sent_to(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
     return _g.job_id == key.job_id, sa.func.coalesce(_g.scheduled_for, key.scheduled_for) == key.scheduled_for
 
@@ -75,19 +71,21 @@ def keep_step(end: End, now: str) -> Steps[bool]:
 def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
     """Returns a locked run, whose attempt has just ended, as sleeping until the first of its waits ends."""
     times, names = [shifted(now, end.seconds)] if end.seconds else [], json.loads(str(end.sleeps))
-    for wait in map(_step, (yield Query(sa.select(t.step).where(*_of(run.key), _s.ended_at.is_(None))))):
+    for wait in map(_step, (yield Query(sa.select(t.step).where(t.of_run(t.step, run.key), _s.ended_at.is_(None))))):
         if wait.step_name in names:
             signalled = wait.signals and (yield Query(_open_signals(run.key, wait.signals)))
             over = wait.call_id and (yield Query(_CALLS_THAT_ARE_OVER.where(_s.call_id == wait.call_id)))
             times.append(now if signalled or over else str(wait.until))
         elif wait.signals is not None:
-            yield Query(sa.update(t.step).where(*_of(run.key), _s.step_name == wait.step_name).values(signals=None))
+            yield Query(
+                sa.update(t.step).where(t.of_run(t.step, run.key), _s.step_name == wait.step_name).values(signals=None)
+            )
     return run.sleeping_until(max(now, min(times, default=now)))
 
 
 def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
     named = [] if name is None else [_s.step_name == name]
-    return list(map(_step, (yield Query(sa.select(t.step).where(*_of(key), *named)))))
+    return list(map(_step, (yield Query(sa.select(t.step).where(t.of_run(t.step, key), *named)))))
 
 
 def lock_attempt(store: Base, key: RunKey, fence: int) -> Steps[str | None]:
@@ -97,11 +95,11 @@ def lock_attempt(store: Base, key: RunKey, fence: int) -> Steps[str | None]:
 
 def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
     if step.ended_at and not step.is_timer:
-        run = sa.update(t.run).where(t.run.c.job_id == key.job_id, t.run.c.scheduled_for == key.scheduled_for)
+        due = step.ended_at if renews else t.run.c.due_at
         yield Query(
-            run.values(attempt=1, losses=0, expires_at=None, due_at=step.ended_at if renews else t.run.c.due_at)
+            sa.update(t.run).where(t.of_run(t.run, key)).values(attempt=1, losses=0, expires_at=None, due_at=due)
         )
-    yield Query(sa.delete(t.step).where(*_of(key), _s.step_name == step.step_name))
+    yield Query(sa.delete(t.step).where(t.of_run(t.step, key), _s.step_name == step.step_name))
     yield _insert(key, step)
 
 
@@ -128,11 +126,9 @@ def wake_callers(store: Base, ids: Sequence[str] | None) -> Steps[None]:
 
 
 def mark_outcomes(key: RunKey) -> Steps[None]:
-    mine = (t.run.c.job_id == key.job_id, t.run.c.scheduled_for == key.scheduled_for)
-    ((policy,),) = yield Query(sa.select(t.run.c.policy).where(*mine))
-    yield Query(
-        sa.update(t.run).where(*mine).values(policy=t.json_text(json.loads(policy or "{}") | {"outcomes": True}))
-    )
+    ((policy,),) = yield Query(sa.select(t.run.c.policy).where(t.of_run(t.run, key)))
+    marked = t.json_text(json.loads(policy or "{}") | {"outcomes": True})
+    yield Query(sa.update(t.run).where(t.of_run(t.run, key)).values(policy=marked))
 
 
 def first_signals(key: RunKey, *, taken: bool = False) -> Steps[dict[str, str]]:
@@ -164,8 +160,7 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
     It mirrors the SQL functions `rota.add_signal` and `rota.wake_for_signal` of the Postgres store.
     """
     jobs = yield Query(sa.select(t.job.c.recurring).where(t.job.c.id == job_id).with_for_update())
-    unended = sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead")
-    runs = yield from store.lock_runs(unended if tick is None else t.run.c.scheduled_for == tick, job=job_id)
+    runs = yield from store.lock_runs(t.LIVE_OR_DEAD if tick is None else t.run.c.scheduled_for == tick, job=job_id)
     same = sa.select(t.signal).where(_g.job_id == job_id, _g.signal_key == signal.key)
     for row in (yield Query(same.with_for_update(read=True))):
         alike = (row.signal_name, loads(row.value)) == (signal.name, loads(signal.value))
@@ -190,7 +185,9 @@ def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) ->
         sa.insert(t.signal), [{**new, "job_id": job_id, "scheduled_for": tick, "sent_at": now, "checked_at": now}]
     )
     for run in (run for run in runs if run.asleep and str(run.retry_at) > now):
-        waits = yield Query(sa.select(t.step).where(*_of(run.key), _s.ended_at.is_(None)).with_for_update(read=True))
+        waits = yield Query(
+            sa.select(t.step).where(t.of_run(t.step, run.key), _s.ended_at.is_(None)).with_for_update(read=True)
+        )
         if any(signal.name in (_step(wait).signals or ()) for wait in waits):
             yield from store.write([run.sleeping_until(now)])
     return "sent"
@@ -219,7 +216,7 @@ def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps
         if not give_back:
             yield Query(sa.delete(t.signal).where(*taken, _g.start.is_(None)))
         yield Query(sa.update(t.signal).where(*taken).values(taken_by=None))
-        yield Query(sa.delete(t.step).where(*_of(key), _s.step_name.in_(some)))
+        yield Query(sa.delete(t.step).where(t.of_run(t.step, key), _s.step_name.in_(some)))
 
 
 def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:

@@ -15,7 +15,7 @@ from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import allowed
-from rota.sched.store.sql.by_primary_key import Delete, locking, portions
+from rota.sched.store.sql.by_primary_key import Delete, insert_missing, locking, portions
 from rota.sched.store.sql.drivers import MYSQL
 from rota.sched.store.sql.handlers import add_queues, add_queues_apart
 from rota.sched.store.sql.large_args import check_packet
@@ -49,13 +49,15 @@ def submit(
 def reserve_keys(store: Base, jobs: Sequence[NewJob]) -> Steps[None]:
     """Locks the idempotency keys of jobs, and the names of schedules.
 
-    SQLite needs no locks, because it has only one writer.
+    A missing key gets a row that counts as expired, so that there is a row to lock (see `gap_locks.py`). SQLite needs
+    no locks, because it has only one writer.
 
     The lock on a name makes the second of two concurrent callers find the job of the first.
     """
     if store.dialect in MYSQL:
         names = {t.key_id(job.name, "names of schedules") for job in jobs if job.name}
-        yield from gap_locks.reserve_keys(names | {key for job in jobs if (key := key_of(job))})
+        if ids := names | {key for job in jobs if (key := key_of(job))}:
+            yield from insert_missing(t.key, [{"id": each} for each in sorted(ids)])
 
 
 def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:

@@ -24,6 +24,7 @@ from sqlalchemy.dialects.mysql import LONGTEXT
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from rota.sched.base.ids import RunKey
     from rota.sched.model.access import Right
 
 VERSION = 5
@@ -318,8 +319,14 @@ It has a table of its own, because each transaction that publishes or begins run
 RUN = [run.c[name] for name in Run._fields]
 """The columns of a `Run`, in order."""
 BACKFILLED = run.c.backfill.is_not(None)
+LIVE_OR_DEAD = sa.or_(run.c.ended_at.is_(None), run.c.state == "dead")
 GOES_ON = (run.c.goes_on == sa.true()) & sa.exists().where(member.c.id == run.c.owner, member.c.state == "live")
 """Whether a handler is still running, although its `ctx.transaction()` has completed its run."""
+
+
+def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
+    """The condition that a row of a table belongs to this run."""
+    return sa.and_(table.c.job_id == key.job_id, table.c.scheduled_for == key.scheduled_for)
 
 
 def job_waits_for(what: WaitsFor, columns: Any = job.c) -> sa.ColumnElement[bool]:

@@ -9,10 +9,10 @@ the change is committed, so it also finds the runs of claims that raced with the
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from rota.sched.model.limits.gauge import with_new_rates
+from rota.sched.model.limits.groups import gates_in
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -145,13 +145,10 @@ def without_outdated(store: ChangingLimits, groups: Sequence[HeldGroup]) -> Step
     oldest: dict[tuple[str, ...], str] = {}
     for group in sorted(checked, key=lambda group: group.since, reverse=True):
         if group.limits in outdated:
-            oldest |= dict.fromkeys(_gates(group), group.since)
+            oldest |= dict.fromkeys(gates_in(group.limits), group.since)
     return [
         group
         for group in checked
-        if group.limits not in outdated and all(group.since <= oldest.get(gate, group.since) for gate in _gates(group))
+        if group.limits not in outdated
+        and all(group.since <= oldest.get(gate, group.since) for gate in gates_in(group.limits))
     ]
-
-
-def _gates(group: HeldGroup) -> list[tuple[str, ...]]:
-    return [tuple(gate) for gate in json.loads(group.limits)[1:]]
