@@ -11,15 +11,13 @@ from rota.sched.base import plain_json
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import loads
-from rota.sched.handlers.annotations import plain_schema
+from rota.sched.handlers.annotations import Conversion, plain_schema
 from rota.sched.handlers.callables import innermost
 from rota.sched.handlers.round_trip import loses
 from rota.sched.handlers.signature import return_hint
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
-
-    from rota.sched.handlers.conversion import Converter
 
 PATH = "the result"
 
@@ -39,33 +37,26 @@ class Returns:
         self.handler = handler
 
     @cached_property
-    def _schema(self) -> dict[str, Any] | None:
-        return plain_schema(return_hint(self._function))
-
-    @cached_property
-    def _converter(self) -> Converter | None:
-        if self._schema is not None:
-            return None
-        from rota.sched.handlers.conversion import Converter  # noqa: PLC0415 - imports pydantic, which takes 50 ms
-
+    def _conversion(self) -> Conversion:
         try:
-            return Converter(return_hint(self._function), "result")
+            return Conversion(return_hint(self._function), "result")
         except UsageError:
-            return None
+            return Conversion()
 
     @cached_property
     def nothing(self) -> bool:
         """Whether no result is to be expected: the annotation is None, and the function does not mention `ctx.result`."""
         code = getattr(innermost(self._function), "__code__", None)
-        return self._schema == {"type": "null"} and code is not None and "result" not in code.co_names
+        schema = plain_schema(return_hint(self._function))
+        return schema == {"type": "null"} and code is not None and "result" not in code.co_names
 
     def dump(self, value: Any) -> str:
         """Returns a result as JSON text. Raises UsageError, TypeError or ValueError if `load` could not restore it."""
-        if self._converter is None:
+        if (converter := self._conversion.converter) is None:
             return self._dump_plain(value)
         try:
-            dumped = self._converter.dump(value, PATH)
-            self._converter.check(value, dumped, PATH, "`wait`")
+            dumped = converter.dump(value, PATH)
+            converter.check(value, dumped, PATH, "`wait`")
         except UsageError as error:
             if not self._comes_back_as_json(value):
                 _dumps(value)  # raises if no annotation would help
@@ -78,7 +69,7 @@ class Returns:
             return _dumps_json(value)
         text = _dumps(value)
         # A `-> None` handler may still set a result with `ctx.result`.
-        if self._schema != {"type": "null"} and not _allows(self._schema or {}, value):
+        if self._conversion.schema != {"type": "null"} and not _allows(self._conversion.schema, value):
             raise MisfitError(f"the result is {quoted(value)}: annotate its type, or convert it")
         return text
 
@@ -95,9 +86,7 @@ class Returns:
 
     def load_exactly(self, stored: Any) -> Any:
         """Like `load`, but raises UsageError for a stored result that does not fit the annotation."""
-        if self._converter is not None:
-            return self._converter.load(stored, PATH)
-        return plain_json.load(self._schema or {}, stored, PATH)
+        return self._conversion.load(stored, PATH)
 
     def _comes_back_as_json(self, value: Any) -> bool:
         """Whether a value is plain JSON, and `load` would return it as plain JSON, too.
@@ -131,7 +120,7 @@ def _allows(schema: Mapping[str, Any], value: Any) -> bool:
 
 
 def _object(value: Any) -> Any:
-    from rota.sched.handlers.conversion import by_class  # noqa: PLC0415 - as above
+    from rota.sched.handlers.conversion import by_class  # noqa: PLC0415 - imports pydantic, which takes 50 ms
 
     return by_class(value, "a value")
 
