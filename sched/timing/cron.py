@@ -31,12 +31,8 @@ _WORDS = {
 }
 
 
-def refusal(expression: str) -> str | None:
+def _refusal(expression: str) -> str | None:
     """Explains why an expression of another scheduler is rejected. None for any other text. `expression` is in lower case."""
-    return _of_beginning(expression) or _of_fields(expression.split())
-
-
-def _of_beginning(expression: str) -> str | None:
     first, _, rest = expression.partition(" ")
     if first in _WORDS:
         return f"has {first}, which is not supported: {_WORDS[first]}"
@@ -48,7 +44,7 @@ def _of_beginning(expression: str) -> str | None:
         fields = expression.removeprefix("cron(").removesuffix(")").split()
         form = repr(_form(fields[:5])) if len(fields) > 4 else "only the five fields"
         return f"is in AWS's form: write {form}{_year(fields[5:])}"
-    return None
+    return _of_fields(expression.split())
 
 
 def _of_fields(fields: list[str]) -> str | None:
@@ -134,8 +130,7 @@ def parse(text: str) -> Cron:
 
 def _split(text: str) -> list[str]:
     expression = text.strip().lower()
-    why = refusal(expression)
-    if why is not None:
+    if why := _refusal(expression):
         raise UsageError(f"cron expression {text!r} {why}")
     if expression.startswith("@") and expression not in MACROS:
         raise UsageError(f"cron expression {text!r}: use one of {', '.join(MACROS)}")

@@ -34,7 +34,24 @@ class Checkup:
         return _until_alarm(link, _broker_checks(link, common))
 
     def rules(self, management: str, ack_timeout: float) -> Iterator[Check]:
-        return _policies(self.address, management, ack_timeout)
+        """Checks for policies that change what the queues and exchanges of Rota do."""
+        try:
+            policies = find_policies(self.address, management, ack_timeout)
+        except (Unreachable, UsageError) as error:
+            if management:
+                remedy = "check ROTA_BROKER_MANAGEMENT, and that its user has the tag `management`"
+                yield Check("policies", "warning", f"not checked: {error}", remedy)
+            else:
+                yield Check("policies", "ok", f"not checked: {error}. For another address, set ROTA_BROKER_MANAGEMENT")
+            return
+        for policy in policies:
+            values = ", ".join(f"{name} {value}" for name, value in policy.settings.items())
+            first, *more = policy.queues
+            text = f"policy {policy.name} sets {values} for {first}" + (f" and {len(more)} more" if more else "")
+            remedy = f"{'; '.join(policy.effects)}: exclude names that begin with {OWN!r} from its pattern"
+            yield Check("policies", "warning", text, remedy, policy.settings)
+        if not policies:
+            yield Check("policies", "ok", "no policy affects Rota's queues")
 
     def remedy(self, error: RotaError) -> str | None:
         explained = isinstance(error, Refused) or reached(error)
@@ -95,24 +112,3 @@ async def _broker_checks(publisher: Publisher, common: AsyncIterator[Check]) -> 
         yield Check("topology", "ok", "as declared")
     async for check in common:
         yield check
-
-
-def _policies(address: BrokerAddress, management: str, ack_timeout: float) -> Iterator[Check]:
-    """Checks for policies that change what the queues and exchanges of Rota do."""
-    try:
-        policies = find_policies(address, management, ack_timeout)
-    except (Unreachable, UsageError) as error:
-        if management:
-            remedy = "check ROTA_BROKER_MANAGEMENT, and that its user has the tag `management`"
-            yield Check("policies", "warning", f"not checked: {error}", remedy)
-        else:
-            yield Check("policies", "ok", f"not checked: {error}. For another address, set ROTA_BROKER_MANAGEMENT")
-        return
-    for policy in policies:
-        values = ", ".join(f"{name} {value}" for name, value in policy.settings.items())
-        first, *more = policy.queues
-        text = f"policy {policy.name} sets {values} for {first}" + (f" and {len(more)} more" if more else "")
-        remedy = f"{'; '.join(policy.effects)}: exclude names that begin with {OWN!r} from its pattern"
-        yield Check("policies", "warning", text, remedy, policy.settings)
-    if not policies:
-        yield Check("policies", "ok", "no policy affects Rota's queues")

@@ -28,7 +28,7 @@ import math
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, seconds_between
 from rota.sched.model.waits import HELD
 
 if TYPE_CHECKING:
@@ -127,8 +127,7 @@ class Circuit:
             state.pop("excused", None)
 
     def _quiet_until(self, time: str) -> bool:
-        latest = datetime.fromisoformat(self._latest)
-        return time > self._latest and (datetime.fromisoformat(time) - latest).total_seconds() > self._within
+        return time > self._latest and seconds_between(self._latest, time) > self._within
 
     def wait(self) -> float:
         """The time in seconds until a run may start. Infinite if a probe has to end first."""
