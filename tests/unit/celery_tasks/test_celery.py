@@ -876,9 +876,7 @@ def test_a_task_whose_limit_could_not_see_its_key_does_not_run(celery, start):
 
 def test_a_sender_finds_its_app_where_that_is_not_the_current_one(celery, start, monkeypatch):
     box = start()
-    monkeypatch.setattr(
-        "rota.contrib.celery.sending._get_active_apps", lambda: [celery]
-    )  # without those of other tests
+    monkeypatch.setattr("rota.contrib.celery.routes._get_active_apps", lambda: [celery])  # without those of other tests
     with Celery("empty"):
         assert box.client.get(celery.add.delay(2, 3).id).job["args"]["x"] == 2
 

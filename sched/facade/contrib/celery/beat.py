@@ -12,7 +12,7 @@ from celery.app.backends import by_url
 from celery.beat import BeatLazyFunc
 from kombu import Connection
 from kombu.utils import json as kombu_json
-from rota.contrib.celery import messages, sending
+from rota.contrib.celery import messages
 from rota.contrib.celery.routes import routes_of
 from rota.contrib.celery.transport import Transport
 from rota.sched.base.errors import UsageError
@@ -199,7 +199,7 @@ def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
         headers["timelimit"] = limits
     sent = {"headers": headers, "properties": properties, "body": kombu_json.dumps([args, kwargs, {}])}
     sent |= {"content-type": messages.JSON, "content-encoding": "utf-8"}
-    arguments = messages.pack(sent, () if task is None else sending.parameters(task))
+    arguments = messages.pack(sent, () if task is None else messages.parameters(task))
     read = _read(arguments)
     if route.get("serializer", "json") != "json" and (read.args, read.kwargs) != (args, kwargs):
         raise UsageError("Rota stores the arguments of a schedule as JSON, which would change them: use plain values")

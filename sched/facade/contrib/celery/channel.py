@@ -14,9 +14,9 @@ from weakref import WeakSet
 
 from kombu import Message, serialization
 from kombu.transport import base, virtual
-from rota.contrib.celery import groups, mailboxes, sending
+from rota.contrib.celery import cancels, groups, mailboxes, sending, store_calls
 from rota.contrib.celery.messages import in_protocol_2
-from rota.contrib.celery.routes import has_tasks, is_broadcast
+from rota.contrib.celery.routes import has_tasks, is_broadcast, sending_app
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.model.celery_tasks import name_of
@@ -70,7 +70,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
 
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         try:
-            with sending.without_waiting_for_rights():
+            with store_calls.without_waiting_for_rights():
                 self._publish(message, exchange, routing_key)
         except Unreachable as error:
             FAILED.add(self.connection.client)
@@ -78,7 +78,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             raise
 
     def _publish(self, message: dict[str, Any], exchange: str, key: str) -> None:
-        celery = sending.sending_app()
+        celery = sending_app()
         if exchange.endswith(".pidbox"):
             self._command(message, exchange, key)
         elif exchange == celery.conf.event_exchange:
@@ -127,7 +127,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
         self.connection.tolerantly("cannot notify the workers of a revoke", lambda: self._post(message, exchange, key))
         ids = body["arguments"]["task_id"]
         for task_id in ids if isinstance(ids, list | tuple | set) else [ids]:
-            sending.revoke(str(task_id), terminate=bool(body["arguments"].get("terminate")))
+            cancels.revoke(str(task_id), terminate=bool(body["arguments"].get("terminate")))
 
     def _post(self, message: dict[str, Any], exchange: str, key: str) -> int:
         letter, kind = {**message, "properties": {**message["properties"]}}, self.typeof(exchange)
@@ -168,11 +168,11 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
     def _size(self, queue: str) -> int:
         if self.connection and queue in self.connection.boxes:
             return int(self.connection.boxes.count(queue))
-        return int(sending.patiently(lambda store: store.queue_length(name_of(queue))))
+        return int(store_calls.patiently(lambda store: store.queue_length(name_of(queue))))
 
     def _purge(self, queue: str) -> int:
         boxes = self.connection.boxes
-        return len(boxes.take([queue], 100_000)) if queue in boxes else sending.purge(name_of(queue))
+        return len(boxes.take([queue], 100_000)) if queue in boxes else cancels.purge(name_of(queue))
 
     # Receiving.
 

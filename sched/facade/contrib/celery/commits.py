@@ -18,7 +18,7 @@ from celery import states
 from celery.app.task import Context as Request
 from celery.app.trace import build_tracer
 from kombu.utils.encoding import ensure_bytes
-from rota.contrib.celery import messages, sending
+from rota.contrib.celery import messages, sending, store_calls
 from rota.sched.base.errors import NotFound, ResultLost, RotaError, Unreachable
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import NoRetry
@@ -77,8 +77,8 @@ def has_committed(key: RunKey) -> bool:
     Queries the store, and returns False if that fails.
     """
     with suppress(RotaError):
-        runs = sending.quickly(lambda store: store.show(key.job_id)).runs
-        own = (run for run in runs if sending.instant(run["scheduled_for"]) == sending.instant(key.scheduled_for))
+        runs = store_calls.quickly(lambda store: store.show(key.job_id)).runs
+        own = (run for run in runs if messages.instant(run["scheduled_for"]) == messages.instant(key.scheduled_for))
         return any(committed(json.dumps(run["checkpoint"])) for run in own)
     return False
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from celery.worker import control
 from kombu.utils import json as kombu_json
-from rota.contrib.celery import adoption, delivery, messages, sending
+from rota.contrib.celery import adoption, delivery, messages
 from rota.sched.base.errors import UsageError
 from rota.sched.client import default
 
@@ -57,7 +57,7 @@ def _waiting(state: Any, *, whole: bool) -> Iterator[tuple[datetime | None, Mapp
             raise UsageError(f"queue {queue} has {MOST} tasks or more: list them with `rota jobs` and `rota runs`")
         rows: list[Any] = [job for job in jobs if not job["schedule"]]
         for row in rows + [run for run in runs if run["state"] != "running" or run["job_id"] in buffered]:
-            at = sending.instant(row.get("retry_at") or row["scheduled_for"])
+            at = messages.instant(row.get("retry_at") or row["scheduled_for"])
             yield at if at and at > now else None, row
 
 

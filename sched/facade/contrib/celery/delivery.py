@@ -12,7 +12,7 @@ from celery.utils.nodenames import default_nodename
 from celery.utils.saferepr import saferepr
 from celery.worker import state
 from kombu import serialization
-from rota.contrib.celery import commits, messages, sending
+from rota.contrib.celery import cancels, commits, messages
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.celery_tasks import name_of
@@ -43,7 +43,7 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
     if attempt.policy.timeout is not None:  # an operator may have changed the timeout
         headers["timelimit"] = [attempt.policy.timeout, (headers["timelimit"] or [None, None])[1]]
     _adjust_times(headers, message, attempt)
-    if "id" not in message.headers and run.attempt > 1 and sending.is_revoked(headers["id"]):
+    if "id" not in message.headers and run.attempt > 1 and cancels.is_revoked(headers["id"]):
         # A revoke finds jobs by their idempotency key, which is the task id. A schedule's run has no such key, so the
         # revoke could not cancel it.
         state.revoked.add(headers["id"])
@@ -100,14 +100,14 @@ def _adjust_times(headers: dict[str, Any], message: Message, attempt: Attempt) -
     even if it has expired.
     """
     now, key = datetime.now(UTC), attempt.run.key
-    if (eta := sending.instant(headers["eta"])) and eta > now:
+    if (eta := messages.instant(headers["eta"])) and eta > now:
         headers["eta"] = now.isoformat()
     due = datetime.fromisoformat(key.scheduled_for)
     if message.lifetime is not None:
         headers["expires"] = (due + timedelta(seconds=message.lifetime)).isoformat()
-    if (expires := sending.instant(headers["expires"])) and expires < now:
+    if (expires := messages.instant(headers["expires"])) and expires < now:
         runs = default.clients_of(None).blocking.get(key.job_id).runs
-        if any(run["lineage"] and sending.instant(run["scheduled_for"]) == due for run in runs):
+        if any(run["lineage"] and messages.instant(run["scheduled_for"]) == due for run in runs):
             headers["expires"] = None
 
 
@@ -118,7 +118,7 @@ def _check_key(task: Any, attempt: Attempt, arguments: Mapping[str, Any], messag
     limit for its value.
     """
     key = getattr(attempt.handler.limit, "key", None)
-    given = (*sending.parameters(task)[: len(message.args)], *message.kwargs) if key not in {None, "tenant"} else ()
+    given = (*messages.parameters(task)[: len(message.args)], *message.kwargs) if key not in {None, "tenant"} else ()
     if key in given and key not in arguments:
         raise NoRetry(
             f"the task's limit counts by {key}, but the job does not store that argument by name: "

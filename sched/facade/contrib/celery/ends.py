@@ -13,7 +13,7 @@ from celery import signals, states
 from celery.app.trace import task_has_custom
 from celery.backends.base import DisabledBackend
 from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
-from rota.contrib.celery import sending
+from rota.contrib.celery import cancels
 from rota.sched.base.stored_words import DISCARDED, KNOWN_TO_CELERY
 from rota.sched.client import default
 from rota.sched.model.attempts import entry
@@ -116,6 +116,6 @@ def find_cancels(ctx: Context, handlers: set[str], queues: set[str]) -> int:
                 each.get("message") == DISCARDED for each in row["errors"] or ()
             )
             if ours and not known and isinstance(row["args"], dict):
-                sending.report_cancelled(row["job_id"], row, "expired" if state == "expired" else "revoked")
+                cancels.report_cancelled(row["job_id"], row, "expired" if state == "expired" else "revoked")
                 found += 1
     return found

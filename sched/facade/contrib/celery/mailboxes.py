@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from kombu.utils import json as kombu_json
-from rota.contrib.celery.sending import quickly
+from rota.contrib.celery.store_calls import quickly
 from rota.sched.base.chance import CHANCE
 
 if TYPE_CHECKING:

@@ -21,6 +21,8 @@ import hashlib
 import json
 import math
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from celery.app.task import Context
@@ -29,6 +31,7 @@ from kombu.utils import json as kombu_json
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import clean
+from rota.sched.handlers.callables import signature_of
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.inheritance import CHECKSUM, ENVELOPE
 
@@ -247,3 +250,19 @@ def _decoded(value: Any, orders: Mapping[frozenset[str], list[str]]) -> Any:
     keys = (orders and orders.get(frozenset(value))) or sorted(value)
     members = {key: each if type(each := value[key]) in _SCALARS else _decoded(each, orders) for key in keys}
     return kombu_json.object_hook(members)
+
+
+@lru_cache(maxsize=4096)
+def parameters(task: Any) -> tuple[str, ...]:
+    """The names of the arguments that a task takes by position."""
+    try:
+        found = signature_of(task.run).parameters.values()
+    except (TypeError, ValueError):
+        return ()
+    return tuple(each.name for each in found if each.kind in {each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD})
+
+
+def instant(value: str | datetime | None) -> datetime | None:
+    """Parses a time from a message. A naive time is UTC, as it is for Celery's worker."""
+    found = datetime.fromisoformat(value) if isinstance(value, str) else value
+    return found if found is None or found.tzinfo else found.replace(tzinfo=UTC)

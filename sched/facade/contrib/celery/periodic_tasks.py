@@ -10,7 +10,7 @@ from kombu.utils import json as kombu_json
 from rota.contrib.celery import beat
 from rota.contrib.celery.adoption import load
 from rota.contrib.celery.checkup import django_has
-from rota.contrib.celery.sending import instant
+from rota.contrib.celery.messages import instant
 from rota.sched.apps.app import App
 from rota.sched.base.errors import UsageError
 from rota.sched.model.celery_tasks import name_of

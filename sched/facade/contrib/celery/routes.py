@@ -1,12 +1,22 @@
-"""Looks up the queues of a Celery app."""
+"""Looks up the Celery app that sends a message, and its queues."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from rota.contrib.celery import sending
+from celery._state import _get_active_apps, get_current_app
 
 TRANSPORT = "rota.contrib.celery:Transport"
+
+
+def sending_app() -> Any:
+    """Returns the Celery app that uses this transport.
+
+    In a thread that did not create the app, Celery's current app is an unconfigured default, so this searches all apps.
+    """
+    if (current := get_current_app()).conf.broker_transport:
+        return current
+    return next((app for app in list(_get_active_apps()) if "rota." in str(app.conf.broker_transport)), current)
 
 
 def routes_of(celery: Any) -> Any:
@@ -29,5 +39,5 @@ def has_tasks(name: str) -> bool:
 
     That is true of the app's queues, except broadcasts, and of a worker's direct queue.
     """
-    queue = dict.get(sending.sending_app().amqp.queues, name)
+    queue = dict.get(sending_app().amqp.queues, name)
     return name.endswith(".dq2") if queue is None else not is_broadcast(queue)

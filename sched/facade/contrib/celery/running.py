@@ -21,7 +21,7 @@ from celery.app.task import Context as Request
 from celery.app.trace import trace_task_ret
 from celery.exceptions import Ignore, Reject, Retry
 from celery.utils.imports import symbol_by_name
-from rota.contrib.celery import commits, delivery, ends, messages, sending
+from rota.contrib.celery import cancels, commits, delivery, ends, messages, sending
 from rota.contrib.celery.sending import SENDER, Sender, Sent
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.base.json_schema import check_json
@@ -159,7 +159,7 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
 
 def _send_rest(sender: Sender, own: Sequence[Sent]) -> None:
     own = [*filter(sender.is_continued_by, sender.later), *own]
-    continuing = sending.despite_outage(partial(sending.held_back, sender.ctx.job_id, own))
+    continuing = sending.despite_outage(partial(cancels.held_back, sender.ctx.job_id, own))
     rest = [*(sent for sent in sender.later if not sender.is_continued_by(sent)), *continuing]
     if sender.pending:
         commits.commit(sender.ctx, rest)
@@ -167,7 +167,7 @@ def _send_rest(sender: Sender, own: Sequence[Sent]) -> None:
         sending.submit(rest, repeated=sender.repeats)
     if continuing:
         ids = {sent.task_id for sent in continuing}
-        sending.despite_outage(partial(sending.pass_on_changes, sender.ctx.job_id, ids))
+        sending.despite_outage(partial(cancels.pass_on_changes, sender.ctx.job_id, ids))
 
 
 def _read(task: Any, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:
@@ -181,7 +181,7 @@ def _same_run(task: Any, sender: Sender, arguments: Mapping[str, Any]) -> Sent |
             old, new = _read(task, arguments, sender.ctx.meta), _read(task, sent.call.args, sent.options["meta"])
             here = (sent.call.queue, sent.call.handler) == (sender.attempt.delivered.queue, sender.ctx.handler)
             counted = new.headers["retries"] == sender.request["retries"] + 1
-            expires = sending.instant(new.headers.get("expires")) == sending.instant(sender.request.get("expires"))
+            expires = messages.instant(new.headers.get("expires")) == messages.instant(sender.request.get("expires"))
             own = new.properties.keys() - messages.OF_THE_WIRE - new.headers.keys()
             kept = all(old.properties.get(name) == new.properties[name] for name in own if new.properties[name])
             if here and counted and expires and kept and _essence(task, old) == _essence(task, new):

@@ -1,4 +1,4 @@
-"""Stores Celery's messages as jobs, and cancels those jobs when a task is revoked.
+"""Stores Celery's messages as jobs.
 
 A job's idempotency key is the id of its task, so that `revoke` and `rota show` find the job. Celery lets several
 messages have the same id. If the job with that key is still alive, the next job gets the key `ID#2`, and so on.
@@ -12,35 +12,31 @@ import logging
 import threading
 import time
 from collections import Counter, deque
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
-from functools import lru_cache, partial
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from celery._state import _get_active_apps, get_current_app
 from rota.contrib.celery import messages
+from rota.contrib.celery.routes import sending_app
+from rota.contrib.celery.store_calls import patiently, without_waiting_for_rights
 from rota.sched.base.errors import Conflict, NotFound, Superseded, Unreachable, UsageError
 from rota.sched.base.sizes import highest_limit
 from rota.sched.client import default
-from rota.sched.handlers.callables import signature_of
 from rota.sched.handlers.context import CURRENT, current_run
-from rota.sched.model.celery_tasks import REPORTS, REVOKED, name_of
-from rota.sched.model.inheritance import ENVELOPE
+from rota.sched.model.celery_tasks import REVOKED, name_of
 from rota.sched.model.job import Call
 from rota.sched.model.order import Continuing
 from rota.sched.model.policy import given
 from rota.sched.model.submission import Submission
-from rota.sched.model.waits import waits_for
 from rota.sched.timing.schedule import Once, at
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from datetime import datetime
 
     from rota.sched.model.job import JobRef
-    from rota.sched.store.protocol import Store
-    from rota.sched.store.transaction import Transaction
 
 T = TypeVar("T")
 log = logging.getLogger("rota.celery")
@@ -50,8 +46,6 @@ MOST_TWINS = 20
 
 Further ones are discarded only by the workers that have received the revoke.
 """
-QUICK_SECONDS = 3.0
-PAUSE_SECONDS = 5.0
 OUTAGE_SECONDS = 900.0
 """The longest time that a task waits for the store, to send a message."""
 
@@ -71,7 +65,7 @@ class Sent:
     def of(cls, celery: Any, message: Mapping[str, Any], queue: str) -> Sent:
         headers = message["headers"]
         task = celery.tasks.get(headers["task"]) if celery.finalized or celery.autofinalize else None
-        arguments = messages.pack(message, () if task is None else parameters(task))
+        arguments = messages.pack(message, () if task is None else messages.parameters(task))
         call = Call(name_of(headers["task"]), arguments, name_of(queue))
         timeout = (headers.get("timelimit") or [None])[0] or None
         # Celery passes on the options of a task's decorator only if it knows them.
@@ -80,7 +74,7 @@ class Sent:
             inner = messages.unpack(arguments, messages.checksum(arguments), [message["content-type"]]).kwargs["task"]
             options, ordered = {**(inner.get("options") or {}), **options}, task and celery.tasks.get(inner["task"])
         order = {name: options.get(name, getattr(ordered, name, None)) for name in ("order_key", "release_on_dead")}
-        return cls(call, str(headers["id"]), instant(headers.get("eta")), timeout, **order)
+        return cls(call, str(headers["id"]), messages.instant(headers.get("eta")), timeout, **order)
 
     @property
     def when(self) -> Once:
@@ -156,58 +150,6 @@ SENDER: ContextVar[Sender | None] = ContextVar("celery", default=None)
 _THREAD = threading.local()
 
 
-def sending_app() -> Any:
-    """Returns the Celery app that uses this transport.
-
-    In a thread that did not create the app, Celery's current app is an unconfigured default, so this searches all apps.
-    """
-    if (current := get_current_app()).conf.broker_transport:
-        return current
-    return next((app for app in list(_get_active_apps()) if "rota." in str(app.conf.broker_transport)), current)
-
-
-@lru_cache(maxsize=4096)
-def parameters(task: Any) -> tuple[str, ...]:
-    """The names of the arguments that a task takes by position."""
-    try:
-        found = signature_of(task.run).parameters.values()
-    except (TypeError, ValueError):
-        return ()
-    return tuple(each.name for each in found if each.kind in {each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD})
-
-
-def instant(value: str | datetime | None) -> datetime | None:
-    """Parses a time from a message. A naive time is UTC, as it is for Celery's worker."""
-    found = datetime.fromisoformat(value) if isinstance(value, str) else value
-    return found if found is None or found.tzinfo else found.replace(tzinfo=UTC)
-
-
-@contextmanager
-def without_waiting_for_rights() -> Iterator[None]:
-    """Converts a missing Postgres privilege to UsageError.
-
-    Rota raises Unreachable for it, which kombu would retry for ever.
-    """
-    try:
-        yield
-    except Unreachable as error:
-        if getattr(error.__cause__, "sqlstate", None) != "42501":
-            raise
-        raise UsageError(f"{error}: Celery's commands, events and rpc:// need the grants of the workers") from error
-
-
-def patiently(request: Callable[[Store], Transaction[Any]]) -> Any:
-    """Runs a request on the store, outside the caller's transaction."""
-    client = default.clients_of(None).blocking
-    with without_waiting_for_rights():
-        return client.run(request(client.store))
-
-
-def quickly(request: Callable[[Store], Transaction[Any]]) -> Any:
-    """Like `patiently`, but with a short time limit, so that it does not block the loop of Celery's worker for long."""
-    return patiently(lambda store: replace(request(store), deadline=time.monotonic() + QUICK_SECONDS))
-
-
 def origin(task_id: str) -> dict[str, str]:
     """Returns the message property `by`, which identifies a message that a task sends again after a redelivery.
 
@@ -226,7 +168,7 @@ def origin(task_id: str) -> dict[str, str]:
 def send(*batch: Sent) -> None:
     """Stores the jobs for messages. Inside a task, some messages are deferred until the task ends (see `Sender`)."""
     if any(transaction()):
-        _in_transaction().extend(sent.task_id for sent in batch)
+        sent_in_transactions().extend(sent.task_id for sent in batch)
     if (sender := SENDER.get()) is None:
         submit(batch)
         return
@@ -250,14 +192,14 @@ def _submit_even_if_lost(batch: Sequence[Sent], sender: Sender) -> None:
         outside.run(submit, batch, repeated=True)
 
 
-def _in_transaction() -> deque[str]:
+def sent_in_transactions() -> deque[str]:
     """The ids of the latest tasks that this thread has sent inside transactions."""
     return vars(_THREAD).setdefault("sent", deque(maxlen=10_000))  # type: ignore[no-any-return]
 
 
 def refuse_if_held_back(task_ids: Iterable[str], verb: str) -> None:
     """Raises UsageError if one of these tasks is stored only when the caller's transaction or task ends."""
-    sender, sent = SENDER.get(), set(_in_transaction() if any(transaction()) else ())
+    sender, sent = SENDER.get(), set(sent_in_transactions() if any(transaction()) else ())
     deferred = {each.task_id for each in sender.later} if sender else set()
     for task_id in task_ids if sent or deferred else ():
         if task_id in deferred or (task_id in sent and not _is_stored(task_id)):
@@ -275,11 +217,11 @@ def refuse_if_held_back(task_ids: Iterable[str], verb: str) -> None:
 def _is_stored(task_id: str) -> bool:
     """Whether an earlier transaction has committed a task."""
     with suppress(UsageError):  # SQLite allows no second connection during a transaction
-        return bool(_used_keys(task_id))
+        return bool(used_keys(task_id))
     return False
 
 
-def _used_keys(task_id: str) -> list[str]:
+def used_keys(task_id: str) -> list[str]:
     return list(patiently(lambda store: store.used_keys(list(keys_of(task_id)))))
 
 
@@ -345,7 +287,7 @@ def _submit_alone(sent: Sent, *, repeated: bool) -> None:
     with suppress(Conflict):
         store(key=key_of(sent.task_id))
         return
-    rows, own = list(_rows(sent.task_id)), messages.headers_of(sent.call.args, "properties")
+    rows, own = list(rows_of(sent.task_id)), messages.headers_of(sent.call.args, "properties")
     marks = {(name, own[name]) for name in (("sent", "by") if repeated else ("sent",)) if name in own}
     others = [messages.headers_of(row["args"], "properties") for row in rows if row["queue"] == sent.call.queue]
     if any(row["handler"] == REVOKED for row in rows):
@@ -364,112 +306,13 @@ def keys_of(task_id: str) -> Iterator[str]:
     return itertools.chain([key_of(task_id)], (f"{key_of(task_id)}#{n}" for n in range(2, MOST_TWINS + 1)))
 
 
-def _rows(task_id: str) -> Iterator[Mapping[str, Any]]:
+def rows_of(task_id: str) -> Iterator[Mapping[str, Any]]:
     """The jobs and runs that have the keys of a task, up to the first key that is not in use."""
     client = default.clients_of(None).blocking
     with suppress(NotFound):  # no job has this key, or only an uncommitted job of the caller
         for key in keys_of(task_id):
             view = (_block() or client).run(client.store.show(f"key:{key}"))
             yield from filter(None, (view.job, *view.runs, *view.dead, *view.history))
-
-
-def is_revoked(task_id: str) -> bool:
-    """Whether the task was revoked while it had no job.
-
-    Such a revoke stores a job for the handler REVOKED, with the task's id as its idempotency key.
-    """
-    return any(row["handler"] == REVOKED for row in _rows(task_id))
-
-
-def _pause_of(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
-    return next(
-        ({"by": run["paused_by"], "reason": run["paused_reason"]} for run in runs if run.get("paused_by")), None
-    )
-
-
-def held_back(job_id: str, own: Sequence[Sent]) -> Sequence[Sent]:
-    """If a task's job is paused, this delays the jobs that continue it, so that `pass_on_changes` comes first."""
-    if not (own and _pause_of(default.clients_of(None).blocking.get(job_id).runs)):
-        return own
-    earliest = datetime.now(UTC) + timedelta(seconds=PAUSE_SECONDS)
-    return [replace(sent, eta=max(sent.eta or earliest, earliest)) for sent in own]
-
-
-def pass_on_changes(job_id: str, task_ids: Collection[str]) -> None:
-    """Revokes or pauses the jobs that continue a task, such as a retry, if that has happened to the task's running job."""
-    client = default.clients_of(None).blocking
-    runs = client.get(job_id).runs
-    if any(run["cancel_reason"] for run in runs):
-        for task_id in task_ids:
-            revoke(task_id, terminate=False)
-    elif pause := _pause_of(runs):
-        for other in {row.get("job_id") or row["id"] for task_id in task_ids for row in _rows(task_id)} - {job_id}:
-            with suppress(NotFound):  # it has ended
-                client.pause(other, **pause)
-
-
-def purge(queue: str) -> int:
-    """Cancels the due jobs that wait in a queue, and returns their number. Delayed jobs, retries and schedules stay."""
-    client, now = default.clients_of(None).blocking, datetime.now(UTC)
-    jobs = [job for job in client.jobs(queue=queue) if not job["schedule"] and job["handler"] not in REPORTS]
-    due = [
-        job["id"]
-        for job in jobs
-        if (instant(job["scheduled_for" if waits_for(job) == "turn" else "next_run_at"]) or now) <= now
-    ]
-    ended = sum(bool((done := client.cancel(job, reason="purged")).job or done.runs) for job in due)
-    for state in ("held", "waiting"):
-        for handler in sorted({run["handler"] for run in client.runs(queue=queue, state=state)} - {*REPORTS}):
-            ended += client.cancel(queue=queue, handler=handler, state=state, reason="purged").runs
-    return ended
-
-
-def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
-    """Cancels the jobs of a task.
-
-    If the task has no job yet, this reserves its key, so that the task does not run if it is sent before the key
-    expires.
-    """
-    client, found = default.clients_of(None).blocking, False
-    if not default.depth():  # a cancel joins Django's transaction, and no other
-        refuse_if_held_back([task_id], "revoke")
-    for key in keys_of(task_id) if task_id in _in_transaction() and default.depth() else _used_keys(task_id):
-        try:
-            view = client.get(f"key:{key}")
-        except NotFound:
-            view = None
-        row = view and (view.job or next(iter(view.runs), None))
-        if row and row["handler"] == REVOKED:
-            return
-        try:
-            done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
-        except NotFound:
-            continue  # the key of an ended job expires, while a job with a later key may still wait
-        # If the task is running, its worker reports the revoke instead.
-        if view and row and (done.job or done.runs) and not (done.asked or done.running):
-            report_cancelled(view.id, row, "revoked")
-    if not found:
-        try:
-            report_revoked({ENVELOPE: {"headers": {"id": task_id}}}, "revoked", key_of(task_id))
-        except Conflict:  # the task has just been sent
-            if not again:
-                raise
-            revoke(task_id, terminate=terminate, again=False)
-
-
-def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
-    """Submits the job that reports a cancelled task to Celery. The job's key prevents a second report.
-
-    A checksum in the job's `meta` proves that this transport wrote its arguments, but history does not keep it. So a
-    body that is not JSON is dropped, because it could be a forged pickle.
-    """
-    arguments = row["args"]
-    if row["submitter"] is None and "id" in (headers := messages.headers_of(arguments)):
-        if "body" in arguments[ENVELOPE] and arguments[ENVELOPE]["body"]["type"] != messages.JSON:
-            headers.pop("compression", None)
-            arguments = {ENVELOPE: {"headers": headers, "properties": messages.headers_of(arguments, "properties")}}
-        with suppress(Conflict):
-            report_revoked(arguments, reason, f"{REVOKED}:{job_id}")
 
 
 @highest_limit()

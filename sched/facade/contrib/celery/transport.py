@@ -14,7 +14,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from kombu.transport import virtual
-from rota.contrib.celery import mailboxes, sending
+from rota.contrib.celery import mailboxes, store_calls
 from rota.contrib.celery.channel import FAILED, Channel
 from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.base.version import __version__
@@ -60,7 +60,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         an outage.
         """
         if self.client in FAILED:
-            sending.patiently(lambda _: ping())
+            store_calls.patiently(lambda _: ping())
             FAILED.discard(self.client)
         return super().establish_connection()
 

@@ -1,0 +1,125 @@
+"""Cancels the jobs of revoked and purged tasks, and passes a cancel or a pause on to the jobs that continue a task."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any
+
+from rota.contrib.celery import messages, sending
+from rota.sched.base.errors import Conflict, NotFound
+from rota.sched.client import default
+from rota.sched.model.celery_tasks import REPORTS, REVOKED
+from rota.sched.model.inheritance import ENVELOPE
+from rota.sched.model.waits import waits_for
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+PAUSE_SECONDS = 5.0
+
+
+def purge(queue: str) -> int:
+    """Cancels the due jobs that wait in a queue, and returns their number. Delayed jobs, retries and schedules stay."""
+    client, now = default.clients_of(None).blocking, datetime.now(UTC)
+    jobs = [job for job in client.jobs(queue=queue) if not job["schedule"] and job["handler"] not in REPORTS]
+    due = [
+        job["id"]
+        for job in jobs
+        if (messages.instant(job["scheduled_for" if waits_for(job) == "turn" else "next_run_at"]) or now) <= now
+    ]
+    ended = sum(bool((done := client.cancel(job, reason="purged")).job or done.runs) for job in due)
+    for state in ("held", "waiting"):
+        for handler in sorted({run["handler"] for run in client.runs(queue=queue, state=state)} - {*REPORTS}):
+            ended += client.cancel(queue=queue, handler=handler, state=state, reason="purged").runs
+    return ended
+
+
+def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
+    """Cancels the jobs of a task.
+
+    If the task has no job yet, this reserves its key, so that the task does not run if it is sent before the key
+    expires.
+    """
+    client, found = default.clients_of(None).blocking, False
+    if not default.depth():  # a cancel joins Django's transaction, and no other
+        sending.refuse_if_held_back([task_id], "revoke")
+    for key in (
+        sending.keys_of(task_id)
+        if task_id in sending.sent_in_transactions() and default.depth()
+        else sending.used_keys(task_id)
+    ):
+        try:
+            view = client.get(f"key:{key}")
+        except NotFound:
+            view = None
+        row = view and (view.job or next(iter(view.runs), None))
+        if row and row["handler"] == REVOKED:
+            return
+        try:
+            done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
+        except NotFound:
+            continue  # the key of an ended job expires, while a job with a later key may still wait
+        # If the task is running, its worker reports the revoke instead.
+        if view and row and (done.job or done.runs) and not (done.asked or done.running):
+            report_cancelled(view.id, row, "revoked")
+    if not found:
+        try:
+            sending.report_revoked({ENVELOPE: {"headers": {"id": task_id}}}, "revoked", sending.key_of(task_id))
+        except Conflict:  # the task has just been sent
+            if not again:
+                raise
+            revoke(task_id, terminate=terminate, again=False)
+
+
+def is_revoked(task_id: str) -> bool:
+    """Whether the task was revoked while it had no job.
+
+    Such a revoke stores a job for the handler REVOKED, with the task's id as its idempotency key.
+    """
+    return any(row["handler"] == REVOKED for row in sending.rows_of(task_id))
+
+
+def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
+    """Submits the job that reports a cancelled task to Celery. The job's key prevents a second report.
+
+    A checksum in the job's `meta` proves that this transport wrote its arguments, but history does not keep it. So a
+    body that is not JSON is dropped, because it could be a forged pickle.
+    """
+    arguments = row["args"]
+    if row["submitter"] is None and "id" in (headers := messages.headers_of(arguments)):
+        if "body" in arguments[ENVELOPE] and arguments[ENVELOPE]["body"]["type"] != messages.JSON:
+            headers.pop("compression", None)
+            arguments = {ENVELOPE: {"headers": headers, "properties": messages.headers_of(arguments, "properties")}}
+        with suppress(Conflict):
+            sending.report_revoked(arguments, reason, f"{REVOKED}:{job_id}")
+
+
+def held_back(job_id: str, own: Sequence[sending.Sent]) -> Sequence[sending.Sent]:
+    """If a task's job is paused, this delays the jobs that continue it, so that `pass_on_changes` comes first."""
+    if not (own and _pause_of(default.clients_of(None).blocking.get(job_id).runs)):
+        return own
+    earliest = datetime.now(UTC) + timedelta(seconds=PAUSE_SECONDS)
+    return [replace(sent, eta=max(sent.eta or earliest, earliest)) for sent in own]
+
+
+def pass_on_changes(job_id: str, task_ids: Collection[str]) -> None:
+    """Revokes or pauses the jobs that continue a task, such as a retry, if that has happened to the task's running job."""
+    client = default.clients_of(None).blocking
+    runs = client.get(job_id).runs
+    if any(run["cancel_reason"] for run in runs):
+        for task_id in task_ids:
+            revoke(task_id, terminate=False)
+    elif pause := _pause_of(runs):
+        for other in {row.get("job_id") or row["id"] for task_id in task_ids for row in sending.rows_of(task_id)} - {
+            job_id
+        }:
+            with suppress(NotFound):  # it has ended
+                client.pause(other, **pause)
+
+
+def _pause_of(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
+    return next(
+        ({"by": run["paused_by"], "reason": run["paused_reason"]} for run in runs if run.get("paused_by")), None
+    )
