@@ -372,14 +372,6 @@ def problems() -> dict[str, str]:
     return _watchdog.problems.current()
 
 
-def forget_problems() -> None:
-    """Clears the current problems, and ends the period of faster checks (ALERT_SECONDS).
-
-    Otherwise both expire by themselves.
-    """
-    _watchdog.problems, _watchdog.alert_until = Stalls(), 0.0
-
-
 def pass_on_problems(to: Callable[[str, str], None]) -> None:
     """Registers a function that is called with the code and cause of each problem.
 

@@ -30,6 +30,7 @@ import pytest
 import typer
 from hypothesis import HealthCheck, Phase, settings
 from rota.sched import watchdog
+from rota.sched.base.stalls import Stalls
 from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, install, process
 from servers.databases import Connection, create_database, drop_database
 from servers.management import Management
@@ -147,7 +148,7 @@ def _only_the_programs_of_core(pytestconfig: pytest.Config) -> Iterator[None]:
 def _own_problems() -> Iterator[None]:
     """A process remembers a silent or refused connection for some seconds. Members in the next test must not report it."""
     yield
-    watchdog.forget_problems()
+    watchdog._watchdog.problems, watchdog._watchdog.alert_until = Stalls(), 0.0
 
 
 @pytest.fixture

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import contextmanager
 from functools import cache
 from typing import TYPE_CHECKING, Any
@@ -11,6 +10,7 @@ from django.db import connections, transaction
 from rota.contrib.django import config
 from rota.sched.client.client import Client
 from rota.sched.store import open_store
+from rota.workers.runtime.forks import running_loop
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -70,8 +70,4 @@ def in_transaction(database: Any) -> bool:
 
 
 def in_event_loop() -> bool:
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return False
-    return True
+    return running_loop() is not None
