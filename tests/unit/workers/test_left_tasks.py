@@ -16,6 +16,7 @@ import pytest
 from rota import App
 from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
+from rota.workers.attempts.tracebacks import traceback_of
 from rota.workers.held_ends import report_of
 from rota.workers.runtime import left_threads
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left, count_work
@@ -250,3 +251,12 @@ async def test_the_clean_up_of_a_generator_that_a_handler_has_left_counts_after_
         await asyncio.sleep(0)
     saved.set()
     await until_async(lambda: not works_for(run._whole, failed=False))
+
+
+def test_a_stored_traceback_does_not_show_the_wrappers_of_asyncio():
+    count_work()
+    with pytest.raises(TypeError) as raised:
+        asyncio.wait([], no_such_option=1)
+
+    assert "test_left_tasks.py" in traceback_of(raised.value)
+    assert "runtime/left_" not in traceback_of(raised.value)
