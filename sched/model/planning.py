@@ -127,6 +127,8 @@ class Fire(NamedTuple):
     catchup: a later tick is due as well, or the tick is later than the schedule's `grace` allows.
     missed: the ticks that were skipped since the previous run. None if there were too many to count.
     waits: the run is held until the earlier runs of its job have ended.
+    several: other ticks of its job become runs together with it. Each of them is then due at its tick, and none at the
+        job's stored due time. That time can lie after the other ticks, and held runs start in the order of their due times.
     """
 
     job_id: str
@@ -134,6 +136,7 @@ class Fire(NamedTuple):
     catchup: bool
     missed: int | None
     waits: bool = False
+    several: bool = False
 
 
 class Move(NamedTuple):
@@ -237,7 +240,7 @@ class TickPlan:
         waiting: the ticks that become held runs.
         """
         mark = None if step.next is None else zone_mark(schedule, step.next)
-        self.fired += [Fire(job_id, *run, run.at in waiting) for run in step.runs]
+        self.fired += [Fire(job_id, *run, run.at in waiting, len(step.runs) > 1) for run in step.runs]
         self.skipped += [Skip(job_id, each.first, each.text()) for each in step.skipped]
         if step.next is None or step.due is None:
             self.over.append(job_id)

@@ -61,6 +61,19 @@ def test_misfire_decides_which_ticks_are_buffered_after_an_outage(
     assert (len(ticks), ticks) == (runs, sorted(ticks))
 
 
+@pytest.mark.parametrize("overlap", ["buffer_all", "allow"])
+def test_missed_ticks_start_in_order_although_they_need_several_claims(
+    house: House, monkeypatch: pytest.MonkeyPatch, overlap: Any
+) -> None:
+    monkeypatch.setattr("rota.sched.timing.plan.PER_CLAIM", 3)
+    scheduler = house.join()
+    house.run(house.store.limits(SetLimit("queue:mail", running=1 if overlap == "allow" else 5)))
+    house.submit(house.job(when=Schedule(every=600, overlap=overlap, misfire="run_all")))
+    house.bed.pass_time(8 * 600 + 1)
+    ticks = _one_by_one(house, scheduler, [each for _ in range(4) for each in house.claim(scheduler)])
+    assert (len(ticks), ticks) == (8, sorted(ticks))
+
+
 @pytest.mark.parametrize("lost", [False, True])
 def test_buffered_ticks_of_an_ended_schedule_take_turns_under_a_limit(house: House, lost: bool) -> None:
     overlap: Any = "buffer_all"

@@ -82,7 +82,7 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
     new = []
     for fire in ticks.fired:
         job, tick = jobs[fire.job_id], rfc3339(fire.at)
-        run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for else tick, now)
+        run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for and not fire.several else tick, now)
         run = run._replace(catchup=fire.catchup, missed=fire.missed)
         mine = gates(limits(job), run, alone=takes_turns(job.schedule))
         # `fire.waits` says that the run has to wait for earlier runs of its job. Without it, only real limits can hold

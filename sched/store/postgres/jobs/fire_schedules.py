@@ -110,9 +110,9 @@ where r.ctid = x.place
 ADVANCE = f"""
 with ticks as materialized (
   select j.*, x.at, x.catchup, x.missed as n_missed, x.waits, x.n,
-    case when x.at = j.scheduled_for then j.next_run_at else x.at end as due_at
+    case when x.at = j.scheduled_for and not x.several then j.next_run_at else x.at end as due_at
   from unnest(%(fire_ids)s::uuid[], %(fire_at)s::timestamptz[], %(fire_catchup)s::boolean[], %(fire_missed)s::int[],
-    %(fire_waits)s::boolean[]) with ordinality x(id, at, catchup, missed, waits, n)
+    %(fire_waits)s::boolean[], %(fire_several)s::boolean[]) with ordinality x(id, at, catchup, missed, waits, several, n)
   join rota.job j on {SAME_JOB}
 ),
 {kinds("ticks")},
@@ -245,7 +245,7 @@ def _arrays(plan: TickPlan) -> dict[str, str]:
     # With jitter, no two due times are equal, and a number is formatted much faster than a time.
     moved = [(job_id, at, (due - at) // timedelta.resolution, *rest) for job_id, at, due, *rest in plan.moved]
     for names, rows in (
-        ("fire_ids fire_at fire_catchup fire_missed fire_waits", plan.fired),
+        ("fire_ids fire_at fire_catchup fire_missed fire_waits fire_several", plan.fired),
         ("skip_ids skip_at skip_reasons", plan.skipped),
         ("move_ids move_next move_delays move_runs move_missed move_zone_data", moved),
         ("broken_ids broken_reasons", plan.broken),
