@@ -296,7 +296,8 @@ def test_rota_dev_runs_tasks_and_takes_commands(store_url, tmp_path, monkeypatch
 
 def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(project):
     project.start("celery")
-    late, crashed = shop.hang.apply_async(time_limit=2), shop.crash.delay()
+    # On a busy machine, seconds pass until the task logs its line.
+    late, crashed = shop.hang.apply_async(time_limit=6), shop.crash.delay()
     assert [project.outcome(each) for each in (late, crashed)] == ["dead"] * 2
     with Client.open(project.fleet.store) as client:
         timeout, kill = (client.get(each.id).dead[0]["errors"][-1] for each in (late, crashed))
