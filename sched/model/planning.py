@@ -127,8 +127,8 @@ class Fire(NamedTuple):
     catchup: a later tick is due as well, or the tick is later than the schedule's `grace` allows.
     missed: the ticks that were skipped since the previous run. None if there were too many to count.
     waits: the run is held until the earlier runs of its job have ended.
-    several: other ticks of its job become runs together with it. Each of them is then due at its tick, and none at the
-        job's stored due time. That time can lie after the other ticks, and held runs start in the order of their due times.
+    several: other ticks of its job become runs together with it. The run is then due at its tick, and not at the job's
+        stored due time. Held runs start in the order of their due times, and the stored one can lie after later ticks.
     """
 
     job_id: str

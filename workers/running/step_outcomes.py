@@ -136,7 +136,7 @@ def _packed(failure: Failure, then: str) -> Step:
     if error is None:
         return row
     data = failure.data | {"then": then, "last": step.last, "retries": step.retry is not None}
-    # The result is not masked, so it has to be so long that no client shows it.
+    # The result is not masked. Padding hides it, because clients show no result above SHOWN_BYTES.
     return row._replace(result=json.dumps(data).ljust(SHOWN_BYTES + 1))
 
 
