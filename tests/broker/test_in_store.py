@@ -136,6 +136,31 @@ async def test_a_message_whose_copy_is_in_the_notification_ends_with_a_holder(br
         await until_async(lambda: not db.execute("select from rota.broker_message").rowcount)
 
 
+async def test_copies_and_acks_make_a_consumer_read_its_queues_only_if_its_room_changes(
+    broker, db, no_polls, monkeypatch
+):
+    monkeypatch.setattr(consumer, "LINGER_SECONDS", 2 * BOUND)
+
+    def has_spare_room():
+        return db.execute("select from rota.broker_consumer where spare <> '{}'").rowcount
+
+    async with Pair(broker) as pair:
+        got = await pair.collect(prefetch=consumer.SPARE + 2, ack=False)
+        await until_async(has_spare_room)
+        rounds, exchange = [], pair.consumer._exchange
+        pair.consumer._exchange = lambda: rounds.append(1) or exchange()
+        for n in range(10):
+            await pair.send(str(n))
+            await until_async(lambda: got)
+            pair.consumer.ack(got.pop())
+        assert len(rounds) <= 2
+        for n in range(3):
+            await pair.send(str(n))
+        await until_async(lambda: not has_spare_room())
+        pair.consumer.ack(got.pop())
+        await until_async(has_spare_room)
+
+
 async def test_idle_consumers_share_a_burst_and_one_that_is_full_passes_the_rest_on(broker, db, no_polls):
     async with Pair(broker) as first, Pair(broker) as second:
         small, large = await first.collect(prefetch=4, ack=False), await second.collect(ack=False)

@@ -174,8 +174,15 @@ class StoreConsumer(StoreLink):
         return id_ is not None
 
     def _linger(self) -> None:
-        self._send_at = min(self._send_at, time.monotonic() + LINGER_SECONDS)
-        self._work.set()
+        if self._send_at == math.inf:
+            self._send_at = time.monotonic() + LINGER_SECONDS
+            self._work.set()
+
+    def _count(self, reader: _Reader, messages: int) -> None:
+        """Adds to a reader's unacknowledged messages. Wakes `_serve`, which reads all queues, only if the reader is short of room."""
+        reader.unacked += messages
+        if reader.full or reader.free <= SPARE:
+            self._work.set()
 
     def nack(self, delivery: Delivery) -> bool:
         return self._move(delivery, delivery.queue, {})
@@ -188,6 +195,7 @@ class StoreConsumer(StoreLink):
         stored: Any = delivery.properties
         if (id_ := self._settle(delivery)) is not None:
             self._returns.append((id_, queue, json.dumps(json.loads(stored.text) | changes)))
+            self._work.set()
         return id_ is not None
 
     def _settle(self, delivery: Delivery) -> int | None:
@@ -197,9 +205,8 @@ class StoreConsumer(StoreLink):
         """
         if (found := self._open_deliveries.pop(delivery.tag, None)) is None:
             return None
-        found[1].unacked -= 1
+        self._count(found[1], -1)
         self._copies.discard(found[0])
-        self._work.set()
         return found[0]
 
     async def _next_round(self) -> None:
@@ -342,7 +349,7 @@ class StoreConsumer(StoreLink):
             self._work.set()
             return
         self._tag += 1
-        reader.unacked += 1
+        self._count(reader, 1)
         reader.full |= not reader.free
         self._open_deliveries[self._tag] = id_, reader
         stored: Any = Stored(properties)
@@ -368,6 +375,7 @@ class StoreConsumer(StoreLink):
         match note.split(" ", 4):
             case ["copy", id_, queue, body, properties]:
                 self._take_copy(int(id_), queue, bytes.fromhex(body), properties)
+                return
             case [exchange, body]:
                 stored: Any = Stored("{}")
                 for on_message in [each for name, each in self._subscribers if name == exchange]:
