@@ -192,7 +192,7 @@ def _as_typed(message: str, line: typer.Context) -> str:
         found = re.match(rf"(when\.|Retry )?({name}|ROTA_{name.upper()})(?= (is|has) )", message)
         if found and (found[1] or option != f"--{name.replace('_', '-')}"):  # the user has never seen that name
             return option + message[found.end() :]
-        if found or message.startswith((f"time zone {value!r}", f"cron expression {value!r}")):
+        if found or (name in {"tz", "cron"} and repr(value) in message):
             return f"{message} (option {option})"
     return message
 

@@ -107,6 +107,7 @@ class Unreachable(RotaError):
     late: the answer did not come in time. An immediate retry would probably wait just as long.
     unknown: the request was sent, and may have been carried out in whole or in part, or still may be.
     at_limit: the server has refused a connection because it has too many. Nothing was sent.
+    remedy: how to repeat a request whose outcome is unknown. The message ends with it. Empty if there is no such advice.
     """
 
     exit_code = 3
@@ -114,6 +115,7 @@ class Unreachable(RotaError):
     late = False
     unknown = False
     at_limit = False
+    remedy = ""
 
 
 class NotMigrated(Unreachable):

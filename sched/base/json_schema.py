@@ -79,8 +79,8 @@ def _check_number(value: object, path: str) -> None:
         remedy = "pass list(...)" if isinstance(value, tuple | set | frozenset) else "pass an id or text instead"
         raise UsageError(
             f"{path} is {quoted(value)}, a {type(value).__name__}: "
-            "arguments are JSON values (str, int, float, bool, None, list, dict), unless the parameter is annotated with "
-            f"their type; {remedy}"
+            "Rota stores only JSON values (str, int, float, bool, None, list, dict), unless the function's parameter or result "
+            f"is annotated with another type; {remedy}"
         )
     if isinstance(value, int) and value.bit_length() > _WIDEST:
         raise UsageError(f"{path} is a whole number of more than {_WIDEST} bits: pass it as text")

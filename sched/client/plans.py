@@ -71,10 +71,8 @@ def surely(
                 n += 1
             elif unknown:
                 doubt = copy(error)
-                doubt.args, doubt.unknown = (
-                    (f"{error} It is unknown whether the request was carried out: {remedy}",),
-                    True,
-                )
+                doubt.args = (f"{error} It is unknown whether the request was carried out: {remedy}",)
+                doubt.unknown, doubt.remedy = True, remedy
                 raise doubt from error
             else:
                 raise

@@ -231,12 +231,7 @@ class StepAttempt:
         try:
             return function.conversion.dump(value, "the result", VALUE_LIMIT)
         except Exception as error:
-            why = (
-                str(error)
-                .replace("arguments are JSON", "results are JSON")
-                .replace("the parameter is", "the function is")
-            )
-            self._refuse(f"the result of step {self.step!r} cannot be stored: {why}", error)
+            self._refuse(f"the result of step {self.step!r} cannot be stored: {error}", error)
             raise
 
     def _commit(self) -> Work[bool]:

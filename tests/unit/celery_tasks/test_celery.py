@@ -397,11 +397,20 @@ def test_celery_repeats_a_batch_by_its_policy_and_no_task_runs_twice(celery, sta
     group(notes(celery, 1, 2, 3)).apply_async(retry_policy={"max_retries": 5, "interval_step": 0})
     box.run_due()
     assert (batches.sizes, noted(celery)) == ([3] * 6, [1, 2, 3])
-    advice = plans._how_to_repeat([mock.Mock(key="k", on_conflict="refuse", signal=None)])
-    batches.failures.append(Unreachable(f"the store is away: {advice}"))
-    with pytest.raises(OperationalError, match=r"the store is away: look for the task .* may run twice"):
+    batches.failures.append(doubt := in_doubt("advice in any words"))
+    with pytest.raises(OperationalError, match=r"the store is away.* carried out: look for the task .* may run twice"):
         group(notes(celery, 4, 5, 6)).apply_async(retry=False)
     assert len(batches.sizes) == 7
+    assert str(doubt).endswith(doubt.remedy)
+
+
+def in_doubt(remedy):
+    lost = Unreachable("the store is away.")
+    lost.late = lost.unknown = True
+    next(plan := plans.surely(lambda _: None, remedy))
+    with pytest.raises(Unreachable) as raised:
+        plan.throw(lost)
+    return raised.value
 
 
 @pytest.mark.parametrize(("value", "error"), [(object(), EncodeError), ("x" * 2**24, UsageError)], ids=["odd", "large"])

@@ -16,13 +16,17 @@ from rota.testing import Sandbox
 
 ROOT = Path(__file__).parents[3]
 READS = {"startswith", "endswith", "partition", "rpartition", "removeprefix", "removesuffix", "split", "find"}
+READS |= {"replace", "compile", "match", "fullmatch", "search", "findall", "sub"}
 OF_OTHERS = {
-    "cli/common.py",  # it only adds the name of an option to a message
     "sched/broker/rabbitmq/declare.py",
     "sched/broker/rabbitmq/owner.py",
     "sched/facade/contrib/django/handler_transaction.py",
+    "sched/store/common/connection_limit.py",
     "sched/store/postgres/connections/find_commit.py",
+    "sched/store/postgres/connections/link.py",
+    "sched/store/postgres/jobs/on_conflict.py",
     "sched/store/sql/link.py",
+    "sched/watchdog.py",
     "workers/running/last_words.py",
 }
 """The files that read SQL, or the messages of servers and of Python."""
@@ -46,7 +50,7 @@ def test_no_code_compares_a_text_with_several_words():
     found = set()
     for path, node in nodes("sched", "workers", "cli"):
         reads = isinstance(node, ast.Call) and getattr(node.func, "attr", None) in READS
-        given = node.args if reads else [node.left, *node.comparators] if isinstance(node, ast.Compare) else []
+        given = node.args[:1] if reads else [node.left, *node.comparators] if isinstance(node, ast.Compare) else []
         found |= {(path, text) for each in given for text in texts(each) if re.search("[a-z]{2} [a-z]{2}", text)}
     assert sorted(each for each in found if each[0] not in OF_OTHERS and each[1] not in NAMES) == []
 

@@ -5,7 +5,6 @@ All other messages, such as commands and events, go through *mailboxes*: short-l
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from functools import cached_property
 from queue import Empty
@@ -24,10 +23,6 @@ from rota.sched.model.celery_tasks import name_of
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_SAME_KEY = re.compile("submit it again with the same key.*")
-_LOOK_FIRST = (
-    "look for the task in `rota jobs` and `rota runs`. If you send it again, it may run twice, even with the same id"
-)
 _ONLY_TASKS = (
     "Rota carries only Celery's tasks and short-lived messages: use a separate kombu Connection to another broker"
 )
@@ -72,9 +67,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
         try:
             with store_calls.without_waiting_for_rights():
                 self._publish(message, exchange, routing_key)
-        except Unreachable as error:
+        except Unreachable:
             FAILED.add(self.connection.client)
-            error.args = (_SAME_KEY.sub(_LOOK_FIRST, str(error)),)
             raise
 
     def _publish(self, message: dict[str, Any], exchange: str, key: str) -> None:

@@ -46,6 +46,9 @@ MOST_TWINS = 20
 
 Further ones are discarded only by the workers that have received the revoke.
 """
+_LOOK_FIRST = (
+    "look for the task in `rota jobs` and `rota runs`. If you send it again, it may run twice, even with the same id"
+)
 OUTAGE_SECONDS = 900.0
 """The longest time that a task waits for the store, to send a message."""
 
@@ -267,7 +270,12 @@ def submit(batch: Sequence[Sent], *, repeated: bool = False) -> None:
 
     repeated: the sending task is running for a second time, so it may have sent these messages before.
     """
-    despite_outage(partial(_submit, batch, repeated=repeated))
+    try:
+        despite_outage(partial(_submit, batch, repeated=repeated))
+    except Unreachable as error:
+        if error.remedy:  # the client's advice relies on a job's key, but Celery runs a repeated id again
+            error.args, error.remedy = (str(error).removesuffix(error.remedy) + _LOOK_FIRST,), _LOOK_FIRST
+        raise
 
 
 @highest_limit()
