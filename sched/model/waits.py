@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Literal
 
+from rota.sched.base.durations import shifted
 from rota.sched.model.states import SLEEPING
 
 if TYPE_CHECKING:
@@ -60,3 +61,13 @@ def due_waits_for(due: str | None) -> WaitsFor:
 def waiting_due(*, needs: object, order_key: str | None) -> str | None:
     """The due time to store for a new one-off job. None if it waits only for its time."""
     return NEEDS if needs else BEHIND if order_key else None
+
+
+def wait_end(now: str, timeout: float | None) -> str:
+    """The end to store for a wait that begins now."""
+    return FOREVER if timeout is None else shifted(now, timeout)
+
+
+def deadline_of(end: str | None) -> str | None:
+    """The time at which a wait with this stored end times out. None if it has no timeout."""
+    return None if end == FOREVER else end

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from rota.sched.base.durations import rfc3339, seconds_between, shifted
+from rota.sched.base.durations import rfc3339, seconds_between
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
-from rota.sched.model.waits import FOREVER
+from rota.sched.model.waits import deadline_of, wait_end
 from rota.sched.store.common.needs.graph import above, drop_children
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, summary
 from rota.sched.store.common.older_members import CHILDREN, refuse_older
@@ -89,9 +89,7 @@ def decide_call(store: Calling, key: RunKey, fence: int, calls: Calls) -> Steps[
     if (now := (yield from store.lock_attempt(key, fence))) is None:
         return None
     wait, stored = calls.wait, next(iter((yield from store.steps_of(key, calls.row.step_name))), None)
-    row = stored or calls.row._replace(
-        begun_at=now, until=FOREVER if wait.seconds is None else shifted(now, wait.seconds)
-    )
+    row = stored or calls.row._replace(begun_at=now, until=wait_end(now, wait.seconds))
     if stored is None:
         if (yield from store.is_stopped(key)):  # the store ends the run as soon as it sleeps
             return Called(row)
@@ -246,7 +244,7 @@ def _reopen(store: Any, parent: RunKey, call_id: str) -> Steps[list[RunKey]]:
     row = next(row for row in (yield from store.steps_of(parent)) if row.call_id == call_id)
     if row.error:
         now = rfc3339((yield from store.clock()))
-        until = row.until if row.until == FOREVER else shifted(now, seconds_between(row.begun_at, row.until))
+        until = wait_end(now, seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None)
         yield from store.write_wait(
             parent, row._replace(error=None, attempts=None, begun_at=now, until=until), renews=False
         )

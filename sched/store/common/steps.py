@@ -20,7 +20,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.base.storable import loads
 from rota.sched.model.steps import CANCELLED, Step, signalled
-from rota.sched.model.waits import FOREVER
+from rota.sched.model.waits import deadline_of, wait_end
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.common.needs.graph import drop_children
 from rota.sched.store.optional import KeptSteps, lacks
@@ -109,7 +109,7 @@ def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step |
     """
     if (now := (yield from store.lock_attempt(key, fence))) is None:
         return None
-    until = FOREVER if wait.seconds is None else shifted(now, wait.seconds)
+    until = wait_end(now, wait.seconds)
     stored = next(iter((yield from store.steps_of(key, wait.name))), None)
     if stored and stored.ended_at:
         return stored
@@ -236,5 +236,5 @@ def shown(store: Stepping, job_id: str, ticks: Sequence[str]) -> Steps[tuple[lis
         for row in rows:
             row[name] = row[name] and loads(row[name])
     for row in steps:
-        row["until"] = None if row["until"] == FOREVER else row["until"]
+        row["until"] = deadline_of(row["until"])
     return steps, signals

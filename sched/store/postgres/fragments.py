@@ -174,6 +174,8 @@ SHOWN_STATE = f"case when {ASLEEP} then '{SLEEPING}' else state end"
 
 HELD = f"timestamptz '{waits.HELD}'"
 """The `ready_at` of a held run. That column says when a scheduler publishes the run, and this time never comes."""
+NOT_HELD = f"ready_at is distinct from {HELD}"
+"""The condition of the indexes run_claimed and run_slots."""
 BEHIND = f"timestamptz '{waits.BEHIND}'"
 
 
@@ -401,7 +403,7 @@ OF_HANDLER = """(%(handler)s::text is null or handler = %(handler)s or (
 """Selects jobs or runs by handler. A full name, APP.HANDLER, selects the handler in the queues that the app's workers serve."""
 
 ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
-    and claimed_at <= (select clock_timestamp()) and ready_at is distinct from {HELD}"""
+    and claimed_at <= (select clock_timestamp()) and {NOT_HELD}"""
 """Selects the live runs, without reading the index entries of runs that ended long ago.
 
 The column `low` of the table `duty` has a time at or before the oldest claim of a live run that is not held. Sweeps

@@ -25,11 +25,11 @@ from rota.sched.store.common.limits.find_turns import BUSY_SCAN_PAUSE, SCAN_PAUS
 from rota.sched.store.postgres.fragments import (
     ALONE,
     FREE,
-    HELD,
     IDLE,
     IS_HELD,
     LIVE_MEMBER,
     NO_OWN_RUN,
+    NOT_HELD,
     RESULT_MAY_COME,
     SAME_RUN,
     array,
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 SLOTS = f"""
 select limits, running, count(*)::int, {tick("max(claimed_at)")} from (
   select limits, state = 'running' as running, claimed_at from rota.run
-  where limits is not null and ready_at is distinct from {HELD} and ready_at is null and {state_that(takes_slot)}
+  where limits is not null and {NOT_HELD} and ready_at is null and {state_that(takes_slot)}
   union all select limits, true, claimed_at from rota.going_on where {RESULT_MAY_COME}) r
 group by 1, 2
 """
@@ -101,7 +101,7 @@ GROUPS_IN = f"with g(limits) as (select unnest(%(gates)s::text[])) {_COUNTED}"
 WITHDRAW_GROUPS = f"""
 with x as materialized (
   select job_id as id, scheduled_for as tick from rota.run
-  where limits = any(%(gates)s::text[]) and ready_at is distinct from {HELD} and ready_at is null and {IDLE}
+  where limits = any(%(gates)s::text[]) and {NOT_HELD} and ready_at is null and {IDLE}
   order by 1, 2 for update skip locked
 )
 update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = 0, limits = null from x where {SAME_RUN}

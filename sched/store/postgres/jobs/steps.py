@@ -16,6 +16,7 @@ from rota.sched.model.children import ChildCall
 from rota.sched.model.limits import JOB
 from rota.sched.model.steps import EARLIER, KEPT_KEYS, SHOWN, SHOWN_BYTES, Step
 from rota.sched.store.postgres.fragments import (
+    ASLEEP,
     DURABLE,
     MAX_PAUSE,
     RUNS,
@@ -97,7 +98,7 @@ def waking(runs: str) -> str:
 with woken as (
   update rota.run r set retry_at = x.at, ready_at = x.at, claimed_at = x.at, due_at = x.at
   from (select job_id as id, scheduled_for as tick, (select clock_timestamp()) as at from {runs}) x
-  where {SAME_RUN} and r.claimed_at = r.retry_at and r.retry_at > x.at returning r.queue, x.at
+  where {SAME_RUN} and {ASLEEP} and r.retry_at > x.at returning r.queue, x.at
 )
 select {naming_at_commit(RUNS, "queue", "min(at)")} from woken group by queue
 """

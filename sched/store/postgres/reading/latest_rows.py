@@ -10,7 +10,7 @@ import math
 from typing import TYPE_CHECKING
 
 from rota.sched.model.job import KEY_SECONDS
-from rota.sched.store.postgres.fragments import HELD, run_waits_for
+from rota.sched.store.postgres.fragments import NOT_HELD, run_waits_for
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import RECENT, Filter
 
@@ -57,7 +57,7 @@ def latest(kind: RowKind, which: Filter) -> str:
         return f"({' union all '.join(branches)}) job"
     if kind == "run":
         held = f"(select * from rota.run where {run_waits_for('limit')} limit {RECENT})"
-        others = (f"ready_at is distinct from {HELD} and claimed_at {side} now()" for side in ("<=", ">"))
+        others = (f"{NOT_HELD} and claimed_at {side} now()" for side in ("<=", ">"))
         return f"({' union all '.join([*(rows('run', 'claimed_at', where=each) for each in others), held])}) run"
     share = f"greatest(100, {RECENT} / (select count(*) from {_QUEUES} n))"
     of_queue = rows("dead", "died_at", where="queue = q.name", most=share)

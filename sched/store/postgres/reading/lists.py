@@ -23,7 +23,7 @@ from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, p
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     CANCELLED_FOR,
-    HELD,
+    NOT_HELD,
     RESULT_MAY_COME,
     SHOWN_STATE,
     array,
@@ -178,7 +178,7 @@ select state, sum(n)::int, round(extract(epoch from clock_timestamp() - min(begu
 from (select state, queue, count(*) as n, min(begun_at) as begun_at from (
   select state, queue, begun_at from rota.run where {ALIVE}
   union all (select {SHOWN_STATE}, queue, begun_at from rota.run
-    where claimed_at > (select clock_timestamp()) and ready_at is distinct from {HELD} order by claimed_at limit {COUNTED_ASLEEP + 1})
+    where claimed_at > (select clock_timestamp()) and {NOT_HELD} order by claimed_at limit {COUNTED_ASLEEP + 1})
   ) r group by state, queue) x
 group by state
 """

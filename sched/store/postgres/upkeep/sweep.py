@@ -26,8 +26,8 @@ from rota.sched.store.postgres.fragments import (
     DEAD_COLUMNS,
     DEATH,
     DIED_AGAIN,
-    HELD,
     IDLE,
+    NOT_HELD,
     PAST,
     PENDING,
     SAME_RUN,
@@ -89,7 +89,7 @@ took as (
     low = case when turn.scan then least({_SETTLED}, (
       select r.claimed_at from rota.run r
       where r.claimed_at >= case when turn.low <= {_SETTLED} then turn.low else '-infinity' end and r.claimed_at < {_SETTLED}
-        and r.ready_at is distinct from {HELD}
+        and r.{NOT_HELD}
       order by r.claimed_at limit 1)) else d.low end
   from turn where d.name = 'recovery'
 )
