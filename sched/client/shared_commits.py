@@ -33,12 +33,13 @@ if TYPE_CHECKING:
 class _Sender:
     """One call of `submit`.
 
+    alarm: wakes the sender. Only a sender that has to wait gets one.
     served: the leader has tried to store this sender's job.
     answer: the result of that try. If it stays None, the sender stores its job in a transaction of its own.
     """
 
     job: NewJob
-    alarm: Alarm = field(default_factory=Alarm)
+    alarm: Alarm = field(init=False, repr=False)
     served: bool = False
     answer: JobRef | RotaError | None = None
 
@@ -92,10 +93,12 @@ class SharedCommits:
         """
         try:
             with self._lock:
+                if self._leader is None:  # so no sender is waiting
+                    self._leader = me
+                    return [me]
+                me.alarm = Alarm()
                 self._waiting.append(me)
-                leader = self._leader = self._leader or me
-            if leader is not me:
-                yield Nap(SHARE_SECONDS, me.alarm)  # after this time, take over: the leader may be waiting for a lock
+            yield Nap(SHARE_SECONDS, me.alarm)  # after this time, take over: the leader may be waiting for a lock
             with self._lock:
                 if me not in self._waiting:
                     return []
@@ -111,7 +114,7 @@ class SharedCommits:
 
     def _lead(self, batch: list[_Sender]) -> Plan[None]:
         jobs = [each.job for each in batch]
-        answers: list[Any] = [_unknown(Unreachable("the thread or task storing this job was interrupted"))] * len(jobs)
+        answers: list[Any] = [_INTERRUPTED] * len(jobs)
         try:
             submit = submit_jobs(self._store, jobs)
             if len(jobs) == 1:
@@ -142,3 +145,7 @@ class SharedCommits:
 def _unknown(error: Unreachable) -> Unreachable:
     error.unknown = True
     return error
+
+
+_INTERRUPTED = _unknown(Unreachable("the thread or task storing this job was interrupted"))
+"""The answer of senders whose leader has got none. Each sender raises a copy."""
