@@ -116,7 +116,17 @@ def sleep(attempt: Attempt, waits: Sequence[Step], most: float, progress: str | 
 
 def wait_again(name: str) -> str:
     """The end of the message for a wait that has timed out."""
-    return f": to wait again, redrive the run with --from-step {name!r}"
+    return f": to wait again, {_from_step(name)}"
+
+
+def call_again(name: str) -> str:
+    """The end of the message for a child that has ended without a result."""
+    return f"; to call new children, {_from_step(name)}"
+
+
+def _from_step(name: str) -> str:
+    # A handler can refund an order, and then copy this advice into an error of its own.
+    return f"redrive the run with --from-step {name!r}, unless its handler has undone earlier steps"
 
 
 def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
@@ -132,7 +142,7 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
             f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "
             f"path. Move the code that has failed into a step. Check what {then} has done before you redrive the run"
         )
-    summary = summary.removesuffix(wait_again(str(step.name)))
+    summary = summary.removesuffix(wait_again(str(step.name))).removesuffix(call_again(str(step.name)))
     retries = (
         ""
         if step.retry or isinstance(error, NoRetry)

@@ -33,7 +33,7 @@ from rota.sched.store.common.needs.graph import parts_of
 from rota.sched.store.common.older_members import OlderMembers
 from rota.sched.store.transaction import transaction
 from rota.workers.attempts.attempt import FailedStep
-from rota.workers.attempts.judge_attempt import DETAILS, summary_of
+from rota.workers.attempts.judge_attempt import DETAILS, call_again, summary_of
 from rota.workers.commits.transaction import TURN
 from rota.workers.running import branches
 from rota.workers.running.step_outcomes import note_handled
@@ -109,9 +109,10 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
     except NoRetry as error:
         raise steps.refuse(error) from None
     results = [_result(name, each, its, final=True) for each, its in zip(children, own, strict=True)]
-    if not every and (lost := next((each for each in results if isinstance(each, ChildFailed | ResultLost)), None)):
-        steps.failures.note_missed(lost, name)
-        raise lost
+    errors = [each for each in results if isinstance(each, ChildFailed | ResultLost)]
+    steps.failures.note_missed(name, *errors)  # the handler may act on a returned error, and raise it later
+    if errors and not every:
+        raise errors[0]
     return results
 
 
@@ -256,8 +257,8 @@ def _result(name: str, own: Submission | None, outcome: Outcome, *, final: bool 
         )
         why = f": {reason}" if reason else ""
         keyed = own and own.options.get("key") is not None and own.options.get("on_conflict", "refuse") == "refuse"
-        first = 'pass on_conflict="keep", because the key still names this one, and ' if keyed else ""
-        error = kind(f"{child} {what}{why}; to call new children, {first}redrive the run with --from-step {name!r}")
+        key = '; its key still names it, so a new child needs on_conflict="keep"' if keyed else ""
+        error = kind(f"{child} {what}{why}{key}{call_again(name)}")
         vars(error)[DETAILS] = {"step": name, "stored": True}
     error.run, error.job_id, error.outcome, error.reason = job_id, job_id, state, reason
     return error

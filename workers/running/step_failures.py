@@ -184,14 +184,15 @@ class Failures:
         self.unfinished: dict[str, None] = {}
         """The steps whose functions are running, or were cancelled."""
         self.missed: list[tuple[BaseException, FailedStep]] = []
-        """The errors of waits that have timed out, after which no step has begun yet."""
+        """The errors of waits that have timed out and of ended children, after which no step has begun yet."""
         self._acted_on: dict[int, FailedStep] = {}
         """Those after which one has begun. They need no row, because each resume raises them again anyway."""
 
-    def note_missed(self, error: BaseException, wait: str) -> None:
-        """Notes an error that follows from the stored outcome of a wait."""
-        self.add(Failure(error, FailedStep()))
-        self.missed.append((error, FailedStep(wait, Retry(), stored=True)))
+    def note_missed(self, wait: str, *errors: BaseException) -> None:
+        """Notes the errors that follow from the stored outcome of a wait."""
+        for error in errors:
+            self.add(Failure(error, FailedStep()))
+            self.missed.append((error, FailedStep(wait, Retry(), stored=True)))
 
     def note_step(self, name: str) -> None:
         while self.missed:

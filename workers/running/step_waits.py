@@ -68,7 +68,7 @@ def wait_for(  # noqa: PLR0913 - as `ctx.wait_for`
         remedy = wait_again(step.step_name)
         missing = NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}{remedy}")
         vars(missing)[DETAILS] = {"step": step.step_name}
-        steps.failures.note_missed(missing, step.step_name)
+        steps.failures.note_missed(step.step_name, missing)
         raise missing
     return default
 

@@ -176,6 +176,37 @@ def test_explain_offers_to_wait_again_only_if_the_handler_has_not_acted_on_the_t
     )
 
 
+@pytest.mark.parametrize("way", ["no refund", "refund, then raise", "refund in except", "single call"])
+def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_failure(way):
+    app = App("shop")
+
+    @app.handler
+    def reserve() -> None:
+        raise Cancel("out of stock")
+
+    @app.handler
+    def order(ctx: Context) -> None:
+        try:
+            if way == "single call":
+                ctx.call("reserve", reserve.call())
+            _, error = ctx.call_all("reserve", [reserve.call()] * 2, return_exceptions=True)
+            if way == "refund, then raise":
+                ctx.step("refund", int)
+            raise error
+        except rota.ChildFailed:
+            if way in {"refund in except", "single call"}:
+                ctx.step("refund", int)
+                ctx.sleep("rest", 60)
+            raise
+
+    with Sandbox(app) as box:
+        job = box.client.submit(order.call())
+        box.advance("1h")
+        why, acted = box.client.explain(job)[0], way != "no refund"
+    assert why.remedy.startswith("rota show " if acted else "rota redrive ")
+    assert ("redrive from the first of those" in why.text, "to call new children" in why.text) == (acted, not acted)
+
+
 def test_a_sync_handler_gets_the_stop_iteration_of_a_step(start):
     find = failing(StopIteration("none"))
 
