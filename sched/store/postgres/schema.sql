@@ -810,9 +810,10 @@ begin
     perform rota.notify_at_commit(new.note, new.delays + 1);
   elsif due is null or due < moment - 20 then
     perform pg_notify('rota_wake', coalesce(due::text, new.note));
-  elsif wait > -1 then  -- no claim has passed its time yet
-    if pg_try_advisory_xact_lock(1919906914, hashtext(concat(named[1], wait > 0, named[3]))) then  -- as below
-      perform pg_notify('rota_wake', concat(named[1], '+ ', case when wait > 0 then trunc(wait, 1) + 0.001 else 0 end, ' ', named[3]));
+  elsif wait > -1 then  -- claims may pass its time while this commit waits, so the note ends with an earlier time
+    if pg_try_advisory_xact_lock(1919906914, hashtext(concat(named[1], wait > 0, named[3], moment))) then  -- as below
+      perform pg_notify('rota_wake', concat(named[1], '+ ', case when wait > 0 then trunc(wait, 1) + 0.001 else 0 end, ' ', named[3],
+        ' ', moment - 1));
     end if;
   elsif pg_try_advisory_xact_lock(1919906914, (least(due, moment) % 60)::int) then  -- or another commit is just sending the same
     perform pg_notify('rota_wake', least(due, moment)::text);
@@ -1267,7 +1268,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0605');
+insert into rota.migration values ('0606');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

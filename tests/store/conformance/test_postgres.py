@@ -171,7 +171,7 @@ def test_only_an_earlier_job_wakes_a_sleeping_scheduler(house, store_url):
         ear.execute(f"listen {WAKE_CHANNEL}")
         house.submit(house.job(when=Once(after=40)))
         house.submit(house.job(when=Once(after=3)))
-        ((lane, seconds, queue),) = map(str.split, heard(ear, house))
+        ((lane, seconds, queue, _),) = map(str.split, heard(ear, house))
         assert (lane[:2], 0 < float(seconds) <= 3, queue) == ("@j", True, "mail")
 
 

@@ -405,6 +405,25 @@ def test_a_notification_makes_a_scheduler_claim_from_its_lane_alone_but_not_from
     assert ([each.job_id for each in claimed.dispatches], claimed.queues) == ([] if paused else [job.id], None)
 
 
+@pytest.mark.parametrize("way", ["alone", "batch", "in a transaction"])
+def test_a_notification_finds_its_jobs_although_polls_have_passed_them_during_a_slow_commit(house, store_url, way):
+    member = house.join()
+    house.submit()
+    house.claim(member)
+    jobs = [house.job() for _ in range(2 if way == "batch" else 1)]
+    with psycopg.connect(store_url, autocommit=True) as ear:
+        ear.execute(f"listen {WAKE_CHANNEL}")
+        house.run(house.store.submit(jobs, own_transaction=way != "in a transaction"))
+        notes = heard(ear, house)
+    me, ((later,),) = house.store.scheduler(member), house.sql("select now() + interval '1 min'")
+    me.polls = pacing.Polls(at=math.inf, asleep=True)
+    me.due._lows = dict.fromkeys(me.due, later)
+    for note in notes:
+        _hear(house.store, note, lambda: None, print)
+    claimed = house.run(house.store.claim(member, (), 500))
+    assert {each.job_id for each in claimed.dispatches} == {job.id for job in jobs}
+
+
 def test_a_stream_of_notifications_does_not_keep_a_scheduler_from_polling(house):
     member, polled = house.join(), []
     house.submit()

@@ -33,7 +33,7 @@ ECHO_SECONDS = (0.02, 0.08, 0.3)
 
 If users' transactions commit at the same time, only one of them notifies. The repetitions find the jobs of the others.
 """
-_NAMED = re.compile(r"@(.)([0-9]{1,2}|[*+]) ([0-9]{1,12}(?:\.[0-9]+)?) (.*)")
+_NAMED = re.compile(r"@(.)([0-9]{1,2}|[*+]) ([0-9]{1,12}(?:\.[0-9]+)?) (\S*)(?: ([0-9]{1,11}))?")
 """A notification that names a lane (`naming` in fragments.py)."""
 
 
@@ -113,9 +113,10 @@ def _concerns(me: SchedulerState, note: str, *, echo: bool) -> bool:
         if note.isdecimal() and len(note) < 12:
             me.lower(datetime.fromtimestamp(int(note), UTC))
         return True
-    kind, part, seconds, queue = named.groups()
+    kind, part, seconds, queue, since = named.groups()
     if kind == TURNS:
         me.any_note = True
         return True
     delay = float(seconds) + 1e-6 * echo  # an echo polls, because the jobs that it is to find may be due later
-    return me.seek(me.due if kind == JOBS else me.ready, int(part) if part.isdecimal() else None, queue, delay)
+    low = datetime.fromtimestamp(int(since), UTC) if since else None
+    return me.seek(me.due if kind == JOBS else me.ready, int(part) if part.isdecimal() else None, queue, delay, low)

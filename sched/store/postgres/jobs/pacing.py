@@ -268,13 +268,22 @@ class SchedulerState:
         for book in (self.due, self.ready, self.schedules):
             book.lower(at)
 
-    def seek(self, book: LaneBook, part: int | None, queue: str, seconds: float = 0.0) -> bool:
-        """Notes that something is due after `seconds` in a lane, or in any of a queue. Returns whether this scheduler has to act."""
+    def seek(
+        self, book: LaneBook, part: int | None, queue: str, seconds: float = 0.0, low: datetime | None = None
+    ) -> bool:
+        """Notes that something is due after `seconds` in a lane, or in any of a queue. Returns whether this scheduler has to act.
+
+        low: the time from which to read those lanes, which claims may have passed during a slow commit.
+        """
         if queue not in self.queues:  # it is new, or paused
             self.polls.at = min(self.polls.at, self.polls.rested_at)
-        elif not (lanes := book.of_queues([queue]) if part is None else [(part, queue)]) or lanes[0] not in book:
+            return True
+        if not (lanes := book.of_queues([queue]) if part is None else [(part, queue)]) or lanes[0] not in book:
             return False
-        elif seconds > 0:
+        if low is not None:
+            for lane in lanes:
+                book.lower(low, lane)
+        if seconds > 0:
             self.polls.expect(queue, time.monotonic() + seconds)
         else:
             book.sought.update(lanes)
