@@ -334,7 +334,7 @@ def test_a_job_leaves_out_the_usual_headers_but_its_task_has_them(celery, start,
 @pytest.fixture
 def batches(monkeypatch):
     """The sizes of the batches that groups try to store. Each of its `failures` is raised after one of them."""
-    found, real = mock.Mock(sizes=[], failures=[]), groups.sending.submit
+    found, real = mock.Mock(sizes=[], failures=[]), groups.sending._submit
 
     def submit(batch, **options):
         if len(batch) > 1:
@@ -344,7 +344,7 @@ def batches(monkeypatch):
             raise found.failures.pop()
 
     monkeypatch.setattr(groups, "BATCH_SECONDS", BOUND)
-    monkeypatch.setattr(groups.sending, "submit", submit)
+    monkeypatch.setattr(groups.sending, "_submit", submit)
     return found
 
 
