@@ -424,6 +424,27 @@ def test_a_notification_finds_its_jobs_although_polls_have_passed_them_during_a_
     assert {each.job_id for each in claimed.dispatches} == {job.id for job in jobs}
 
 
+def test_a_deep_poll_finds_the_job_of_a_long_transaction_whose_notification_is_missing(house, store_url, monkeypatch):
+    member = house.join()
+    house.submit()
+    house.claim(member)
+    me, job = house.store.scheduler(member), house.job()
+    monkeypatch.setattr("rota.sched.store.postgres.jobs.lanes.TRAIL", 0 * TRAIL)
+    monkeypatch.setattr(pacing, "DEEP", 0 * TRAIL)
+
+    def deep_poll():
+        me.polls.at, me.polls.deep_at, me.polls.whole_at = 0.0, 0.0, math.inf
+        return [each.job_id for each in house.run(house.store.claim(member, (), 500)).dispatches]
+
+    with psycopg.connect(store_url) as long:
+        long.execute("select pg_current_xact_id()")
+        house.sql("select pg_current_xact_id()")  # a snapshot lists a transaction once a later one has ended
+        assert deep_poll() == []
+        drive(long, house.store.submit([job], own_transaction=False).steps())
+        assert deep_poll() + deep_poll() == []
+    assert deep_poll() + deep_poll() == [job.id]
+
+
 def test_a_stream_of_notifications_does_not_keep_a_scheduler_from_polling(house):
     member, polled = house.join(), []
     house.submit()

@@ -129,7 +129,8 @@ select now(), (select json_object_agg(queue, extract(epoch from at - clock_times
   (select json_object_agg(name, cap) from rota.queue where not paused),
   array(select id from rota.member where kind = 'scheduler' and state = 'live'),
   exists (select from rota.member where state = 'live' and stats -> 'running' > '0'),
-  exists (select from rota.order_line), exists (select from rota.order_note where due_at <= now())
+  exists (select from rota.order_line), exists (select from rota.order_note where due_at <= now()),
+  array(select pg_snapshot_xip(pg_current_snapshot())::text)
 from me
 """
 

@@ -87,6 +87,7 @@ class Poll(NamedTuple):
     schedulers: the ids of the live schedulers.
     any_running: whether a worker executes a run.
     any_line, any_note: whether an order key is in use, and whether the next job of such a key may have to become due.
+    writers: the ids of the server's open transactions that have written or locked a row.
     """
 
     now: datetime
@@ -100,6 +101,7 @@ class Poll(NamedTuple):
     any_running: bool
     any_line: bool = False
     any_note: bool = False
+    writers: Sequence[str] = ()
 
 
 @dataclass
@@ -123,6 +125,10 @@ class Polls:
     """Whether the latest poll has stored that the scheduler is asleep. None before the first poll."""
     latest: datetime = START
     """The store's time at the latest poll."""
+    writers: dict[str, datetime] = field(default_factory=dict)
+    """The open transactions, each with the time of the first poll that has seen it."""
+    ended_since: datetime | None = None
+    """The earliest such time among those that have ended since the latest deep poll. They may have sent no notification."""
 
     @property
     def quiet(self) -> bool:
@@ -145,7 +151,13 @@ class Polls:
         """The time from which a poll of all queues reads, unless a lane's watermark is earlier. None for the watermarks."""
         if began >= self.whole_at:
             return START
-        return self.latest - DEEP if began >= self.deep_at else None
+        return min(self.latest, self.ended_since or self.latest) - DEEP if began >= self.deep_at else None
+
+    def note_writers(self, poll: Poll) -> None:
+        """Makes the next deep poll read back to the beginning of the transactions that have just ended."""
+        before, self.writers = self.writers, {xid: self.writers.get(xid, poll.now) for xid in poll.writers}
+        for xid in before.keys() - self.writers.keys():
+            self.ended_since = min(before[xid], self.ended_since or poll.now)
 
     def plan(self, began: float, ended: float, *, deaf: bool, active: bool) -> None:
         """Plans the next poll of all queues after one. `deaf` means that notifications do not arrive."""
@@ -156,7 +168,7 @@ class Polls:
         self.at = min(self.at, ended + MAX_PAUSE if self.quiet_at <= ended else self.usual_at)
         self.rested_at = ended + min(POLL_SECONDS, took / POLL_SHARE)
         if began >= min(self.deep_at, self.whole_at):
-            self.deep_at = ended + DEEP_SECONDS
+            self.deep_at, self.ended_since = ended + DEEP_SECONDS, None
         if began >= self.whole_at:
             self.whole_at = ended + max(DEAF_SECONDS if deaf else WHOLE_SECONDS, took / WHOLE_SHARE)
 
@@ -320,6 +332,7 @@ class SchedulerState:
     def after_poll(self, poll: Poll, lanes: Sequence[Lane], ended: float) -> None:
         """Takes in a poll of these lanes. Moves the watermarks forward where it found nothing due, and back to what it found."""
         due = poll.due or ()
+        self.polls.note_writers(poll)
         self.polls.latest, self.held.any, self.ticks.any_free = poll.now, poll.any_held, poll.any_free
         self.any_line, self.any_note = poll.any_line, self.any_note or poll.any_note
         self.ticks.at = math.inf if poll.schedule_s is None else ended + poll.schedule_s
