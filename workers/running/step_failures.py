@@ -17,7 +17,7 @@ from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.handlers.callables import is_of_app
-from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.handlers.exceptions import ChildFailed, NoRetry
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.running.branches import held_by, in_branch
@@ -198,6 +198,8 @@ class Failures:
         while self.missed:
             error, wait = self.missed.pop()
             self._acted_on[id(error)] = wait._replace(then=name)
+            if name == OUTSIDE and isinstance(error, ChildFailed):  # a retry would repeat that effect
+                self.add(Failure(error, self._acted_on[id(error)]))
 
     def add(self, failure: Failure) -> None:
         if failure.error is not None:

@@ -113,6 +113,7 @@ class Steps(StepState):
         """
         call = Call(OUTSIDE, _current_task())
         self.expected.pop(OUTSIDE, None)
+        self.failures.note_step(OUTSIDE)
         known = [each for each in self.failures.known_to(call.task) if isinstance(each.error, Exception)]
         if stores and known:
             run_now(step_outcomes.go_on(self, call))

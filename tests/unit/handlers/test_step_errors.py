@@ -207,6 +207,27 @@ def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_
     assert ("redrive from the first of those" in why.text, "to call new children" in why.text) == (acted, not acted)
 
 
+@pytest.mark.parametrize("own", [None, RuntimeError("no stock")])
+def test_a_submit_outside_the_steps_acts_on_a_returned_failure_as_on_a_raised_one(own):
+    app, refunds = App("shop"), []
+    refund = app.handler(name="refund")(lambda: refunds.append(1))
+
+    @app.handler
+    def reserve() -> None:
+        raise NoRetry("out of stock")
+
+    @app.handler
+    def order(ctx: Context) -> None:
+        error = ctx.call("reserve", reserve.call(), return_exceptions=True)
+        ctx.submit(refund.call())
+        raise own or error
+
+    with Sandbox(app) as box:
+        job = box.client.submit(order.call())
+        box.advance("1d")
+        assert (refunds, box.client.explain(job)[0].remedy.split()[:2]) == ([1], ["rota", "show"])
+
+
 def test_a_sync_handler_gets_the_stop_iteration_of_a_step(start):
     find = failing(StopIteration("none"))
 
