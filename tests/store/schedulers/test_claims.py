@@ -121,7 +121,8 @@ def no_whole_polls(monkeypatch):
 @pytest.fixture
 def unheard(monkeypatch):
     """Ignores the times in notifications, so that only a deeper poll finds jobs below the watermarks."""
-    lower = LaneBook.lower
+    lower, seek = LaneBook.lower, pacing.SchedulerState.seek
+    monkeypatch.setattr(pacing.SchedulerState, "seek", lambda *args: seek(*args[:5]))
     monkeypatch.setattr(LaneBook, "lower", lambda self, at, lane=None: lane and lower(self, at, lane))
 
 
@@ -129,6 +130,7 @@ def unheard(monkeypatch):
 def shallow(monkeypatch):
     """Makes polls no deeper than claims, so that only notifications reveal jobs below the watermarks."""
     monkeypatch.setattr(pacing, "DEEP", TRAIL / 100)
+    monkeypatch.setattr(pacing.Polls, "note_writers", lambda *_: None)
 
 
 @pytest.fixture

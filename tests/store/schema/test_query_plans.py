@@ -382,6 +382,7 @@ def test_outdated_statistics_do_not_stall_sweeps(house):
 def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monkeypatch):
     """Without the low watermarks in POLL, CLAIM and READY (sched/store/postgres/jobs/claim.py) each one reads all dead rows."""
     monkeypatch.setattr(pacing, "DEEP", timedelta(seconds=0))
+    monkeypatch.setattr(pacing.Polls, "note_writers", lambda *_: None)  # other tests have transactions on this server
     member = house.join()
     house.sql("insert into rota.queue (name) values ('mail')")
 
