@@ -447,6 +447,32 @@ def test_a_deep_poll_finds_the_job_of_a_long_transaction_whose_notification_is_m
     assert deep_poll() + deep_poll() == [job.id]
 
 
+@pytest.mark.parametrize("hidden", ["before the scheduler starts", "by a lock"])
+def test_a_deep_poll_finds_an_old_job_that_a_transaction_has_hidden(house, store_url, hidden):
+    member, job = house.join(), house.job()
+    house.submit(house.job(when=Once(after=3600)))
+    me, backdate = (
+        house.store.scheduler(member),
+        "update rota.job set next_run_at = now() - interval '1h' where id = %s",
+    )
+
+    def poll(whole_at=math.inf):
+        me.polls.at, me.polls.deep_at, me.polls.whole_at = 0.0, 0.0, whole_at
+        return [each.job_id for each in house.run(house.store.claim(member, (), 500)).dispatches]
+
+    with psycopg.connect(store_url) as long:
+        if hidden == "by a lock":
+            poll(whole_at=0.0)
+            house.submit(job)
+            house.sql(backdate, job.id)
+        else:
+            drive(long, house.store.submit([job], own_transaction=False).steps())
+        long.execute(backdate, [job.id])
+        house.sql("select pg_current_xact_id()")
+        assert poll(whole_at=0.0) + poll() == []
+    assert poll() + poll() == [job.id]
+
+
 def test_a_stream_of_notifications_does_not_keep_a_scheduler_from_polling(house):
     member, polled = house.join(), []
     house.submit()

@@ -126,7 +126,7 @@ class Polls:
     latest: datetime = START
     """The store's time at the latest poll."""
     writers: dict[str, datetime] = field(default_factory=dict)
-    """The open transactions, each with the time of the first poll that has seen it."""
+    """The open transactions, each with about the earliest due time of the rows that it may hide."""
     ended_since: datetime | None = None
     """The earliest such time among those that have ended since the latest deep poll. They may have sent no notification."""
 
@@ -154,8 +154,14 @@ class Polls:
         return min(self.latest, self.ended_since or self.latest) - DEEP if began >= self.deep_at else None
 
     def note_writers(self, poll: Poll) -> None:
-        """Makes the next deep poll read back to the beginning of the transactions that have just ended."""
-        before, self.writers = self.writers, {xid: self.writers.get(xid, poll.now) for xid in poll.writers}
+        """Makes the next deep poll read back to the rows that were hidden by the transactions that have just ended.
+
+        A transaction hides the rows that it has stored since it was first seen, and may have locked those that are due.
+        An awake scheduler ignores locks, or all lanes would be read from the beginning of its backlog.
+        """
+        due = [datetime.fromisoformat(at) for lane in poll.due or () for at in lane[2:] if at and self.asleep]
+        since = min([poll.now, *due]) if self.latest > START else START + DEEP  # the first poll cannot know their age
+        before, self.writers = self.writers, {xid: min(since, self.writers.get(xid, since)) for xid in poll.writers}
         for xid in before.keys() - self.writers.keys():
             self.ended_since = min(before[xid], self.ended_since or poll.now)
 
