@@ -135,6 +135,9 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
         for way in WAYS:
             client.submit(held.call(key=way, way=way))
     field.until("all to begin", lambda: all(field.executions(way) for way in WAYS))
+    inserted = """select count(*) from pg_stat_activity
+        where datname = current_database() and state = 'idle in transaction' and query ~ 'insert into field_effect'"""
+    field.until("the transaction to be open", lambda: field.value(inserted))  # a frozen connect would time out instead
     for member in (zombie, idle):
         field.freeze(member)
     heir = field.start("worker")
