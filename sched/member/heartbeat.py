@@ -202,7 +202,8 @@ class Heartbeat(threading.Thread):
             except Exception:
                 log.exception("heartbeat of member %s failed", self._member)
                 pause = min(1.0, self._beat)
-        self._stats.set("degraded", ["lease"])  # /ready fails until the process has joined again
+        # /ready fails until the process has joined again. It keeps naming a stall that has ended the membership.
+        self._stats.set("degraded", ["lease", *self._stats.stalls.current()])
         self._link.close()
 
     def beat(self) -> bool:
