@@ -395,7 +395,7 @@ def announce(house, job):
 
 
 @pytest.mark.parametrize("paused", [False, True])
-def test_a_notification_makes_a_scheduler_claim_from_its_lane_alone_but_not_from_a_paused_queue(house, paused):
+def test_a_notification_makes_a_scheduler_claim_from_its_queue_alone_but_not_from_a_paused_queue(house, paused):
     member = house.join()
     house.submit()
     house.claim(member)
@@ -405,6 +405,21 @@ def test_a_notification_makes_a_scheduler_claim_from_its_lane_alone_but_not_from
     announce(house, job := house.job())
     claimed = house.run(house.store.claim(member, (), 500))
     assert ([each.job_id for each in claimed.dispatches], claimed.queues) == ([] if paused else [job.id], None)
+
+
+@pytest.mark.parametrize("awake", [False, True])
+@pytest.mark.parametrize("announced", [{0}, {2}, {3}, {0, 3}])
+def test_a_job_does_not_overtake_an_earlier_one_whose_notification_is_late(house, announced, awake):
+    member = house.join()
+    house.submit()
+    house.claim(member)
+    me = house.store.scheduler(member)
+    me.polls, me.load = pacing.Polls(at=math.inf, asleep=not awake), pacing.Load(awake=awake, cold_at=math.inf)
+    jobs = [next(job for job in iter(house.job, None) if partition_of(job.id) == part) for part in (7, 8, 7, 9)]
+    for n, job in enumerate(jobs):
+        announce(house, job) if n in announced else house.submit(job)
+    claimed = house.run(house.store.claim(member, (), 500))
+    assert [each.job_id for each in sorted(claimed.dispatches)] == [job.id for job in jobs]
 
 
 @pytest.mark.parametrize("way", ["alone", "batch", "in a transaction"])

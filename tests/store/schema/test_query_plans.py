@@ -103,7 +103,7 @@ def _plans_of_a_claim(house, member, closed=()):
         poll = Plan(house, house.store.claim(member, closed, 500), POLL)
         house.run(house.store.claim(member, closed, 0))
     me.polls.at, me.polls.of_queue, me.polls.asleep, me.expected_at = math.inf, {}, not me.load.awake, 0.0
-    me.due.sought = set(me.due)
+    me.due.sought = set(me.due.queues)
     return poll, Plan(house, house.store.claim(member, closed, 500), CLAIM)
 
 
@@ -399,7 +399,7 @@ def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monk
             house.bed.sql("select pg_sleep(2.5)")  # longer than TRAIL
         plans = _plans_of_a_claim(house, member)
         me = house.store.scheduler(member)
-        me.ready.sought = set(me.ready)
+        me.ready.sought = set(me.ready.queues)
         return [plan.buffers for plan in (*plans, Plan(house, house.store.claim(member, (), 500), READY))]
 
     with psycopg.connect(store_url) as old:

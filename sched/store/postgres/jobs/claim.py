@@ -324,7 +324,7 @@ def _lanes_in_use(me: SchedulerState, queues: Iterable[str], latest: datetime | 
 
 
 def _walk(me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str] = ()) -> Steps[int]:
-    """Takes the due jobs or the ready runs of the lanes that may have some. Returns their number, held ones included."""
+    """Takes the due jobs or the ready runs of the queues that may have some. Returns their number, held ones included."""
     began, (hot, others) = time.monotonic(), (me.lanes_to_claim(), me.cold_queues()) if book is me.due else ([], [])
     cold = (yield from _lanes_in_use(me, others)) if others else []
     probed = time.monotonic()
@@ -333,7 +333,7 @@ def _walk(me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str]
     sought, book.sought = book.sought, set()
     if not (sought or hot or cold):
         return 0
-    walk, rows = book.walk(only=sought.union(hot).difference(cold), first=cold), []
+    walk, rows = book.walk(only={*book.of_queues(sought), *hot}.difference(cold), first=cold), []
     per_lane = max(16, limit // 8)
     params = {"member": me.member, "limit": limit, "per_lane": per_lane, "roomy": quoted(roomy)}
     try:
@@ -346,7 +346,7 @@ def _walk(me: SchedulerState, book: LaneBook, limit: int, roomy: Collection[str]
     taken = [(Dispatch(*run), due_at) for _, due_at, _, *run, _ in rows if due_at is not None]
     found = [((partition_of(run.job_id), run.queue), due_at) for run, due_at in taken]
     left = book.walked(walk, found, now, len(taken) if full else limit, per_lane)
-    book.sought.update(sought.intersection(left))
+    book.sought.update(sought.intersection(queue for _, queue in left))
     me.taken += [run for run, _ in taken if run.dispatch]
     if cold:  # the claim's other work counts by its share of the lanes and rows
         took = (

@@ -62,8 +62,11 @@ class LaneBook:
 
         That statement has not read from the new watermark, so its result must not move watermarks forward.
         """
-        self.sought: set[Lane] = set()
-        """The lanes that may have due rows, as a notification, a poll or an earlier claim has shown."""
+        self.sought: set[str] = set()
+        """The queues that may have due rows, as a notification, a poll or an earlier claim has shown.
+
+        A claim reads all lanes of such a queue. Otherwise a job could overtake one whose notification is on its way.
+        """
 
     def __iter__(self) -> Iterator[Lane]:
         return iter(self._lows)
@@ -86,7 +89,7 @@ class LaneBook:
             self._places, self._of_queue, self._first = {lane: n for n, lane in enumerate(lanes)}, {}, 0
             for lane in lanes:
                 self._of_queue.setdefault(lane[1], []).append(lane)
-            self.sought &= self._lows.keys()
+            self.sought &= self._of_queue.keys()
         return new
 
     def walk(

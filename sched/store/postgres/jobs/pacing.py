@@ -5,7 +5,7 @@ A *poll* finds out what is due, and a *claim* takes it (claim.py). A *lane* is o
 *ready* run waits to be published again. A queue's *cap* limits its runs that are published but have not begun. A queue
 that has reached its cap is *closed*, and claims skip it.
 
-A scheduler is *asleep* while little is due. Clients then notify it of each job, and it claims only from the lanes that
+A scheduler is *asleep* while little is due. Clients then notify it of each job, and it claims only from the queues that
 notifications and polls name. Under load it is *awake*: clients stop notifying, and it claims again and again.
 
 All `*_at` and `*_until` are times of the monotonic clock.
@@ -304,7 +304,7 @@ class SchedulerState:
         if seconds > 0:
             self.polls.expect(queue, time.monotonic() + seconds)
         else:
-            book.sought.update(lanes)
+            book.sought.add(queue)
         return True
 
     def lanes_to_claim(self) -> list[Lane]:
@@ -354,7 +354,7 @@ class SchedulerState:
             for book, since in ((self.due, job_since), (self.ready, ready_since)):
                 if since is not None:
                     book.lower(datetime.fromisoformat(since), (part, queue))
-                    book.sought.add((part, queue))
+                    book.sought.add(queue)
         for queue, seconds in (poll.soon or {}).items():
             self.polls.expect(queue, ended + max(seconds, AGAIN_SECONDS * self.load.awake))
 
