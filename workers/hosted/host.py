@@ -7,7 +7,6 @@ passes attempts to the host over a socket, and stores the outcomes (`End`) that 
 from __future__ import annotations
 
 import logging
-import math
 import os
 import socket
 import subprocess
@@ -24,7 +23,6 @@ from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError
 from rota.sched.broker.work import Work
 from rota.sched.client import default
-from rota.sched.member.heartbeat import Trust
 from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.store.shared_links import PerProcess
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
@@ -156,7 +154,7 @@ def execute(attempt: Attempt) -> End:
     """Calls the handler in this thread, with the context variables that the host has set."""
     here, before = _here.get(), INHERITANCE.set(None)
     try:
-        value, error = _Context(attempt, here.pools, here.trust).invoke(), None
+        value, error = _Context(attempt, here.pools).invoke(), None  # the bridge watches the lease
     except Exception as raised:  # noqa: BLE001 - as any handler's
         value, error = None, raised
     finally:
@@ -193,8 +191,6 @@ class _Here:
 
     def __init__(self) -> None:
         count_work()
-        self.trust = Trust(math.inf)  # the bridge watches the lease
-        self.trust.renewed(0.0)
         self.reporting: set[Attempt] = set()
         self._once: Callable[..., bool] = threading.Lock().acquire
         self._pools: list[Pools] = []

@@ -64,13 +64,16 @@ T = TypeVar("T")
 
 
 class RunContext:
-    """The context of an attempt. `rota.Context` documents its members."""
+    """The context of an attempt. `rota.Context` documents its members.
+
+    trust: the worker's lease. None if another process watches it.
+    """
 
     _own_steps: RunSteps | None = None
     _progress: str | None = None
     _gave_up: tuple[bool, ...] = ()
 
-    def __init__(self, attempt: Attempt, pools: Pools, trust: Trust) -> None:
+    def __init__(self, attempt: Attempt, pools: Pools, trust: Trust | None = None) -> None:
         run, timeout = attempt.run, attempt.timeout
         self._whole = attempt
         self._pools = pools
@@ -145,7 +148,8 @@ class RunContext:
     @property
     def cancelled(self) -> bool:
         late = time.monotonic() > self._limit
-        return self._whole.cancelled or self._whole.ownership == "released" or late or not self._trust.valid
+        expired = self._trust is not None and not self._trust.valid
+        return self._whole.cancelled or self._whole.ownership == "released" or late or expired
 
     def write(self, statement: str | sa.Executable, parameters: Parameters = None) -> None:
         if isinstance(statement, str):

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import faulthandler
 import json
-import math
 import os
 import pickle
 import signal
@@ -30,7 +29,6 @@ from rota.sched.apps.several_apps import picker
 from rota.sched.base.chance import CHANCE
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
-from rota.sched.member.heartbeat import Trust
 from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
 from rota.sched.store import open_store
 from rota.workers.attempts.attempt import Attempt
@@ -135,8 +133,6 @@ class _Child:
         default.use_store(settings.store)
         self._pools = Pools(self._store, 1)
         self._pools.stopping = lambda: bool(wait([connection], 0))  # the worker has closed its side (`Isolated.stop`)
-        self._trust = Trust(math.inf)  # never expires: a worker that is declared dead kills this process
-        self._trust.renewed(0.0)
         self._metrics = ProcessMetrics(of_app)
         self._loop = asyncio.Runner()
         """Runs async handlers and the hooks of the worker."""
@@ -220,7 +216,7 @@ class _Child:
             outlast_here(attempt, self._pools, failed=failed)
 
     def _call(self, attempt: Attempt) -> Any:
-        value = RunContext(attempt, self._pools, self._trust).invoke()
+        value = RunContext(attempt, self._pools).invoke()  # no lease: a worker that is declared dead kills this process
         return self._await(value) if attempt.in_loop else value
 
     def _await(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
