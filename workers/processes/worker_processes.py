@@ -13,14 +13,12 @@ import math
 import multiprocessing as mp
 import os
 import signal
-import subprocess
 import sys
 import threading
 import time
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import RotaError
@@ -30,7 +28,7 @@ from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Mapping
     from multiprocessing.connection import Connection
     from multiprocessing.process import BaseProcess
 
@@ -318,37 +316,6 @@ def _live(
         status = error.exit_code
         refuse.send((os.getpid(), status))
     sys.exit(status)
-
-
-def kill_session(leader: int) -> list[int]:
-    """Kills all processes of a session. Returns the processes that were still alive."""
-    living = []
-    for pid, state, session in _sessions_in_proc() if Path("/proc/self/stat").exists() else _sessions_by_ps():
-        if session == leader and state not in "ZX":
-            living.append(pid)
-            with suppress(OSError):  # the process has just ended
-                os.kill(pid, signal.SIGKILL)
-    return living
-
-
-def _sessions_in_proc() -> Iterator[tuple[int, str, int]]:
-    """Yields the id, state and session of each process."""
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError):  # the process has just ended
-            state, _, _, session = path.read_text(errors="replace").rpartition(")")[2].split()[:4]
-            yield int(path.parent.name), state, int(session)
-
-
-def _sessions_by_ps() -> Iterator[tuple[int, str, int]]:
-    """The same for systems without /proc, such as macOS. Yields nothing if `ps` cannot run."""
-    try:
-        listed = subprocess.run(["/bin/ps", "-A", "-o", "pid=", "-o", "stat="], capture_output=True, check=False)
-    except OSError:
-        return
-    for line in listed.stdout.decode().splitlines():
-        with suppress(OSError, ValueError):  # the process has just ended
-            pid, state = line.split()
-            yield int(pid), state[0], os.getsid(int(pid))
 
 
 def begin_as_child() -> None:

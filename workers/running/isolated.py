@@ -37,11 +37,11 @@ from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff, until
 from rota.workers.attempts.log_buffer import ReadLog
 from rota.workers.attempts.tracebacks import STACK
 from rota.workers.processes.recycling import recycle_reason
-from rota.workers.processes.worker_processes import kill_session
 from rota.workers.running.isolated_child import LENGTH, live, order
 from rota.workers.running.last_words import ANSWER_SECONDS, LastWords
 from rota.workers.running.printed_lines import Pipes, write_all
 from rota.workers.runtime import sentry_scopes
+from rota.workers.runtime.programs import kill_session
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
 from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Iterator
 
 
 def programs_of(process: int, *, spare: Collection[int | None] = ()) -> list[int]:
     """The processes below a process, at all depths, except those with a session of their own. It needs Linux."""
     children = defaultdict[int, list[int]](list)
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError):  # the process has just ended
-            _, parent, _, session = path.read_text(errors="replace").rpartition(")")[2].split()[:4]
-            if int(session) == os.getsid(0) and (pid := int(path.parent.name)) not in spare:
-                children[int(parent)].append(pid)
+    for pid, _, session, parent in _listed_in_proc():
+        if session == os.getsid(0) and pid not in spare:
+            children[parent].append(pid)
     for pid in (family := children[process]):
         family += children[pid]
     return family
@@ -28,5 +27,35 @@ def programs_of(process: int, *, spare: Collection[int | None] = ()) -> list[int
 
 def kill(programs: Iterable[int]) -> None:
     for pid in programs:
-        with suppress(OSError):
+        with suppress(OSError):  # the process has just ended
             os.kill(pid, signal.SIGKILL)
+
+
+def kill_session(leader: int) -> list[int]:
+    """Kills all processes of a session. Returns the processes that were still alive."""
+    living = []
+    for pid, state, session, *_ in _listed_in_proc() if Path("/proc/self/stat").exists() else _listed_by_ps():
+        if session == leader and state not in "ZX":
+            living.append(pid)
+            kill([pid])
+    return living
+
+
+def _listed_in_proc() -> Iterator[tuple[int, str, int, int]]:
+    """Yields the id, state, session and parent of each process."""
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):  # the process has just ended
+            state, parent, _, session = path.read_text(errors="replace").rpartition(")")[2].split()[:4]
+            yield int(path.parent.name), state, int(session), int(parent)
+
+
+def _listed_by_ps() -> Iterator[tuple[int, str, int]]:
+    """The same without the parent, for systems without /proc, such as macOS. Yields nothing if `ps` cannot run."""
+    try:
+        listed = subprocess.run(["/bin/ps", "-A", "-o", "pid=", "-o", "stat="], capture_output=True, check=False)
+    except OSError:
+        return
+    for line in listed.stdout.decode().splitlines():
+        with suppress(OSError, ValueError):  # the process has just ended
+            pid, state = line.split()
+            yield int(pid), state[0], os.getsid(int(pid))

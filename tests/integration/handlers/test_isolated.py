@@ -20,9 +20,9 @@ from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import policy
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
-from rota.workers.processes import worker_processes
 from rota.workers.running import isolated
 from rota.workers.running.isolated import CannotStart, Isolated, ProcessDied
+from rota.workers.runtime import programs
 
 from tests.conftest import BOUND
 from tests.integration.conftest import DEMO, Fleet, alive
@@ -293,7 +293,7 @@ async def test_a_command_and_its_child_processes_have_ended_when_its_timeout_is_
 @pytest.mark.parametrize("waitid", [True, False])
 async def test_processes_run_die_and_are_killed_with_their_sessions_as_on_macos(tmp_path, monkeypatch, waitid):
     """macOS has no /proc, no `os.waitid` before Python 3.13, and refuses a signal to a group of zombies."""
-    monkeypatch.setattr(worker_processes, "_sessions_in_proc", worker_processes._sessions_by_ps)
+    monkeypatch.setattr(programs, "_listed_in_proc", programs._listed_by_ps)
     monkeypatch.setattr(os, "killpg", Mock(side_effect=PermissionError))
     if not waitid:
         monkeypatch.delattr(os, "waitid", raising=False)
