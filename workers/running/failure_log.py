@@ -8,6 +8,7 @@ import sys
 import traceback
 from contextvars import copy_context
 from functools import partial
+from itertools import takewhile
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
@@ -18,7 +19,7 @@ from rota.workers.runtime import sentry_scopes
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
     from types import CodeType, FrameType
 
     from rota.sched.model.attempts import End
@@ -74,17 +75,14 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
 
 def where_thread(ident: int, below: CodeType) -> TracebackType | None:
     """Returns the stack of a running thread as a traceback, from the function that `below` has called."""
-    frames: list[FrameType] = []
     frame = sys._current_frames().get(ident)  # noqa: SLF001 - there is no other way
-    while frame is not None and frame.f_code is not below:
-        frames.insert(0, frame)
-        frame = frame.f_back
-    return _as_traceback(frames)
+    frames = (each for each, _ in traceback.walk_stack(frame)) if frame else ()
+    return _as_traceback(takewhile(lambda each: each.f_code is not below, frames))
 
 
 def where_task(task: asyncio.Task[Any]) -> TracebackType | None:
     """Returns the coroutines of a waiting task as a traceback."""
-    return _as_traceback(frames_of(task.get_coro()))
+    return _as_traceback(reversed(frames_of(task.get_coro())))
 
 
 def frames_of(coroutine: Any) -> list[FrameType]:
@@ -96,9 +94,9 @@ def frames_of(coroutine: Any) -> list[FrameType]:
     return frames
 
 
-def _as_traceback(frames: list[FrameType]) -> TracebackType | None:
+def _as_traceback(from_inside: Iterable[FrameType]) -> TracebackType | None:
     trace = None
-    for frame in reversed(frames):
+    for frame in from_inside:
         trace = TracebackType(trace, frame, frame.f_lasti, frame.f_lineno or 0)
     return trace
 

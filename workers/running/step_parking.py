@@ -105,7 +105,7 @@ class Parking:
 
     def _end_if_idle(self, call: Call, tasks: Branches | None) -> Work[bool]:
         """Halts the attempt if its tasks only wait. Returns whether it has done so, or has to look again at once."""
-        most, stopping, look = 0.0, self.stopping, None
+        most, stopping, look = 0.0, tasks is not None and self.stopping, None
         if tasks is not None:
             if time.monotonic() < self._looked:
                 return False
@@ -124,8 +124,6 @@ class Parking:
             stopping = stopping and bool(look.working or look.timed or look.locked)
             most = self._nap() if look.locked and not self._in_sandbox else 0.0
             self._fail_for_unheeded()
-        else:
-            stopping = False
         if not self._attempt.halt and (
             (yield from go_on(self._steps, call)) or (yield from self._sleep_in_backoff(call))
         ):

@@ -20,7 +20,7 @@ from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name
 from rota.sched.store.common.steps import keep_calls, keeping_steps
 from rota.sched.store.transaction import run_awaited
 from rota.workers.attempts.attempt import FailedStep, Halt
-from rota.workers.attempts.judge_attempt import describe, judge
+from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
 from rota.workers.running.branches import LOOK_SECONDS, outlasting
@@ -91,25 +91,6 @@ class StepState:
         if own:
             own.halt = attempt.halt
         return error
-
-    def end(self, error: BaseException | None) -> FailedStep | None:
-        """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
-        if self.attempt.halt is None and error is None and (strayed := self.strayed() or self.overtaken()):
-            self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
-        self.stored, self.to_await = {}, []
-        attempt, step = self.attempt, self.failures.blame(error)
-        if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:
-            lost = NoRetry(f"the run has ended in or after {self.late(self.after_hand_over)}")
-            lost.__cause__ = attempt.halt.error if attempt.halt else error
-            attempt.halt = Halt(attempt.end("dead", str(lost), error=describe(attempt.run.attempt, lost)), lost)
-        return step
-
-    @staticmethod
-    def late(name: str) -> str:
-        return (
-            f"step {name!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "
-            "submit the successor in the last step, or after it"
-        )
 
     def overtaken(self, handled: BaseException | None = None) -> NoRetry | None:
         """The error for a replay that has cancelled a step, although the handler had got its result and gone on.

@@ -29,7 +29,7 @@ from rota.sched.store.common.children import ends_of_calls
 from rota.sched.store.common.steps import first_signals, stored_steps
 from rota.sched.store.transaction import run_now, transaction
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
-from rota.workers.attempts.judge_attempt import judge, summary_of, unsure
+from rota.workers.attempts.judge_attempt import describe, judge, summary_of, unsure
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import step_outcomes
 from rota.workers.running.branches import BRANCHES, Branches
@@ -48,6 +48,11 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Work
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
+
+_LATE = (
+    "step {!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "
+    "submit the successor in the last step, or after it"
+)
 
 
 class Steps(StepState):
@@ -95,9 +100,17 @@ class Steps(StepState):
         return self.visit(name, None, outcome, awaited=awaited, retry=retry_of(function), handled=handled)
 
     def end(self, error: BaseException | None) -> FailedStep | None:
-        if error is None and (left_out := self.threads.left_out()):
-            self.attempt.halt = self.attempt.halt or Halt(judge(self.attempt, None, left_out, 0.5), left_out)
-        return super().end(error)
+        """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
+        returned = self.attempt.halt is None and error is None
+        if returned and (strayed := self.threads.left_out() or self.strayed() or self.overtaken()):
+            self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
+        self.stored, self.to_await = {}, []
+        attempt, step = self.attempt, self.failures.blame(error)
+        if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:
+            lost = NoRetry(f"the run has ended in or after {_LATE.format(self.after_hand_over)}")
+            lost.__cause__ = attempt.halt.error if attempt.halt else error
+            attempt.halt = Halt(attempt.end("dead", str(lost), error=describe(attempt.run.attempt, lost)), lost)
+        return step
 
     def is_last_attempt(self, own: Any) -> bool | None:
         """Answers for a step with its own retries, and for a handler that is handling a step's error. Otherwise None."""
@@ -268,7 +281,7 @@ class Steps(StepState):
         replaced = yield from self.ask(call, transaction(reads=True)(self.pools.store.replacements)([job]))
         if replaced.get(job) in successors and not self.after_hand_over:
             self.after_hand_over = call.name
-            log.warning("run %s begins %s", self.attempt.run.key, self.late(call.name))
+            log.warning("run %s begins %s", self.attempt.run.key, _LATE.format(call.name))
 
     def _read(self, call: Call) -> Work[dict[str, Step]]:
         if self.stored is None:
