@@ -121,6 +121,6 @@ class SimulatedWorker:
                 self._run(self._store.limits(change))
         refusal = self._run(self._store.settle([end])).get(end.key)
         if refusal is not None and refusal.fence == end.fence:  # a user has requested a cancel
-            end = attempt.end("cancelled", "cancelled while it ran", error=end.error)
+            end = end.as_cancelled()
             self._run(self._store.settle([end]))
         return end

@@ -76,17 +76,13 @@ class Returns:
     def load(self, stored: Any) -> Any:
         """Returns a stored result with the annotated type. One that does not fit the annotation stays as it is."""
         with suppress(UsageError):
-            loaded = self.load_exactly(stored)
+            loaded = self._conversion.load(stored, PATH)
             return stored if loses(stored, loaded) else loaded
         return stored
 
     def changes(self, value: Any, text: str) -> bool:
         """Whether a result comes back from its JSON text as plain values that differ from it."""
         return _is_builtin(loaded := self.load(loads(text))) and loaded != value
-
-    def load_exactly(self, stored: Any) -> Any:
-        """Like `load`, but raises UsageError for a stored result that does not fit the annotation."""
-        return self._conversion.load(stored, PATH)
 
     def _comes_back_as_json(self, value: Any) -> bool:
         """Whether a value is plain JSON, and `load` would return it as plain JSON, too.

@@ -237,14 +237,10 @@ class Arguments:
     def _takes_none(self, name: str, value: Any) -> bool:
         """Whether a value is the None of a parameter such as `note: str = None`."""
         plain = value is None and self._of(name).converter is None
-        return plain and self.signature.parameters[self._taker(name)].default is None
+        return plain and name in self.signature.parameters and self.signature.parameters[name].default is None
 
     def _of(self, argument: str) -> Conversion:
-        return self._conversions[self._taker(argument)]
-
-    def _taker(self, argument: str) -> str:
-        """The name of the parameter that takes an argument. Empty if there is none."""
-        return argument if argument in self.signature.parameters else self._more
+        return self._conversions[argument if argument in self.signature.parameters else self._more]
 
     def _path(self, argument: str) -> str:
         return f"argument {self._handler}.{argument}"

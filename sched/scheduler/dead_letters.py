@@ -32,11 +32,8 @@ class Collector(Inbox):
         lost: list[tuple[RunKey, int]] = []
         good: list[Delivery] = []
         for delivery in batch:
-            if delivery.properties.type == PROBE:
-                good.append(delivery)
-                continue
             try:
-                runs = decode(delivery.body)
+                runs = [] if delivery.properties.type == PROBE else decode(delivery.body)
             except Exception as error:  # noqa: BLE001 - an unreadable message must not stop the queue
                 self.park(delivery, str(error))
                 continue

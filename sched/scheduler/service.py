@@ -178,6 +178,9 @@ class Scheduler:
             figures=lambda: (self._figures(trust), dispatcher.watermark.value),
         )
         heart.start()
+        scans = [self._waiters.run(dispatcher.pause)] if self._waiters else []
+        if not lacks(store, StartSignals):
+            scans.append(left_signals.scan(store, self._command_link, dispatcher.pause))
         try:
             await until_first(
                 stop.wait(),
@@ -190,12 +193,7 @@ class Scheduler:
                 every(HOUSE_SECONDS, self._keep_house),
                 self._server.watch(settings.beat),
                 broker_care.keep_declared(self._consumer, settings, lambda _: self._consumer.declare()),
-                *([self._waiters.run(dispatcher.pause)] if self._waiters else []),
-                *(
-                    []
-                    if lacks(store, StartSignals)
-                    else [left_signals.scan(store, self._command_link, dispatcher.pause)]
-                ),
+                *scans,
             )
             if stop.is_set():
                 await dispatcher.drain(settings.drain_timeout / 2)

@@ -128,7 +128,7 @@ class Pools:
 
     async def close_idle(self) -> None:
         """Closes the connections that have been idle for a while, because other workers may be waiting for theirs."""
-        await self._close(_idle_before())
+        await self.close(_idle_before())
 
     def close_idle_now(self) -> None:
         """The twin of `close_idle` for a process without an event loop."""
@@ -139,10 +139,7 @@ class Pools:
             self._links_used = math.inf
             self._link.close()
 
-    async def close(self) -> None:
-        await self._close(math.inf)
-
-    async def _close(self, used_before: float) -> None:
+    async def close(self, used_before: float = math.inf) -> None:
         for engine, pool in self._pools.copy().items():
             if pool.idle_since <= used_before:
                 dispose: Any = engine.dispose

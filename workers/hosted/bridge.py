@@ -46,8 +46,6 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End
     from rota.sched.model.states import State
-    from rota.sched.store.protocol import Store
-    from rota.sched.store.transaction import Steps
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.hosted.line import Described, Spec
     from rota.workers.pipeline import Pipeline
@@ -357,7 +355,8 @@ class Bridge(Worker):
         """Says why this worker takes no tasks. Users who come from a plain broker do not expect to need a scheduler."""
         await asyncio.sleep(LOOK_SECONDS[0])
         while True:
-            members = await tolerant(log, "cannot list the schedulers", self._end_link.run(_members(self._store)))
+            listing = transaction(reads=True)(self._store.live_members)()
+            members = await tolerant(log, "cannot list the schedulers", self._end_link.run(listing))
             works = any(each.attempt.started and not each.end for each in self._passed.values())
             if members is not None and all(kind != "scheduler" for kind, *_ in members):
                 log.error("no Rota scheduler is running, so no task reaches this worker: start `rota scheduler`")
@@ -397,8 +396,3 @@ class Bridge(Worker):
             while not (self._pipeline and self._pipeline.executor.runs and self._state().recycle_reason):  # noqa: ASYNC110 - it has no event
                 await asyncio.sleep(1)
             self.send("recycle")
-
-
-@transaction(reads=True)
-def _members(store: Store) -> Steps[list[Any]]:
-    return (yield from store.live_members())
