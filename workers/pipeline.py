@@ -7,9 +7,7 @@
     store        the store writes a batch of ends, each only if its fence is still valid
     acknowledge  the broker may now delete the messages
 
-A *slot* is the capacity for one run at a time. A *fence* is a number that identifies an attempt, and is valid while
-that attempt owns the run. An *end* is the outcome of an attempt. If queues have weights, a queue's *turn* is its right
-to start the next run.
+If queues have weights, a queue's *turn* is its right to start the next run.
 
 `Pipeline.begin_runs` and `Pipeline.end_runs` are the two halves of the pipeline. They run concurrently, and each
 processes one batch after the other. A task or a statement for each single run would cost most of the throughput.

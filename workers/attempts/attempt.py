@@ -1,9 +1,4 @@
-"""The state that a worker keeps for each run that it has received, and for each attempt that it executes.
-
-An *end* is the worker's report to the store on an attempt: usually its outcome, sometimes a checkpoint or progress. A
-*step* is a part of a handler whose result is stored, so that a later attempt skips it. A run *resumes* after
-`ctx.sleep` or `ctx.wait_for` by calling its handler from the start.
-"""
+"""The state that a worker keeps for each run that it has received, and for each attempt that it executes."""
 
 from __future__ import annotations
 

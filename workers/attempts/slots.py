@@ -1,7 +1,7 @@
 """Counts the attempts of a worker, and decides how many runs may begin.
 
-A *slot* is the capacity for one run at a time. A run *begins* when the store assigns it to this worker, and *starts*
-when its handler is called. The worker begins runs in batches, one statement for each batch.
+A run *begins* when the store assigns it to this worker, and *starts* when its handler is called. The worker begins runs
+in batches, one statement for each batch.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """One transaction that completes a group of runs, and executes their writes (rule 12 of docs/explanation/protocol.md).
 
-It first stores each run's *end*, the outcome of its attempt. The store accepts an end only with a valid *fence*, the
-number that identifies the run's current attempt. Only the writes of accepted runs are executed. So a group can be
-repeated after any error, even if the answer to its commit was lost.
+It first stores each run's end, which the store accepts only with a valid fence. Only the writes of accepted runs are
+executed. So a group can be repeated after any error, even if the answer to its commit was lost.
 
 The functions here are synchronous. `committers.py` forms the groups of a worker.
 """

@@ -1,8 +1,7 @@
 """Commits the steps of a process in groups, each step together with its writes and jobs (`group_commit.py`).
 
-A *step* is a part of a handler whose result is stored, so that a later attempt skips it. A handler has to wait for its
-step's commit anyway, so the handlers' own threads do the work. One thread at a time commits the steps of all waiting
-threads. If that group fails, each thread commits its own step, and so gets its own error.
+A handler has to wait for its step's commit anyway, so the handlers' own threads do the work. One thread at a time
+commits the steps of all waiting threads. If that group fails, each thread commits its own step, and gets its own error.
 """
 
 from __future__ import annotations

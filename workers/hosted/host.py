@@ -1,8 +1,4 @@
-"""The host's side of `rota.workers.hosted`: its handle on a bridge, and the execution of attempts in its processes.
-
-The *host* is another framework's worker, such as Celery's. The *bridge* is a Rota worker in a separate process. It
-passes attempts to the host over a socket, and stores the outcomes (`End`) that the host sends back.
-"""
+"""The host's side of `rota.workers.hosted`: its handle on a bridge, and the execution of attempts in its processes."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """Preserves the logs and stacks of attempts that run in a host's forked processes, in case such a process is killed.
 
-The *host* is another framework's worker, such as Celery's. Each attempt writes its log to a *slot* in a file that the
-host shares with its forks (`workers/running/last_words.py`).
+Each attempt writes its log to a *slot* in a file that the host shares with its forks (`workers/running/last_words.py`).
 """
 
 from __future__ import annotations

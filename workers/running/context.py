@@ -1,8 +1,4 @@
-"""Implements `ctx`, the context that handlers get. While `ctx.transaction()` is open, writes of `ctx` are part of it.
-
-A *step* (`ctx.step`) is a function whose result is stored. When a run *resumes* after a sleep or a wait, its handler is
-called from the start, and skips the stored steps.
-"""
+"""Implements `ctx`, the context that handlers get. While `ctx.transaction()` is open, writes of `ctx` are part of it."""
 
 from __future__ import annotations
 
