@@ -1,7 +1,4 @@
-"""Lets another thread wake a client's request that is sleeping between two of its steps.
-
-A *plan* is the generator that yields the steps of a request (`plans.py`).
-"""
+"""Lets another thread wake a client's request that is sleeping between two of its steps."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 Each declared schedule is stored with the name of its app. So an apply never changes the schedules of other apps, or
 those that people have submitted. `sched/store/common/apply.py` has the rules. A dry run is the same transaction, rolled
-back. `applying` is a plan: a generator that yields transactions for the client to run (`plans.py`).
+back.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Implements `Client.backfill`, which runs the missed ticks of a schedule, as a plan (`plans.py`).
 
-A *tick* is a time for which the schedule was to run. The backfill first reads the whole range, so that a refusal comes
-before any change. It then checks each batch of ticks again, and adds their runs in the same transaction. If the
-backfill is interrupted, repeating the request does the rest.
+The backfill first reads the whole range, so that a refusal comes before any change. It then checks each batch of ticks
+again, and adds their runs in the same transaction. If the backfill is interrupted, repeating the request does the rest.
 """
 
 from __future__ import annotations

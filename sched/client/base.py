@@ -1,7 +1,4 @@
-"""The base of `Client` and `AsyncClient`: their settings, and decorators that turn a plan into a method.
-
-A *plan* is a generator that yields the transactions of one request, for either client to run (`plans.py`).
-"""
+"""The base of `Client` and `AsyncClient`: their settings, and decorators that turn a plan into a method."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """`Client` and `AsyncClient`, which differ only in how they run a plan.
 
-A *plan* is a generator that yields the transactions and pauses of one request (`plans.py`). `read_methods.py` and
-`write_methods.py` define each request once, as a plan.
+`read_methods.py` and `write_methods.py` define each request once, as a plan.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Reads a job, or one of its ticks.
 
-A *tick* is a time for which a job is scheduled. History has one row for a series of consecutive skipped ticks, stored
-under the first tick. This module also finds that row for the other ticks of the series.
+History has one row for a series of consecutive skipped ticks, stored under the first tick. This module also finds that
+row for the other ticks of the series.
 """
 
 from __future__ import annotations

@@ -1,1 +1,4 @@
-"""Jobs, runs, and the rules for changing them. Pure."""
+"""Jobs, runs, and the rules for changing them. Pure.
+
+A *tick* is one of the times for which a job is scheduled.
+"""

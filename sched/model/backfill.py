@@ -1,9 +1,9 @@
 """Finds the ticks that a schedule has missed, and builds the runs that make up for them. Pure.
 
-A tick is one of the times for which a job is scheduled. It counts as missed only if the store has evidence: a run of
-the tick that ended without success, or a *skipped series* (one row of history for consecutive skipped ticks) that
-includes it. This is safe although history gets deleted: a later success of the tick is newer than the evidence, so
-history keeps the success at least as long. A tick without any row is *unknown*, because it may have run.
+A tick counts as missed only if the store has evidence: a run of the tick that ended without success, or a *skipped
+series* (one row of history for consecutive skipped ticks) that includes it. This is safe although history gets deleted:
+a later success of the tick is newer than the evidence, so history keeps the success at least as long. A tick without
+any row is *unknown*, because it may have run.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Validates the `needs` of a submit before any I/O, and builds the jobs in it. Pure.
-
-A job with `needs` is a *waiter*, and the jobs that it waits for are its *members*.
-"""
+"""Validates the `needs` of a submit before any I/O, and builds the waiter and its members (`needs.py`). Pure."""
 
 from __future__ import annotations
 

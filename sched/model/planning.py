@@ -1,9 +1,9 @@
 """Plans the ticks of schedules that are due: which of them become runs, and when each schedule is due next. Pure.
 
-A store locks the rows of due schedules, adds each to a `TickPlan`, and then applies the plan. A tick is one of the
-times for which a job is scheduled. A *zone mark* records the time zone rules with which a tick was computed, so that a
-scheduler notices when the rules change. A *backfilled* run makes up for a missed tick, at a user's request. A *held*
-run waits in the store, for a limit or for earlier runs of its job.
+A store locks the rows of due schedules, adds each to a `TickPlan`, and then applies the plan. A *zone mark* records the
+time zone rules with which a tick was computed, so that a scheduler notices when the rules change. A *backfilled* run
+makes up for a missed tick, at a user's request. A *held* run waits in the store, for a limit or for earlier runs of its
+job.
 """
 
 from __future__ import annotations

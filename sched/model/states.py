@@ -1,8 +1,8 @@
 """The states of jobs, runs and members, and the transitions between them.
 
-A *tick* is one of the times for which a job is scheduled. It is in exactly one table at a time: in `job` (the future),
-in `run` (the present, in one of STATES), in `dead`, or in `history` (the past, with one of OUTCOMES). Tests compare the
-store's check constraint with STATES, and the diagram in docs/explanation/protocol.md with TRANSITIONS.
+A tick is in exactly one table at a time: in `job` (the future), in `run` (the present, in one of STATES), in `dead`, or
+in `history` (the past, with one of OUTCOMES). Tests compare the store's check constraint with STATES, and the diagram
+in docs/explanation/protocol.md with TRANSITIONS.
 
 Each group of states, such as `is_idle`, is a function that matches on every state. So after you add a state, mypy
 reports each group that does not handle it. SQL takes its lists of states from these functions (`states_that`).

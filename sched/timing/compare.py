@@ -1,7 +1,4 @@
-"""Previews what each policy would do to a schedule's ticks (scheduled times) near clock changes, and after an outage.
-
-Pure.
-"""
+"""Previews what each policy would do to a schedule's ticks near clock changes, and after an outage. Pure."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
 """Plans what a scheduler does when it claims a due schedule: which ticks run, which are skipped, and why. Pure.
 
-A *tick* is one of the times for which a job is scheduled, and the job's *cursor* is its next tick. A tick is due at its
-nominal time plus its jitter, and lateness counts from there. A tick is missed if no scheduler claimed it in time: a
-later tick is due as well, or the tick is later than `grace`.
+A tick is due at its nominal time plus its jitter, and lateness counts from there. A tick is missed if no scheduler
+claimed it in time: a later tick is due as well, or the tick is later than `grace`.
 
 The cursor only moves forward. Every tick before it has either become a run or is recorded in history as skipped.
 History records skipped ticks as ranges, so a long outage takes only a few rows, and no code walks through it tick by

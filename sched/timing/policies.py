@@ -1,7 +1,4 @@
-"""The policies of a schedule and their values (docs/explanation/time.md, docs/guides/scheduling.md).
-
-A *tick* is one of the times for which a job is scheduled.
-"""
+"""The policies of a schedule and their values (docs/explanation/time.md, docs/guides/scheduling.md)."""
 
 from __future__ import annotations
 

@@ -4,7 +4,9 @@ A limit applies to the handlers that name it (`Limit`), to a queue (`queue:NAME`
 set the limits of queues and tenants with `rota limits`, and can override those of handlers. `admission.py` decides
 which runs may start.
 
-A limit can also have rules for each *key*: the tenant of a run, or the value of an argument such as a customer id.
+A limit can also have rules for each *key*: the tenant of a run, or the value of an argument such as a customer id. A
+*gate* is a limit that a run has to pass, together with the run's key in that limit. A *held* run waits in the store
+until its limits have room. A published run uses a *slot* in each of its limits.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Decides which held runs may start. Pure.
 
-A run that has limits waits in the state `held` until each of them has room. A limit's used *slots* are counted from the
-rows of the runs that are running or waiting for a worker, so there is no counter that could drift. Held runs with the
-same queue, limits and keys form a *group*. The keys of a limit form a *line* and take turns: the next key in line gets
-the next free slot. A key is a value such as a customer id, by which a limit divides its runs.
+A limit's used *slots* are counted from the rows of the runs that are running or waiting for a worker, so there is no
+counter that could drift. Held runs with the same queue, limits and keys form a *group*. The keys of a limit form a
+*line* and take turns: the next key in line gets the next free slot.
 
 If a limit has few keys, `plan` receives all its groups. If it has many, `plan` receives only a `Window`: the keys that
 are next in line.

@@ -6,9 +6,8 @@ test the service, and doubles their number with each *level* that succeeds.
 Workers report only faults: errors that the breaker counts. The store knows how many runs have started and how many are
 still active, so it infers that all other runs have ended without a fault. A success therefore costs no report.
 
-A *key* is a value such as a customer id, by which a limit divides its runs. A key that has failed or is paused has a
-row of its own in the table of limits (`key_row`). A report writes only that row, and a scheduler reads only the rows of
-the keys whose runs it might start, however many keys fail.
+A key that has failed or is paused has a row of its own in the table of limits (`key_row`). A report writes only that
+row, and a scheduler reads only the rows of the keys whose runs it might start, however many keys fail.
 
 The entries of the state:
 

@@ -1,7 +1,7 @@
 """The stored form of a limit, and the gates of a run. Pure.
 
-A *gate* is a limit that a run has to pass, together with the run's key in that limit, such as a customer id. A run
-stores its queue and its gates as JSON in the column `limits`: `["billing", ["stripe", "7"], ["tenant:acme", ""]]`.
+A run stores its queue and its gates as JSON in the column `limits`:
+`["billing", ["stripe", "7"], ["tenant:acme", ""]]`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Measures how many more runs each limit lets start, given its used slots, its rates and its pauses. Pure.
-
-A published run uses a *slot* in each of its limits. A *held* run still waits in the store for room. A run's *key* in a
-limit is a value such as a customer id, which can have its own rules, pause and breaker.
-"""
+"""Measures how many more runs each limit lets start, given its used slots, its rates and its pauses. Pure."""
 
 from __future__ import annotations
 

@@ -1,9 +1,7 @@
 """The counts of runs from which `admission.py` decides which runs may start. Pure.
 
-A *held* run waits in the store until its limits have room. A published run uses a *slot* in each of its limits.
-
-The store groups runs by their column `limits`. That JSON text has the run's queue and its *gates*: the limits that it
-has to pass, each with the run's key (`gates.py`). The keys of a limit take *turns* at its free slots.
+The store groups runs by their column `limits`. That JSON text has the run's queue and its gates (`gates.py`). The keys
+of a limit take *turns* at its free slots.
 """
 
 from __future__ import annotations

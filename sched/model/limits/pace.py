@@ -5,8 +5,7 @@ the store checks the rate again when a worker asks to start a run. A run that is
 worker. A run that is earlier than that returns to the schedulers. Under a slow rate, the schedulers compute the next
 allowed start from the time at which a run last really started.
 
-A *scope* identifies one rate: the rate of a whole limit, or of one of its keys. A run's *gates* are its limits, each
-with the run's key in that limit, such as a customer id.
+A *scope* identifies one rate: the rate of a whole limit, or of one of its keys.
 """
 
 from __future__ import annotations
