@@ -19,17 +19,20 @@ from rota.sched.base.arguments import MOST, check_count, check_filled, check_tex
 from rota.sched.base.durations import UNITS, duration_text
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import check_name
-from rota.sched.model.limits.breaker import NEVER, Breaker, PauseLimit, ReportOutcomes
-from rota.sched.model.limits.gates import (
-    GATES_LIMIT,
-    JOB,
-    KEY_LIMIT,
-    StoredLimit,
-    gates,
-    given_key,
-    only_alone,
-    outside,
-)
+
+# Third-party stores also import the names of `breaker.py` and `gates.py` from here.
+from rota.sched.model.limits.breaker import NEVER as NEVER
+from rota.sched.model.limits.breaker import Breaker as Breaker
+from rota.sched.model.limits.breaker import PauseLimit as PauseLimit
+from rota.sched.model.limits.breaker import ReportOutcomes as ReportOutcomes
+from rota.sched.model.limits.gates import GATES_LIMIT as GATES_LIMIT
+from rota.sched.model.limits.gates import JOB as JOB
+from rota.sched.model.limits.gates import KEY_LIMIT as KEY_LIMIT
+from rota.sched.model.limits.gates import StoredLimit as StoredLimit
+from rota.sched.model.limits.gates import gates as gates
+from rota.sched.model.limits.gates import given_key
+from rota.sched.model.limits.gates import only_alone as only_alone
+from rota.sched.model.limits.gates import outside as outside
 from rota.sched.model.names import similar
 from rota.sched.model.policy import given
 
@@ -37,33 +40,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime
 
-
-__all__ = [
-    "GATES_LIMIT",
-    "JOB",
-    "KEY_LIMIT",
-    "NEVER",
-    "Breaker",
-    "Each",
-    "EnforceLimits",
-    "Limit",
-    "LimitChange",
-    "PauseLimit",
-    "ReportOutcomes",
-    "SetLimit",
-    "StoredLimit",
-    "UnsetLimit",
-    "announced",
-    "changed",
-    "check_limit_name",
-    "gates",
-    "only_alone",
-    "outside",
-    "per_second",
-    "rate_text",
-    "rules_text",
-]
-"""Third-party stores also import the names of `breaker.py` and `gates.py` from here."""
 
 _RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)/([smhd])", re.ASCII)
 
