@@ -48,7 +48,7 @@ class Members(Listing[BatchMember]):
         super().__init__("job", Filter())
         self._todo, self._state, self._deep = [named(target)], state, deep
         self._after: waiters.Place | None = None
-        self._seen: set[str] | None = None
+        self._seen: set[str] = set()
         self._found = False
         check_target(self._todo[0])
         check_state(state, MEMBER_STATES)
@@ -59,7 +59,6 @@ class Members(Listing[BatchMember]):
         if not self._found:
             job = yield _find(able, self._todo[0], None)
             self._todo, self._found = (yield _waiters_below(able, job, deep=self._deep))[::-1], True
-            self._seen = set() if self._deep else None
         # Start at an explicit position in the waiter's list of members, so that the store does not look up the waiter
         # itself. A nested waiter's history may already be deleted while that list still exists.
         after = self._after or (self._todo[-1], *waiters.START[1:])
@@ -67,7 +66,7 @@ class Members(Listing[BatchMember]):
         if self._after is None:
             self._todo.pop()
         self.ended = not self._todo
-        if self._seen is not None:
+        if self._deep:
             page = [member for member in page if member.job_id not in self._seen]
             self._seen.update(member.job_id for member in page)
         return [member for member in page if self._state in {None, member.state}]

@@ -263,8 +263,7 @@ def _pause(target: str, change: Any, store: Store) -> Plan[dict[str, Any]]:
 
 
 def _cancel_with_members(target: str, change: Cancel, store: Store) -> Plan[dict[str, Any]]:
-    how: dict[str, Any] = {"state": None, "limit": None, "everything": False, "dry_run": False, "progress": None}
-    return changed((yield from cancelling(store, target, change, {}, members=True, **how)))
+    return changed((yield from cancelling(store, target, change, {}, members=True)))
 
 
 def _by(delivery: Delivery, user: str) -> str:
