@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 from rota.cli.common import command
-from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, keywords, several, text
+from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
@@ -156,7 +156,7 @@ def _pause_or_resume(
     verb: str, client: Client, ids: list[str] | None, queue: str | None, reason: str | None, **which: Any
 ) -> None:
     members = which.pop("members")
-    filters = {name: value for name, value in which.items() if value is not None}
+    filters = given_keywords(which)
     if sum(bool(each) for each in (ids, queue, filters)) != 1:
         raise UsageError("give ids, or --queue, or --handler or --tenant")
     if members and not ids:

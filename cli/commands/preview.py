@@ -71,19 +71,16 @@ def show_schedule(
     count: int,
     *,
     after: str | None = None,
-    jitter: str | None = None,
     job: str | None = None,
     outage: str | None = None,
     around_dst: bool = False,
     **policies: Any,
 ) -> None:
     """Prints the next fires of a schedule, its fires near clock changes, or the effect of an outage."""
-    if (jitter is None) != (job is None):
+    if ("jitter" in policies) != (job is not None):
         raise UsageError("--jitter and --job belong together, because jitter depends on the job's id: give both")
-    if jitter and (outage is not None or around_dst):
+    if "jitter" in policies and (outage is not None or around_dst):
         raise UsageError("--outage and --around-dst show ticks without jitter: leave out --jitter and --job")
-    if jitter:
-        policies["jitter"] = jitter
     schedule = Schedule(**policies)
     begin = datetime.now(UTC) if after is None else instant_in(after, "after", schedule.tz)
     if outage is not None:

@@ -193,8 +193,7 @@ class _Spool:
             if times > 1:
                 self.twins += 1
                 self.twin = self.twin or f"row {number} equals row {first}"
-            own = replace(job.policy, trace=None, meta=None)
-            request = request_of(job, own)
+            request = request_of(job, replace(job.policy, trace=None, meta=None))
             job = job._replace(key=f"{_DERIVED}{digest.hex()}:{times}", request=request)
         self.rows += 1
         self._batch.append((number, job))

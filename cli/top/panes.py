@@ -50,9 +50,9 @@ class Pane(NamedTuple):
     target: Callable[[Row], dict[str, str]]
 
 
-def _both(title: str, width: int, text: Callable[[HandlerPeriod], str]) -> tuple[str, int, Callable[[Row], object]]:
+def _both(title: str, text: Callable[[HandlerPeriod], str]) -> tuple[str, int, Callable[[Row], object]]:
     """A column with a figure of the last hour, and that of the last day."""
-    return title, width, lambda row: f"{text(row['hour'])} ({text(row['day'])})".replace(" ", "").replace("(", " (")
+    return title, 13, lambda row: f"{text(row['hour'])} ({text(row['day'])})".replace(" ", "").replace("(", " (")
 
 
 def _remarks(row: Row) -> str:
@@ -122,10 +122,10 @@ PANES = (
         ("handler",),
         [
             ("HANDLER", 16, lambda row: row["handler"]),
-            _both("HOUR (DAY)", 13, lambda period: rate_text(period).replace("/min", "/m")),
-            _both("FAILED", 13, failed_text),
-            _both("MEDIAN", 13, lambda period: output.duration(period["p50_s"])),
-            _both("P95", 13, lambda period: output.duration(period["p95_s"])),
+            _both("HOUR (DAY)", lambda period: rate_text(period).replace("/min", "/m")),
+            _both("FAILED", failed_text),
+            _both("MEDIAN", lambda period: output.duration(period["p50_s"])),
+            _both("P95", lambda period: output.duration(period["p95_s"])),
             ("NOTES", 0, _remarks),
         ],
         {},

@@ -122,7 +122,7 @@ class Access:
     identify: Identify | None = None
 
     def __post_init__(self) -> None:
-        if not (self.local or self.closed):
+        if not (_is_local(self.host) or self.closed):
             raise UsageError(
                 f"the console would be open to everybody who reaches {self.host}: set ROTA_WEB_PASSWORD, "
                 "or ROTA_WEB_USER_HEADER behind a reverse proxy"
@@ -132,11 +132,6 @@ class Access:
     def of(cls, settings: Settings, host: str) -> Access:
         passwords = (settings.web_password, settings.web_read_password)
         return cls(host, *passwords, settings.web_user_header, settings.web_operators, settings.web_names)
-
-    @property
-    def local(self) -> bool:
-        """Whether only this host can reach the console."""
-        return _is_local(self.host)
 
     @property
     def closed(self) -> bool:
@@ -225,21 +220,21 @@ class Guard:
 
         request = Request(scope)
         user = None if own_path(scope) in OPEN else await self._access.identified(request)
-        refusal = self._refuse(request, scope["method"], user)
+        refusal = self._refuse(request, user)
         if refusal is None:
             scope["user"] = user
         elif refusal.status_code == 401 and "Authorization" in request.headers:
             await asyncio.sleep(SLOWLY)
         await (refusal or self._app)(scope, receive, guarded)
 
-    def _refuse(self, request: HTTPConnection, method: str, user: User | None) -> PlainTextResponse | None:
+    def _refuse(self, request: Request, user: User | None) -> PlainTextResponse | None:
         if own_path(request.scope) in OPEN:
             return None
         if foreign := self._access.foreign(request):
             return _no(403, f"open the console as localhost, not as {foreign}, or add this name to ROTA_WEB_NAMES")
         if user is None:
             return self._unknown()
-        if method in {"GET", "HEAD"}:
+        if request.method in {"GET", "HEAD"}:
             return None
         if not user.operator:
             return _no(403, f"{user.name} may only read")
