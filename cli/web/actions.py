@@ -132,12 +132,12 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
 
 async def _redrivable(desk: Desk, targets: list[str]) -> list[str]:
     """Leaves out the jobs or runs that a redrive would refuse. Raises UsageError if that leaves none."""
+    if not targets:
+        return []
     which, refused = Filter(jobs=sorted({_job(each) for each in targets}), limit=MOST), dict[str, str]()
-    for run in (
-        await desk.client.judged((await desk.client.run(desk.client.store.find("dead", which))).rows) if targets else ()
-    ):
+    for run in await desk.client.judged((await desk.client.run(desk.client.store.find("dead", which))).rows):
         refused |= dict.fromkeys([run["job_id"], f"{run['job_id']}@{run['scheduled_for']}"], run["refusal"])
-    if targets and all(map(refused.get, targets)):
+    if all(map(refused.get, targets)):
         raise UsageError(f"none of these runs can be redriven. {targets[0]}: {refused[targets[0]]}")
     return [each for each in targets if not refused.get(each)]
 

@@ -134,11 +134,8 @@ def new_job(
 
 def _of_key(options: Options, on_conflict: OnConflict) -> dict[str, Any]:
     """The fields of a `NewJob` for the options `signal`, `signal_key` and `max_delay`."""
-    signal, key, delay = (
-        options.get("signal"),
-        options.get("signal_key"),
-        positive(options.get("max_delay"), "max_delay"),
-    )
+    signal, key = options.get("signal"), options.get("signal_key")
+    delay = positive(options.get("max_delay"), "max_delay")
     if delay is not None and (on_conflict != "replace" or options.get("order_key") is not None):
         raise UsageError(
             'max_delay limits how long submits can postpone a job: give on_conflict="replace", and no order_key'

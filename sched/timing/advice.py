@@ -71,9 +71,8 @@ def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
                 f"for a run every {step} {name}s, use an interval ({step}{name[0]}) instead of a cron expression"
             )
     for at, unit, larger, values in ((-5, "minute", "hour", cron.hours), (-6, "second", "minute", cron.minutes)):
-        if fields[at : at + 1] in (["*"], ["*/1"]) and all(
-            b - a > 1 for a, b in pairwise(values)
-        ):  # a range is probably meant
+        # With neighbouring values, a range is probably meant.
+        if fields[at : at + 1] in (["*"], ["*/1"]) and all(b - a > 1 for a, b in pairwise(values)):
             once = " ".join([*fields[:at], "0", *fields[at + 1 :]])
             yield (
                 f"{fields[at]} {fields[at + 1]} fires every {unit} during {larger} {_listed(values)}: for one run in each of these {larger}s, "

@@ -193,9 +193,7 @@ class UnsetLimit:
             return replace(old, own={})
         names = {given_key(self.key), self.key}  # version 0.2.0 stored a key as it was given
         keys = {key: rules for key, rules in old.own.get("keys", {}).items() if key not in names}
-        return replace(
-            old, own={**{k: v for k, v in old.own.items() if k != "keys"}, **({"keys": keys} if keys else {})}
-        )
+        return replace(old, own=given({**old.own, "keys": keys or None}))
 
 
 LimitChange = SetLimit | UnsetLimit | PauseLimit | ReportOutcomes | EnforceLimits

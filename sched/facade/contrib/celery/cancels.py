@@ -45,11 +45,8 @@ def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
     client, found = default.clients_of(None).blocking, False
     if not default.depth():  # a cancel joins Django's transaction, and no other
         sending.refuse_if_held_back([task_id], "revoke")
-    for key in (
-        sending.keys_of(task_id)
-        if task_id in sending.sent_in_transactions() and default.depth()
-        else sending.used_keys(task_id)
-    ):
+    uncommitted = task_id in sending.sent_in_transactions() and default.depth()
+    for key in sending.keys_of(task_id) if uncommitted else sending.used_keys(task_id):
         try:
             view = client.get(f"key:{key}")
         except NotFound:
@@ -112,9 +109,8 @@ def pass_on_changes(job_id: str, task_ids: Collection[str]) -> None:
         for task_id in task_ids:
             revoke(task_id, terminate=False)
     elif pause := _pause_of(runs):
-        for other in {row.get("job_id") or row["id"] for task_id in task_ids for row in sending.rows_of(task_id)} - {
-            job_id
-        }:
+        jobs = {row.get("job_id") or row["id"] for task_id in task_ids for row in sending.rows_of(task_id)}
+        for other in jobs - {job_id}:
             with suppress(NotFound):  # it has ended
                 client.pause(other, **pause)
 

@@ -107,9 +107,8 @@ class Taken:
             self._tell_celery(*callback)
         finally:
             if not self.over:
-                hangs = (
-                    isinstance(error, TimeLimitExceeded) and not self.pool.is_green
-                )  # a greenlet's `pid` is no process
+                # A greenlet's `pid` is no process.
+                hangs = isinstance(error, TimeLimitExceeded) and not self.pool.is_green
                 living = self.pid if hangs else None
                 pool_logs.recover(self.ticket.attempt, self.ticket.slot, error, living)
             self._finish(None, error)

@@ -24,9 +24,8 @@ def _publish_checked(self: Any, body: Any, *args: Any, **options: Any) -> Any:
     The transport sees a message only after that. Only plain JSON is checked, because a pickle or compression can make a
     large task fit.
     """
-    plain = (options.get("serializer") or self.serializer) == "json" and not (
-        options.get("compression") or self.compression
-    )
+    compressed = options.get("compression") or self.compression
+    plain = (options.get("serializer") or self.serializer) == "json" and not compressed
     headers, sender = options.get("headers") or {}, sending.SENDER.get()
     new = "task" in headers and not (sender and sender.task_id == headers.get("id"))  # a retry may need no new job
     if plain and new and isinstance(getattr(self.connection, "transport", None), Transport):
