@@ -26,6 +26,7 @@ from rota.cli.options import (
     json_args,
     keywords,
     new_values,
+    repeated,
     several,
     text,
 )
@@ -66,7 +67,7 @@ FEW_JOBS = 100
         **RATE,
         "args": text("Replace all arguments of the runs with this JSON object.", "JSON", callback=json_args),
         "set_arg": NEW_ARG,
-        "from_step": text(
+        "from_step": repeated(
             "Repeat this step and those that began after it. Default: continue after the last step.", "NAME"
         ),
     },
@@ -79,7 +80,12 @@ def redrive(
     Name the runs, or select them with filters. The runs get a fresh set of attempts, and keep their recorded errors.
     """
     pairs = split_pairs(which.pop("set_arg") or (), "--set-arg")
-    from_step, which = which.pop("from_step"), keywords(which)
+    (from_step, *others), which = which.pop("from_step") or [None], keywords(which)
+    if {*others} - {from_step}:
+        raise UsageError(
+            f"--from-step names {from_step!r} and {others[-1]!r}, but a redrive starts from one step: "
+            "name the earlier one, or a step before both if they ran at the same time"
+        )
     some = None
     if pairs or args:
         args, some = _read_for(client, _selected(client, runs or [], which), args, pairs)

@@ -151,7 +151,7 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     return (
         f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {then}, so each resume "
         f"raises it again.{retries} A redrive undoes nothing, so check what the handler has done since. If it has undone "
-        f"earlier steps, redrive from the first of those. Otherwise use `rota redrive {attempt.run.key} "
+        f"earlier steps, submit a new job. Otherwise use `rota redrive {attempt.run.key} "
         f"--from-step={word(str(step.name))}`"
     )
 
@@ -269,11 +269,12 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
     seconds = error.seconds if isinstance(error, RetryAfter) else policy.delay(number, random)
     summary = summary_of(error)
     place = f"step {step.name!r}: " if step and step.name and f"step {step.name!r}" not in summary else ""
+    unwanted = not (policy.wants(error) or isinstance(error, RetryAfter))
     if isinstance(error, NoRetry):
         final = _text(error) or "its handler raised NoRetry"
-    elif not (policy.wants(error) or isinstance(error, RetryAfter)):
+    elif unwanted and not attempt.handler.hosted:  # a host, such as Celery, may have retried it
         final = f"{owner} does not retry {summary}"
-    elif number >= policy.attempts or (step and step.retry and step.last):
+    elif unwanted or number >= policy.attempts or (step and step.retry and step.last):
         failed = f"{number} attempts failed, the last" if number > 1 else "its only attempt failed"
         final = f"{failed} with {summary}"
     elif policy.over(age + seconds):

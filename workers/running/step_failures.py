@@ -17,7 +17,7 @@ from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.handlers.callables import is_of_app
-from rota.sched.handlers.exceptions import ChildFailed, NoRetry
+from rota.sched.handlers.exceptions import NoRetry, NoSignal
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.running.branches import held_by, in_branch
@@ -198,7 +198,7 @@ class Failures:
         while self.missed:
             error, wait = self.missed.pop()
             self._acted_on[id(error)] = wait._replace(then=name)
-            if name == OUTSIDE and isinstance(error, ChildFailed):  # a retry would repeat that effect
+            if name == OUTSIDE and not isinstance(error, NoSignal):  # a retry would repeat that effect
                 self.add(Failure(error, self._acted_on[id(error)]))
 
     def add(self, failure: Failure) -> None:
@@ -224,9 +224,7 @@ class Failures:
 
     def blame(self, error: BaseException | None) -> FailedStep | None:
         """Says what an error that leaves the handler has to do with its steps. A step that may not run again comes first."""
-        if wait := self._acted_on.get(id(error)):
-            return wait
-        found = [each.step for each in self.behind(error)]
+        found = [self._acted_on.get(id(each.error), each.step) for each in self.behind(error)]
         if isinstance(error, Exception):  # a retry would repeat that effect
             found += [each.step for each in self._of.values() if each.step.then == OUTSIDE and each.step.name]
         if not found and isinstance(error, TimeoutError):

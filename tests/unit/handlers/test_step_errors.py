@@ -204,16 +204,42 @@ def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_
         box.advance("1h")
         why, acted = box.client.explain(job)[0], way != "no refund"
     assert why.remedy.startswith("rota show " if acted else "rota redrive ")
-    assert ("redrive from the first of those" in why.text, "to call new children" in why.text) == (acted, not acted)
+    assert ("submit a new job" in why.text, "to call new children" in why.text) == (acted, not acted)
 
 
+@pytest.mark.parametrize("own", [NoRetry, RuntimeError, ExceptionGroup])
+def test_explain_offers_no_redrive_for_a_saga_that_wraps_the_failure_of_a_child(own):
+    app = App("shop")
+
+    @app.handler
+    def reserve() -> None:
+        raise NoRetry("out of stock")
+
+    @app.handler
+    def order(ctx: Context) -> None:
+        error = ctx.call("reserve", reserve.call(), return_exceptions=True)
+        ctx.step("refund", int)
+        if own is ExceptionGroup:
+            raise ExceptionGroup("no order", [error])
+        raise own("no order") from error
+
+    with Sandbox(app) as box:
+        job = box.client.submit(order.call())
+        box.advance("1d")
+        why = box.client.explain(job)[0]
+    assert (why.remedy.split()[1], "beginning with step 'refund'" in why.text) == ("show", True)
+
+
+@pytest.mark.parametrize("lost", [False, True])
 @pytest.mark.parametrize("own", [None, RuntimeError("no stock")])
-def test_a_submit_outside_the_steps_acts_on_a_returned_failure_as_on_a_raised_one(own):
+def test_a_submit_outside_the_steps_acts_on_a_returned_failure_as_on_a_raised_one(own, lost):
     app, refunds = App("shop"), []
     refund = app.handler(name="refund")(lambda: refunds.append(1))
 
     @app.handler
-    def reserve() -> None:
+    def reserve() -> str:
+        if lost:
+            return "x" * 100_000
         raise NoRetry("out of stock")
 
     @app.handler

@@ -121,13 +121,27 @@ def test_an_ambiguous_time_is_rejected_with_its_cause(text, cause):
 
 @pytest.mark.parametrize(
     "words",
-    [("--in", "1M"), ("--at", "soon"), ("--every", "1h30"), ("--cron", "@daily", "--catchup-window", "x")],
+    [
+        ("--in", "1M"),
+        ("--at", "soon"),
+        ("--every", "1h30"),
+        ("--cron", "@daily", "--catchup-window", "x"),
+        ("--cron", "61 * * * *"),
+        ("--cron", "@daily", "--tz", "Mars/Olympus"),
+    ],
     ids=str,
 )
 def test_an_error_names_the_option_that_the_user_typed(words):
     done = rota("submit", "send", *words)
     assert done.exit_code == 2
     assert words[-2] in done.output
+
+
+def test_a_redrive_refuses_two_steps_to_start_from(tmp_path):
+    done = rota(
+        "redrive", "trip", "--from-step=flight", "--from-step=hotel", "--store", f"sqlite:///{tmp_path}/jobs.db"
+    )
+    assert (done.exit_code, "'flight' and 'hotel'" in done.output) == (2, True)
 
 
 def test_names_in_any_letter_case_are_stored_as_every_release_reads_them():
