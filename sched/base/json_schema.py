@@ -283,7 +283,7 @@ def fault(schema: Mapping[str, Any], value: Any) -> Fault | None:
         return _choice(schema, value)
     if "if" in schema and fault(schema["if"], value) is None:
         return fault(schema["then"], value)
-    if isinstance(value, dict) and schema.get("additionalProperties") is False and any(_unknown(schema, value)):
+    if isinstance(value, dict) and schema.get("additionalProperties") is False and _unknown(schema, value):
         return Fault((), "additionalProperties", schema, value)
     for step, inner, member in parts(schema, value):
         found = fault(inner, member)
@@ -347,8 +347,8 @@ def linked(schema: Mapping[str, Any]) -> Mapping[str, Any]:
     return whole
 
 
-def _unknown(schema: Mapping[str, Any], value: Mapping[str, Any]) -> Iterator[str]:
-    return (str(name) for name in value if name not in schema.get("properties", ()) and name != UNSET)
+def _unknown(schema: Mapping[str, Any], value: Mapping[str, Any]) -> list[str]:
+    return [str(name) for name in value if name not in schema.get("properties", ()) and name != UNSET]
 
 
 def parts(schema: Mapping[str, Any], value: Any) -> Iterator[tuple[str | int, Mapping[str, Any], Any]]:

@@ -310,7 +310,7 @@ class Context(Protocol):
         """Submits a job from a sync handler. Inside `ctx.transaction()`, the job is stored only if that transaction commits.
 
         Takes the same arguments as `Client.submit`, except `connection`. The call raises UsageError inside an
-        asynchronous `ctx.transaction()`. Outside a transaction, it raises Refused if `write` or `follow` has recorded
+        asynchronous `ctx.transaction()`. Outside a transaction, it raises Refused if `write` has recorded
         something that is not yet committed: use `follow` then.
         """
 

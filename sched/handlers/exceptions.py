@@ -69,7 +69,13 @@ class Cancel(Exception):  # noqa: N818
         self.reason = reason
 
 
-class Snooze(Exception):  # noqa: N818
+class _Delay(Exception):  # noqa: N818
+    def __reduce__(self) -> tuple[object, ...]:
+        """A pool of processes pickles errors. By default, that would pass the message to `__init__`."""
+        return type(self).__new__, (type(self), *self.args), vars(self)
+
+
+class Snooze(_Delay):
     """Raise this in a handler to run again later. This does not use up an attempt.
 
     Args:
@@ -81,7 +87,7 @@ class Snooze(Exception):  # noqa: N818
         super().__init__(f"snoozed for {self.seconds:g} s")
 
 
-class RetryAfter(Exception):  # noqa: N818
+class RetryAfter(_Delay):
     """Raise this in a handler that has failed and knows when to try again. The delay replaces the backoff.
 
         if response.status_code == 429:

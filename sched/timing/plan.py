@@ -210,7 +210,7 @@ def _choose(schedule: Schedule, backlog: Backlog, now: datetime, lateness: timed
         return [cursor]
     oldest = cursor
     if schedule.catchup_window is not None:  # jitter makes a tick due later, so it widens the window
-        oldest = now - timedelta(seconds=schedule.catchup_window + schedule.jitter)
+        oldest = now - timedelta(seconds=schedule.catchup_window + (schedule.jitter or 0))
     if on_time:
         oldest = min(oldest, last)
     _, chosen = MISFIRE[schedule.misfire]

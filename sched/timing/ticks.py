@@ -163,7 +163,7 @@ def jitter_of(schedule: Schedule, job_id: str, tick: datetime, following: dateti
     bound = schedule.jitter
     if bound and following is not None:
         bound = min(bound, (following - tick).total_seconds())
-    if bound <= 0:
+    if not bound or bound < 0:  # a stored jitter can be null
         return timedelta(0)
     digest = hashlib.blake2b(f"{job_id}@{_text(tick, tick.tzinfo)}".encode(), digest_size=8).digest()
     return timedelta(0, 0, int.from_bytes(digest) * int(bound * 1e6) >> 64)

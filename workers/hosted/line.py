@@ -18,6 +18,7 @@ From the host:
     ended, number, End, noted   the attempt's outcome. With `noted`, the bridge also records in the store that the
                            attempt's code had started, because the next attempt has to know
     retire, numbers        take no more runs, and hand back those that have not started, except these
+    replaced               the next bridge is starting, and needs the port for metrics
     drain                  stop within the drain timeout
 """
 

@@ -1,8 +1,11 @@
 """When a failed attempt is retried."""
 
+import pickle
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from rota import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.base.errors import UsageError
 from rota.sched.model.policy import Policy, Retry, policy
 
@@ -113,3 +116,15 @@ def test_a_stored_policy_that_is_not_an_object_is_rejected(stored):
     """A TypeError would end the worker that has begun the run."""
     with pytest.raises(UsageError, match="policy"):
         Policy.from_json(stored)
+
+
+def test_a_retry_for_of_none_leaves_that_of_the_handler():
+    assert policy(retry={"attempts": 2, "retry_for": None}).retrying(Retry(retry_for=9)) == Retry(
+        attempts=2, retry_for=9
+    )
+
+
+@pytest.mark.parametrize("error", [Snooze("5m"), RetryAfter(5, limit="key"), NoRetry("no"), Cancel("late")])
+def test_a_verdict_survives_the_way_back_from_a_pool_of_processes(error):
+    back = pickle.loads(pickle.dumps(error))
+    assert (type(back), str(back), vars(back)) == (type(error), str(error), vars(error))

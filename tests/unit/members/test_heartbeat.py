@@ -143,6 +143,16 @@ async def test_the_heartbeat_of_a_member_that_was_declared_dead_stops_and_is_cou
     assert stats.to_json()["superseded"] == {"heartbeat": 1}
 
 
+async def test_a_stall_is_still_named_after_the_membership_has_ended():
+    stats = Stats()
+    stats.stalls.failed("begin", "begins_fail", "the store refuses", took=60)
+    heartbeat = a_heartbeat(Trust(10), stats, None)
+    heartbeat.start()
+    await heartbeat.lost.wait()
+    heartbeat.stop()
+    assert stats.to_json()["degraded"] == ["lease", "begins_fail"]
+
+
 async def test_an_error_in_the_figures_does_not_stop_the_heartbeat():
     faults = [RuntimeError("a fault"), None]
     stats = Stats()

@@ -39,6 +39,7 @@ from rota.sched.client.client import Requests
 from rota.sched.gateway import commands as amqp
 from rota.sched.gateway import schemas
 from rota.sched.handlers.handler import HandlerOptions
+from rota.sched.handlers.signature import check_args
 from rota.sched.member.settings import Settings
 from rota.sched.model.access import Right
 from rota.sched.model.filters import JobKeywords, RunKeywords, Which
@@ -358,3 +359,21 @@ def test_a_command_cannot_bring_the_checksum_that_vouches_for_a_pickle(member):
     command = amqp.read(SimpleNamespace(properties=properties, body=json.dumps(body).encode()))
     with pytest.raises(UsageError, match="which only Rota sets"):
         amqp.job_of(command, {"fail": HandlerRow("fail", "shop", "shop", fail.schema)})
+
+
+@pytest.mark.parametrize("window", [None, "5m"])
+def test_a_schedule_whose_jitter_is_none_survives_missed_ticks(window):
+    shop = App("shop")
+    tick = shop.handler(name="tick")(lambda: None)
+    with Sandbox(shop) as box:
+        job = box.client.submit(tick.call(), cron("* * * * *", jitter=None, misfire="run_all", catchup_window=window))
+        box.client.pause(job)
+        box.advance("10m")
+        box.client.resume(job)
+        box.advance("1m")
+        assert len(box.advance("2m")) == 2
+
+
+def test_an_argument_with_an_empty_name_is_unknown():
+    with pytest.raises(UsageError, match="''"):
+        check_args(App("shop").handler(name="tick")(lambda: None).schema, {"": 2}, "tick")
