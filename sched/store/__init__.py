@@ -1,4 +1,17 @@
-"""The store: its interface, the values that it takes and returns, and `open_store`, which finds the implementation for a URL."""
+"""The store: its interface, the values that it takes and returns, and `open_store`, which finds the implementation for a URL.
+
+The modules of this package use these terms:
+
+- A *member* is a scheduler or worker process. It counts as dead if it sends no heartbeat for the length of its *lease*.
+- A *tick* is a time for which a job is scheduled (`scheduled_for`). A job's id and a tick are the *key* of a run.
+- In a *claim*, a scheduler turns due jobs into runs. In a *sweep*, it finds dead members and stuck runs.
+- A *dispatch number* identifies a run's current message, and a *fence* its current attempt. The store rejects outdated
+  numbers of both kinds.
+- A *link* is a connection that runs the store's transactions.
+- A *held* run waits until its limits have room. A *sleeping* run waits for a time or a signal, without a worker.
+
+The terms of a single feature, such as limits, needs or order keys, are defined with its rules in `common`.
+"""
 
 from __future__ import annotations
 

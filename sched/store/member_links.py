@@ -4,8 +4,6 @@ Small Postgres servers allow 20 connections, and a member has several parts that
 them, store their ends, and run the Postgres broker. Under load the parts have to work concurrently. So a part opens a
 connection of its own when it gets busy, or when it has to wait for another part. It closes that connection after
 BUSY_SECONDS in which neither happened. If the server refuses the connection, the part keeps sharing.
-
-A *link* is a connection that runs the store's transactions (`protocol.py`).
 """
 
 from __future__ import annotations

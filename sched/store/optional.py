@@ -2,8 +2,6 @@
 
 A default either does the work in a slower way, or raises an error that suggests a remedy. A caller that has to know
 beforehand calls `lacks`.
-
-A *tick* is a time for which a job is scheduled. A job's id and a tick identify a run.
 """
 
 # ruff: noqa: ARG002 - stores that have a capability need the arguments

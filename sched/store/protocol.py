@@ -7,9 +7,7 @@ Each method is one transaction. It returns a `Transaction`, which does nothing u
 then takes effect as a whole or not at all. Writes that must be atomic therefore share a method. Methods take and return
 batches. All times come from the store's clock.
 
-A *member* is a scheduler or worker process. A run's *key* is its job's id and its *tick*, the time for which it was
-scheduled. A *dispatch number* identifies the run's current message, and a *fence* its current attempt. The store
-rejects outdated numbers of both kinds.
+The docstring of the package defines terms such as member, tick and fence.
 
 **Zero rows have a meaning**, and each method documents its own. A conditional write returns exactly the rows that it wrote. If
 a key is missing, its row was gone or had another state or fence. That is not an error, and never a reason to acknowledge a

@@ -1,8 +1,4 @@
-"""Arguments and results of the store. Times come from the store's clock unless stated otherwise. Ids are text.
-
-A *member* is a scheduler or worker process. A *dispatch number* identifies a run's current message. A *tick* is a time
-for which a job is scheduled.
-"""
+"""Arguments and results of the store. Times come from the store's clock unless stated otherwise. Ids are text."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Redrives and discards dead runs in batches, the oldest death first. Every store uses this, and provides the statements.
 
-A run is identified by its job and its *tick*, the time for which it was scheduled. Each batch reads at most
-`DeadFilter.portion` rows without locking them. The write that follows locks the selected rows. If another command has
-locked one, the Postgres store skips it, and the SQL store waits for it. So a redrive of 100,000 runs blocks no other work, and two commands never take the same run.
+Each batch reads at most `DeadFilter.portion` rows without locking them. The write that follows locks the selected rows.
+If another command has locked one, the Postgres store skips it, and the SQL store waits for it. So a redrive of 100,000
+runs blocks no other work, and two commands never take the same run.
 """
 
 from __future__ import annotations

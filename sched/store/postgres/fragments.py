@@ -1,10 +1,4 @@
-"""SQL fragments and array parameters that several statements share.
-
-A *tick* is a time for which a job is scheduled (`scheduled_for`). A *member* is a scheduler or worker process. In a
-*claim*, a scheduler turns due jobs into runs. A *sweep* is a scheduler's periodic search for dead members and stuck
-runs. A run's *key* in a limit is the value, such as a customer's id, by which that limit counts runs separately. A
-*held* run waits until its limits have room. A *sleeping* run waits for a time or a signal, without a worker.
-"""
+"""SQL fragments and array parameters that several statements share."""
 
 from __future__ import annotations
 

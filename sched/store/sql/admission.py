@@ -1,7 +1,6 @@
 """Starts held runs in the SQL store when their limits have room. `rota.sched.model.limits.admission` decides which.
 
-A *held* run waits for room in its limits. Its *gates* are its queue and its limits, each with the run's key (such as a
-customer's id), as JSON text in the column `limits`. Held runs with equal gates form a *group*.
+`sched/store/common/limits` defines the terms.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """A scheduler's claims in the SQL store: one-off jobs that are due, and *ready* runs.
 
-A *claim* turns due jobs into runs, and hands them to the scheduler to publish. A run is ready if it needs a new
-message, for example after a redrive, and its `ready_at` has come.
+A run is ready if it needs a new message, for example after a redrive, and its `ready_at` has come.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Turns the due ticks of schedules into runs in the SQL store. The rules are in `rota.sched.model.planning`.
 
-A *tick* is one of a schedule's times. Its run is *held* if it has to wait for a limit, or for another run of its job.
+A tick's run is held if it has to wait for a limit, or for another run of its job.
 """
 
 from __future__ import annotations

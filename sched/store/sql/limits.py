@@ -1,8 +1,4 @@
-"""Limits in the SQL store, and the *gates* of each run: the limits that it has to pass, each with the run's key.
-
-A *key* is the value, such as a customer's id, by which a limit counts runs separately. The column `limits` of a run has
-its gates. A *held* run waits in the store until all of its limits have room.
-"""
+"""Limits in the SQL store, and the gates of each run (`sched/store/common/limits`)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """Statements for jobs that wait for other jobs, in the SQL store (`sched/store/common/needs`).
 
-A row of `need` is an *edge* from a waiting job (*waiter*) to a job that it needs (*member*). An edge is *open* while
-its `outcome` is null.
+A row of `need` is an edge, which is open while its `outcome` is null.
 """
 
 from __future__ import annotations

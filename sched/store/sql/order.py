@@ -1,7 +1,6 @@
 """Order keys in the SQL store (`sched/store/common/order.py`).
 
-The jobs of a key form a *line*, in which each job has a *place*. A *note* records for the schedulers that a line has
-changed. Only the first job of a line may run: the others have the due time BEHIND, which lies in the far future.
+Only the first job of a line may run: the others have the due time BEHIND, which lies in the far future.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Steps and signals in the SQL store (`sched/store/common/steps.py`).
-
-A *step* is a part of a handler whose result is stored, so that a later attempt skips it. A *wait* is a step that ends
-at a time or with a signal. Meanwhile its run *sleeps*, without a worker.
-"""
+"""Steps and signals in the SQL store (`sched/store/common/steps.py`)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """Recovery in the SQL store: it finds dead members, and the runs that have lost their worker or their message.
 
-A *member* is a scheduler or worker. It counts as dead if it has sent no heartbeat for the length of its *lease*.
-Schedulers do this check, a *sweep*, with each of their heartbeats.
+Schedulers sweep with each of their heartbeats.
 """
 
 from __future__ import annotations

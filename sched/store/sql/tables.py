@@ -2,7 +2,7 @@
 
 Times are RFC 3339 text in UTC with microseconds. So they compare like times in every database, and people can read
 them. JSON values are text, too. `run` holds live, dead and ended runs, so a run keeps its one row until history is
-deleted. A *tick* is a time for which a job is scheduled, and a *member* is a scheduler or worker.
+deleted.
 
 A change here needs a migration, too (docs/contributing/compatibility.md).
 """

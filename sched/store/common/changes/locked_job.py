@@ -1,8 +1,7 @@
 """Updates, pauses, resumes and triggers a job that has not ended.
 
-A *tick* is a time for which a job is scheduled. In a *claim*, a scheduler turns the due ticks into runs. Changes and
-claims both lock the job's row, so they never overlap. A due tick was either claimed before the change, or the change
-itself turns it into a run or skips it. The job's row keeps a record of its latest changes.
+Changes and claims both lock the job's row, so they never overlap. A due tick was either claimed before the change, or
+the change itself turns it into a run or skips it. The job's row keeps a record of its latest changes.
 """
 
 from __future__ import annotations

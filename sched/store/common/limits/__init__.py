@@ -1,4 +1,12 @@
-"""Changes limits, and stores the limits that workers announce. Every store uses this, and provides the statements."""
+"""Changes limits, and stores the limits that workers announce. Every store uses this, and provides the statements.
+
+- A run's *key* in a limit is the value, such as a customer's id, by which the limit counts runs separately.
+- A *gate* is one of a run's limits, together with its key. If the runs of a job must not overlap, that job is a further
+  gate, which lets one run pass at a time.
+- A run's *gates* are a JSON text of its queue and each gate, in the column `limits`.
+- Held runs with equal gates form a *group*.
+- A *slot* is a limit's room for one run. A published or running run takes one in each of its limits.
+"""
 
 from __future__ import annotations
 

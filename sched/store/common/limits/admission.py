@@ -1,10 +1,4 @@
-"""Decides which held runs start, and says what the others wait for. Every store uses this, and provides the statements.
-
-A *held* run waits in the store until all of its limits have room. A *gate* is one of these limits, together with the
-run's *key*: the value, such as a customer's id, by which the limit counts runs separately. A run stores its queue and
-its gates as JSON text, in the column `limits`. Held runs with equal text form a *group*. If the runs of a job must not
-overlap, that job is a further gate, which lets one run pass at a time.
-"""
+"""Decides which held runs start, and says what the others wait for. Every store uses this, and provides the statements."""
 
 from __future__ import annotations
 

@@ -1,8 +1,6 @@
 """Finds the held runs that start next, at a cost that does not depend on the number of keys, tenants or limits.
 
-A held run waits until its limits have room. Its *gates* are a JSON text of its queue and its limits, each with the
-run's *key*: the value, such as a customer's id, by which the limit counts runs separately. Held runs with equal gates
-form a *group*. Groups take turns, and one call of `look` (a *look*) decides whose turn it is.
+The groups of held runs take turns, and one call of `look` (a *look*) decides whose turn it is.
 
 The index of held runs is sorted by gates. So the groups with the same queue and the same first limit are neighbours,
 and form a *section*. For this purpose all tenants' limits count as one limit, and so do all the gates that keep the

@@ -1,7 +1,7 @@
 """Pauses and updates *held* runs, which wait for a limit.
 
-Every store uses this, and provides the statements (`HeldChanges`). A *tick* is a time for which a job is scheduled, and
-also stands for the run of that time. When a one-off job is due, a scheduler replaces its row in `job` by a run.
+Every store uses this, and provides the statements (`HeldChanges`). Here, a tick also stands for its run. When a one-off
+job is due, a scheduler replaces its row in `job` by a run.
 
 | the held run | pause | update |
 |---|---|---|

@@ -1,8 +1,7 @@
 """The weights of queues that share a limit, and whether they have workers.
 
-A published run uses a *slot* in each of its limits. `find_turns.look` divides the free slots among queues by weight,
-and takes slots back from queues without workers. The weights and the numbers of consumers come from the *figures*: the
-statistics that schedulers and workers (*members*) report with their heartbeats.
+`find_turns.look` divides the free slots among queues by weight, and takes slots back from queues without workers. The
+weights and the numbers of consumers come from the *figures*: the statistics that members report with their heartbeats.
 """
 
 from __future__ import annotations

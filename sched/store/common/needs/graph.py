@@ -1,11 +1,4 @@
-"""Follows the graph of `needs` through all its levels, to cancel or reopen jobs (`sched/model/needs.py`).
-
-A *waiter* is a job that waits for other jobs, its *members*. A waiter with its members is a *batch*. An *edge* ties a
-waiter to one member, and is *open* until a scheduler has recorded on it how the member ended. A member that has *died*
-has failed for good, until someone redrives it.
-
-Every store uses this module, and provides the statements.
-"""
+"""Follows the graph of `needs` through all its levels, to cancel or reopen jobs (`sched/model/needs.py`)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Stores jobs together with the jobs that they need (`sched/model/needs.py`). Every store uses this, and provides the statements.
+"""Stores jobs together with the jobs that they need (`sched/model/needs.py`).
 
-A *waiter* is a job that waits for other jobs, its *members*. An *edge* ties a waiter to one member. A waiter with its
-members is a *batch*. Waiter, members and edges are stored in one transaction, so a scheduler never sees a part of a
-batch. The waiter is stored first: if it is a duplicate, its members are not stored again.
+Waiter, members and edges are stored in one transaction, so a scheduler never sees a part of a batch. The waiter is
+stored first: if it is a duplicate, its members are not stored again.
 
 A running member can add further members (`ctx.add_members`). It does so in the transaction that stores its own outcome,
 without a lock on the waiter. That is safe, because the member's own edge keeps the waiter waiting until then. A

@@ -1,15 +1,11 @@
 """Records how members have ended, and releases their waiters (`sched/model/needs.py`).
 
-A *waiter* is a job that waits for other jobs, its *members*. An *edge* ties a waiter to one member, and is *open* until
-the member's outcome is recorded on it. A waiter without open edges becomes due. A waiter that is `regardless` accepts
-any outcome. Other waiters need each member to succeed. If a member is *dead* (it has failed for good), they wait for
-its redrive.
+A waiter without open edges becomes due. A waiter that is `regardless` accepts any outcome. Other waiters need each
+member to succeed. If a member is dead, they wait for its redrive.
 
 `poll` only reads. If it finds members that have ended, `settle` locks their waiters and records the outcomes. It then
 checks in a separate statement whether open edges are left. So several schedulers can poll the same waiter, and any of
 them can die at any point.
-
-Every store uses this module, and provides the statements.
 """
 
 from __future__ import annotations

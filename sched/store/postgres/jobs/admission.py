@@ -1,10 +1,8 @@
 """Admission: starts *held* runs, which wait until their limits have room.
 
-`rota.sched.model.limits.admission` decides which runs start.
+`rota.sched.model.limits.admission` decides which runs start. `sched/store/common/limits` defines the terms.
 
-A *slot* is a limit's room for one run. A held run has no message and takes no slot. Its *gates* are its queue and its
-limits, each with the run's key (such as a customer's id), as JSON text in the column `limits`. Held runs with equal
-gates form a *group*. The index run_held finds a group, however many other runs are held.
+A held run has no message and takes no slot. The index run_held finds a group, however many other runs are held.
 
 Only one transaction at a time starts held runs or changes limits. It locks a row that exists for this purpose (`turns`
 in `rota.duty`), and only then reads which slots are free. If one statement did both, its snapshot would be older than

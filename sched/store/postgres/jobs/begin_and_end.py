@@ -2,7 +2,7 @@
 
 A run begins only with its current *dispatch number*, which its message carries. The attempt then gets a *fence*, a
 number that its later writes have to show. An *end* is a worker's report on an attempt (`End`): its outcome, or a
-checkpoint, step or progress. A *slot* is a limit's room for one run.
+checkpoint, step or progress.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Statements that pause and update *held* runs, which wait for a limit (`sched/store/common/limits/held.py`).
 
-A run's *gates* are its queue and its limits, as a JSON list in the column `limits`. In *admission*, a scheduler starts
-the held runs whose gates all have room (admission.py).
+In *admission*, a scheduler starts the held runs whose gates all have room (admission.py).
 """
 
 from __future__ import annotations

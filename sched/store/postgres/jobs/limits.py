@@ -1,8 +1,4 @@
-"""Reads and writes limits, and applies their changes to live runs.
-
-A run's *gates* are its queue and its limits, each with the run's key (such as a customer's id), as JSON text in the
-column `limits`. A *held* run waits until its limits have room.
-"""
+"""Reads and writes limits, and applies their changes to live runs (`sched/store/common/limits`)."""
 
 from __future__ import annotations
 

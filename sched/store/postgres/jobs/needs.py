@@ -1,7 +1,7 @@
 """Statements for jobs that wait for other jobs (`sched/store/common/needs`).
 
-A row of `rota.need` is an *edge* from a waiting job (*waiter*) to a job that it needs (*member*). An edge is *open*
-while its `outcome` is null. Its `place` is the member's position in the waiter's `needs`.
+A row of `rota.need` is an edge, which is open while its `outcome` is null. Its `place` is the member's position in the
+waiter's `needs`.
 """
 
 from __future__ import annotations

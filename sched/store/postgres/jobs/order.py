@@ -1,8 +1,7 @@
 """Statements for order keys (`sched/store/common/order.py`).
 
-The jobs of a key run one after the other. They form a *line*, in which each job has a *place*. A job that waits behind
-others has the due time BEHIND, which never comes. A *note* records for the schedulers that a line has changed. The
-trigger `leave_line` removes the place of a job that ends.
+A job that waits behind others has the due time BEHIND, which never comes. The trigger `leave_line` removes the place of
+a job that ends.
 """
 
 from __future__ import annotations

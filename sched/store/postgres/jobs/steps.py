@@ -1,8 +1,6 @@
 """Statements for steps and signals (`sched/store/common/steps.py`).
 
-A *step* is a part of a handler whose result is stored, so that a later attempt skips it. A *wait* is a step that ends
-at a time or with a signal. Meanwhile its run *sleeps*, without a worker. The trigger `wake_for_signal` wakes a run at
-the commit of a signal.
+The trigger `wake_for_signal` wakes a run at the commit of a signal.
 """
 
 from __future__ import annotations

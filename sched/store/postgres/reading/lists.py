@@ -1,7 +1,7 @@
 """Lists and the status. None of these statements counts a large table.
 
-A *member* is a scheduler or worker process. A *lane* is one partition of one queue. Its *low watermark* is a time
-before which it has no due jobs left, so a scan can start there (jobs/lanes.py).
+A *lane* is one partition of one queue. Its *low watermark* is a time before which it has no due jobs left, so a scan
+can start there (jobs/lanes.py).
 """
 
 from __future__ import annotations
@@ -460,8 +460,6 @@ def _in_lanes(count: str, walk: _Walk, queues: Sequence[str]) -> Steps[_Total]:
 
 class _Walk(NamedTuple):
     """The low watermarks of lanes.
-
-    A lane is one partition of one queue, and has no job that is due before its watermark.
 
     owners: the scheduler of each partition.
     seen: each scheduler's low watermarks by queue. Lanes without one are read from the start.
