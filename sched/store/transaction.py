@@ -95,6 +95,12 @@ def transaction(
     return decorate
 
 
+def first_value(sql: Any, params: Mapping[str, Any] | Sequence[Any] | None = None) -> Steps[Any]:
+    """The first column of a statement's first row. None if it returns no row."""
+    rows = yield Query(sql, params)
+    return rows[0][0] if rows else None
+
+
 @transaction(reads=True)
 def ping() -> Steps[None]:
     """An empty transaction, which shows that a link works."""

@@ -19,7 +19,7 @@ from rota.sched.model.run import claimed
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import limits_of
 from rota.sched.store.sql.steps import mark_outcomes
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -45,7 +45,7 @@ def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[
 
 
 def kept_seconds() -> Steps[float | None]:
-    return next((seconds for (seconds,) in (yield Query(sa.select(t.store.c.keep_s)))), None)
+    return first_value(sa.select(t.store.c.keep_s))
 
 
 def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.store.sql import tables as t
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps, first_value, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,8 +46,7 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
 @transaction()
 def _version() -> Steps[int]:
     """A number that changes when another connection writes to the SQLite file."""
-    ((version,),) = yield Query(_VERSION)
-    return int(version)
+    return first_value(_VERSION)
 
 
 @transaction()

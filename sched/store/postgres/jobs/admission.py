@@ -39,7 +39,7 @@ from rota.sched.store.postgres.fragments import (
 )
 from rota.sched.store.postgres.jobs.held import hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -191,8 +191,7 @@ def withdraw_groups(name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: AR
 
 
 def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
-    ((number,),) = yield Query(AHEAD, {"limits": limits, "due_at": due_at, "most": most})
-    return int(number)
+    return first_value(AHEAD, {"limits": limits, "due_at": due_at, "most": most})
 
 
 def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:

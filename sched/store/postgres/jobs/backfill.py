@@ -20,7 +20,7 @@ from rota.sched.store.postgres.fragments import (
 )
 from rota.sched.store.postgres.jobs.claim import expires
 from rota.sched.store.postgres.jobs.steps import mark_outcomes
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -72,7 +72,7 @@ def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[
 
 
 def kept_seconds() -> Steps[float | None]:
-    return next((seconds for (seconds,) in (yield Query(KEPT))), None)
+    return first_value(KEPT)
 
 
 def add_fills(job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:  # noqa: ARG001 - history keeps each series

@@ -20,7 +20,7 @@ from rota.sched.store.postgres.fragments import (
     key_of,
     tick,
 )
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -111,8 +111,7 @@ where {_OUTDATED}
 
 
 def clock() -> Steps[datetime]:
-    rows: list[tuple[datetime]] = yield Query("select clock_timestamp()")
-    return rows[0][0]
+    return first_value("select clock_timestamp()")
 
 
 def lock_turns() -> Steps[datetime]:

@@ -23,7 +23,7 @@ from rota.sched.store.postgres.fragments import (
     array,
     tick,
 )
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
@@ -125,8 +125,7 @@ def is_stopped(key: RunKey) -> Steps[bool]:
 
 
 def lock_key(job: NewJob) -> Steps[str | None]:
-    rows = yield Query(LOCK_KEY, {"scope": job.scope, "key": job.key, "id": job.id})
-    return rows[0][0] if rows else None
+    return first_value(LOCK_KEY, {"scope": job.scope, "key": job.key, "id": job.id})
 
 
 def free_key(job: NewJob) -> Steps[None]:
@@ -141,7 +140,7 @@ def has_future(job_id: str) -> Steps[bool]:
 
 
 def is_there(job_id: str) -> Steps[bool]:
-    return bool((yield Query(IS_THERE, {"id": job_id}))[0][0])
+    return first_value(IS_THERE, {"id": job_id})
 
 
 def note_replaced(job_id: str, replacement: str) -> Steps[None]:
@@ -157,8 +156,7 @@ def note_runner(job: NewJob, runner: str) -> Steps[None]:
 
 
 def runner(job: NewJob) -> Steps[str | None]:
-    rows = yield Query(RUNNER, [job.scope, job.key])
-    return rows[0][0] if rows else None
+    return first_value(RUNNER, [job.scope, job.key])
 
 
 def note_former(job: NewJob, former: str) -> Steps[None]:  # noqa: ARG001 - the key has it

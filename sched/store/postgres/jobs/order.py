@@ -29,7 +29,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.held import NOTED
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -188,12 +188,11 @@ def revive_places(ids: Sequence[str]) -> Steps[set[str]]:
 
 
 def lock_first_waiter(key: str) -> Steps[int | None]:
-    rows = yield Query(
+    return first_value(
         """select p.position from rota.order_place p join rota.job j on j.id = p.job_id
         where p.order_key = %s and j.needs is not null order by p.position limit 1 for no key update of j""",
         [key],
     )
-    return rows[0][0] if rows else None
 
 
 def leave_lines(ids: Sequence[str], *, dead: bool) -> Steps[None]:

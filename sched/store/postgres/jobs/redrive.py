@@ -22,7 +22,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may, rights_of
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps, first_value, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -156,8 +156,7 @@ def named_dead(keys: Sequence[RunKey], which: DeadFilter) -> Steps[list[DeadRow]
 
 
 def place_of(key: RunKey) -> Steps[str | None]:
-    ((found,),) = yield Query(WHERE_IT_IS, key._asdict())
-    return None if found is None else str(found)
+    return first_value(WHERE_IT_IS, key._asdict())
 
 
 def has_queue(name: str) -> Steps[bool]:

@@ -11,7 +11,7 @@ from rota.sched.model.steps import Unread
 from rota.sched.store.common.debounce import Unbegun
 from rota.sched.store.postgres.fragments import state_that, text_array, tick
 from rota.sched.store.postgres.jobs.steps import waking
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -70,7 +70,7 @@ def write_key(job: NewJob) -> Steps[None]:
 
 
 def key_is_locked(job: NewJob) -> Steps[bool]:
-    return bool((yield Query(KEY_IS_LOCKED, _key(job)))[0][0])
+    return first_value(KEY_IS_LOCKED, _key(job))
 
 
 def unread_signals(job_id: str) -> Steps[Unread | None]:

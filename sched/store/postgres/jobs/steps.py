@@ -24,7 +24,7 @@ from rota.sched.store.postgres.fragments import (
     text_array,
     tick,
 )
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps, first_value, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
 
 if TYPE_CHECKING:
@@ -213,8 +213,7 @@ def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
 
 
 def lock_attempt(key: RunKey, fence: int) -> Steps[str | None]:
-    rows = yield Query(LOCK_ATTEMPT, {**_run(key), "fence": fence})
-    return rows[0][0] if rows else None
+    return first_value(LOCK_ATTEMPT, {**_run(key), "fence": fence})
 
 
 def write_wait(key: RunKey, step: Step, *, renews: bool) -> Steps[None]:
@@ -257,8 +256,7 @@ def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
 
 def add_signal(job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
     add = "select rota.add_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s, %s, %s)"
-    verdict: Verdict = (yield Query(add, [job_id, tick, *signal]))[0][0]
-    return verdict
+    return first_value(add, [job_id, tick, *signal])
 
 
 def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
