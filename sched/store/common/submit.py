@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.model.job import JobRef, NewJob
+    from rota.sched.store.common.changes import Changing
     from rota.sched.store.protocol import Store
 
 T = TypeVar("T")
@@ -95,6 +96,14 @@ def _with_signals(store: Store, jobs: Sequence[NewJob], **how: bool) -> Transact
         return answers
 
     return Transaction("submit", steps, pinned=True)
+
+
+def refusals(store: Changing, jobs: Sequence[NewJob]) -> Steps[dict[int, Refused]]:
+    """The jobs that their AMQP users may not submit, by position, with the reason."""
+    sent = {n: job for n, job in enumerate(jobs) if job.submitter is not None}
+    described = [(str(job.submitter), job.handler, job.queue, job.tenant) for job in sent.values()]
+    refused = (yield from store.unsubmittable(described)) if sent else {}
+    return {n: refused[index] for index, n in enumerate(sent) if index in refused}
 
 
 def _names_in_order(jobs: Sequence[NewJob]) -> Sequence[NewJob]:

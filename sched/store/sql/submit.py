@@ -12,6 +12,7 @@ from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, repetition
 from rota.sched.model.planning import first_due
 from rota.sched.model.policy import to_columns
 from rota.sched.store.common.on_conflict import take_over
+from rota.sched.store.common.submit import refusals
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import allowed
@@ -62,8 +63,7 @@ def reserve_keys(store: Base, jobs: Sequence[NewJob]) -> Steps[None]:
 
 def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:
     """Stores a job as its `on_conflict` says. Tries again if another submit has just stored a job with the same key."""
-    sent = [] if job.submitter is None else [(job.submitter, job.handler, job.queue, job.tenant)]
-    if sent and (refused := (yield from store.unsubmittable(sent))):  # before it replaces anything
+    if refused := (yield from refusals(store, [job])):  # before it replaces anything
         return refused[0]
     while True:
         taken = yield from take_over(gap_locks.latest(store) if borrowed else store, job, repeated=repeated)
@@ -78,10 +78,7 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
     """Stores jobs. `borrowed` means that the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
     yield from check_packet(store.dialect, (job.args for job in jobs))
     now = yield from store.now()
-    described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
-    sent = [n for n, job in enumerate(jobs) if job.submitter is not None]
-    refused = yield from store.unsubmittable([described[n] for n in sent])
-    answers: dict[int, JobRef | Refused] = {sent[n]: why for n, why in refused.items()}
+    answers: dict[int, JobRef | Refused] = dict((yield from refusals(store, jobs)))
     keys, named = (yield from _known_keys(jobs, now)), (yield from _named(jobs).steps())
     if borrowed and any(job.name and job.name not in named for job in jobs):
         named |= apart(store, _named(jobs)) or {}

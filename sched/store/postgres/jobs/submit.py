@@ -18,6 +18,7 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, repetition
+from rota.sched.store.common.submit import refusals
 from rota.sched.store.postgres.fragments import (
     ADD_QUEUES,
     JOBS,
@@ -251,7 +252,7 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake:
         if len(stored) == len(jobs) and not repeated:
             return [JobRef(job.id, duplicate=False) for job in jobs]
         answers = {job_id: JobRef(job_id, duplicate=False) for job_id in stored}
-    answers |= yield from _refusals(store, [job for job in jobs if job.submitter is not None])
+    answers |= {jobs[n].id: why for n, why in (yield from refusals(store, jobs)).items()}
     now = None
     if any(isinstance(job.when, Schedule) for job in jobs):
         # Read the time as text: a borrowed connection may have a DateStyle that the driver cannot parse.
@@ -293,14 +294,6 @@ def add_queues_apart(store: Base, queues: Iterable[str]) -> Steps[bool]:
     """
     names = [name for (name,) in (yield Query(MISSING_QUEUES, [sorted(queues)]))]
     return not names or bool(apart(store, _add_queues(names)))
-
-
-def _refusals(store: Base, jobs: Sequence[NewJob]) -> Steps[dict[str, JobRef | Refused]]:
-    """The jobs that AMQP users may not submit, by id, with the reason."""
-    if not jobs:
-        return {}
-    described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
-    return {jobs[n].id: refusal for n, refusal in (yield from store.unsubmittable(described)).items()}
 
 
 @transaction(single=True, again=True)
