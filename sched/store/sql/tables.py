@@ -128,6 +128,13 @@ def _table(name: str, key: str, required: str, optional: str = "", *more: sa.sch
     )
 
 
+def _numbered(name: str, required: str, *more: sa.schema.SchemaItem, **options: Any) -> sa.Table:
+    """A table whose rows get their `id` from the database."""
+    number = sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True)
+    others = (_column(each, nullable=False) for each in required.split())
+    return sa.Table(f"rota_{name}", metadata, number, *others, *more, **_OPTIONS, **options)
+
+
 def _except(names: Iterable[str], others: str) -> str:
     return " ".join(name for name in names if name not in others.split())
 
@@ -231,14 +238,8 @@ mailbox_binding = _table(
     "mailbox_binding", "id", "lease exchange routing_key", "", sa.Index("rota_mailbox_binding_exchange", "exchange")
 )
 """In `mailbox_lease` and `mailbox_binding`, `id` and `exchange` are hashes, because MariaDB and MySQL ignore trailing spaces."""
-mailbox_letter = _table(
-    "mailbox_letter",
-    "",
-    "",
-    "",
-    sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
-    *(_column(each, nullable=False) for each in ("lease", "until", "body")),
-    sa.Index("rota_mailbox_letter_lease", "lease", "until"),
+mailbox_letter = _numbered(
+    "mailbox_letter", "lease until body", sa.Index("rota_mailbox_letter_lease", "lease", "until")
 )
 run_start = _table("run_start", "job_id scheduled_for", "attempt")
 """For Celery's own worker, the latest attempt of each run whose task has really started."""
@@ -270,14 +271,7 @@ order_place = _table(
     sa.Index("rota_order_place_line", "order_key", "position", "job_id"),
     sa.Index("rota_order_place_died", "died"),
 )
-order_note = _table(
-    "order_note",
-    "",
-    "",
-    "",
-    sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
-    _column("order_key", nullable=False),
-)
+order_note = _numbered("order_note", "order_key")
 """`sched/store/postgres/schema.sql` explains `order_line`, `order_place` and `order_note`."""
 
 queue = _table("queue", "name", "paused cap", "paused_by paused_reason paused_at")
@@ -288,21 +282,15 @@ event = _table("event", "number", "type at queue", "job_id scheduled_for name ha
 limit = _table("limit", "name", "rules")
 """Limits. `rules` has the fields of a `StoredLimit`."""
 access = _table("access", "id", "username action", "handler queue tenant")
-member = sa.Table(
-    "rota_member",
-    metadata,
-    sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True, autoincrement=True),
-    *(
-        _column(each, nullable=False)
-        for each in ["kind", "state", "host", "pid", "lease_s", "started_at", "beat_at", "watermark", "stats"]
-    ),
+member = _numbered(
+    "member",
+    "kind state host pid lease_s started_at beat_at watermark stats",
     sa.Column("version", sa.String(100), nullable=False),
     _column("ended_at"),
     _column("trends"),
     sa.CheckConstraint(
         "state <> 'live' or substr(version, 1, 4) not in ('0.0.', '0.1.', '0.2.', '0.3.')", "rota_upgrade_this_member"
     ),
-    **_OPTIONS,
     sqlite_autoincrement=True,
 )
 store = _table("store", "id", "version", "swept_at scanned_at kept_at keep_s")
