@@ -16,7 +16,7 @@ from rota.sched.store.common.wrong_connection import (
     without_tables,
     wrong_connection,
 )
-from rota.sched.store.sql.link import drive, is_contention, translate
+from rota.sched.store.sql.link import code_of, drive, is_contention, translate
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
@@ -127,7 +127,7 @@ def _save(connection: sa.Connection) -> None:
         try:
             connection.exec_driver_sql(_UNDO)
         except exc.DBAPIError as error:
-            if error.orig is not None and error.orig.args[:1] == (_NO_SAVEPOINT,):
+            if code_of(error) == _NO_SAVEPOINT:
                 raise _autocommit() from None
             raise
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.store.common.forbid_commit import CHANGED, causes, forbidden, with_driver
+from rota.sched.store.sql.link import code_of
 from sqlalchemy import exc
 
 if TYPE_CHECKING:
@@ -108,7 +109,7 @@ def _set_up(connection: sa.Connection) -> list[str]:
             connection.exec_driver_sql(f"set {_KEEP_XA}")
             settings += f", {_KEEP_XA}"
         except exc.DBAPIError as error:
-            if error.orig is None or error.orig.args[:1] != (_NO_PRIVILEGE,):
+            if code_of(error) != _NO_PRIVILEGE:
                 raise
     use, own = f"use {dialect.identifier_preparer.quote_identifier(database)}", getattr(driver, "init_command", None)
     return [use, *filter(None, [own]), settings, "set session transaction isolation level read committed"]
@@ -154,7 +155,7 @@ def _start(connection: sa.Connection, name: str) -> bool:
     try:
         connection.exec_driver_sql(f"xa start {name}")
     except exc.DBAPIError as error:
-        if error.orig is None or error.orig.args[:1] != (_NOT_SUPPORTED,):
+        if code_of(error) != _NOT_SUPPORTED:
             raise
         return False
     return True

@@ -221,7 +221,7 @@ class Link:
                     raise late from error
                 # The connection may have been closed since its last use. Nothing is written before the commit.
                 closed = kept and error.connection_invalidated and not self._committing
-                if tries == TRIES or not (closed or _collided(error)) or (hasty and _code(error) == _LOCK_TIMEOUT):
+                if tries == TRIES or not (closed or _collided(error)) or (hasty and code_of(error) == _LOCK_TIMEOUT):
                     raise translate(error) from error
             finally:
                 if self._connection is not None and self._connection.invalidated:
@@ -332,7 +332,7 @@ def _right_server() -> Iterator[None]:
 def translate(error: exc.DBAPIError) -> RotaError:
     """Converts a driver's error to one of Rota's, with a remedy."""
     text = str(error.orig).strip().partition("\n")[0]
-    code = _code(error)
+    code = code_of(error)
     if code in _MISSING or text.startswith(("no such table", "no such column")):
         return NotMigrated(f"the store has no schema for this version of Rota ({text}): run `rota migrate`")
     if error.statement is None and (reason := refusal_in(error.orig or error)):
@@ -355,13 +355,13 @@ def translate(error: exc.DBAPIError) -> RotaError:
 
 def is_outage(error: exc.DBAPIError) -> bool:
     """Whether an error of a handler's transaction was caused by an outage. A locked SQLite file counts as an outage."""
-    unconnected = error.statement is None and (_code(error) in _NO_CONNECTION or refusal_in(error.orig or error))
+    unconnected = error.statement is None and (code_of(error) in _NO_CONNECTION or refusal_in(error.orig or error))
     return error.connection_invalidated or _locked(error) or bool(unconnected)
 
 
 def is_contention(error: BaseException) -> bool:
     """Whether a statement of a handler has failed because another transaction was in the way."""
-    return isinstance(error, exc.DBAPIError) and (_locked(error) or _code(error) in _COLLISIONS)
+    return isinstance(error, exc.DBAPIError) and (_locked(error) or code_of(error) in _COLLISIONS)
 
 
 def _collided(error: exc.DBAPIError) -> bool:
@@ -372,13 +372,16 @@ def _collided(error: exc.DBAPIError) -> bool:
 def _read_only(error: BaseException | None) -> bool:
     if not isinstance(error, exc.DBAPIError):
         return False
-    return _code(error) in _READ_ONLY or (_code(error) == _FORBIDDEN and bool(re.search("read.only", str(error.orig))))
+    return code_of(error) in _READ_ONLY or (
+        code_of(error) == _FORBIDDEN and bool(re.search("read.only", str(error.orig)))
+    )
 
 
 def _locked(error: exc.DBAPIError) -> bool:
     return "database is locked" in str(error.orig)
 
 
-def _code(error: exc.DBAPIError) -> int | None:
+def code_of(error: exc.DBAPIError) -> int | None:
+    """The number of an error of MariaDB or MySQL."""
     args = getattr(error.orig, "args", ())
     return args[0] if args and isinstance(args[0], int) else None

@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, cast
 
 from rota.sched.base.durations import rfc3339
-from rota.sched.base.errors import Refused, RotaError
+from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey, short
 from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
@@ -82,12 +82,7 @@ def set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[Pause
 
 
 def _definition(row: StoredJob) -> Definition:
-    when: When | None = Once(at=row.scheduled_for)
-    if row.schedule is not None:
-        try:
-            when = Schedule.from_json(row.schedule)
-        except (RotaError, ValueError, TypeError):
-            when = None
+    when = Once(at=row.scheduled_for) if row.schedule is None else stored_schedule(row.schedule)
     policy = Policy.from_json(row.policy)
     return Definition(row.handler, row.queue, row.tenant, stored_text(row.args), when, policy)
 

@@ -19,6 +19,7 @@ import sqlalchemy as sa
 from psycopg import errors
 from psycopg.adapt import PyFormat, Transformer
 from psycopg.pq import ExecStatus
+from rota.sched.base.sockets import Selector
 from rota.sched.model.sql_text import SqlText
 from rota.sched.store.postgres.connections.forbid_commit import RESTORED
 from rota.sched.store.postgres.connections.session import IDLE_SECONDS
@@ -66,7 +67,6 @@ Postgres's own objects have OIDs below 16384. The languages 12 and 13 are `inter
 _RESET, _DISCARD = (SqlText(text, (text,), ()) for text in ("reset all", "discard temp"))
 _PIECES = tuple(f"""select {", ".join(f"set_config('{name}', ?, true)" for name in _KEPT)}""".split("?"))
 _RESTORE = SqlText("select set_config(...)", _PIECES, _KEPT)
-_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
 def before_completion(patience: Patience) -> str:
@@ -173,7 +173,7 @@ def _exchange(driver: Connection, bound: Sequence[tuple[SqlText, Any, Any, Any]]
 def _results(driver: Connection) -> Iterator[PGresult]:
     server = driver.pgconn
     since = asked = time.monotonic()
-    with _Selector() as selector:
+    with Selector() as selector:
         selector.register(server.socket, selectors.EVENT_READ)
         while True:
             selector.modify(server.socket, selectors.EVENT_READ | (selectors.EVENT_WRITE if server.flush() else 0))
