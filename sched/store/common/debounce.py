@@ -67,11 +67,9 @@ def _unbegun(store: Any, job_id: str) -> Steps[Unbegun | None]:
     if (row := (yield from store.lock_job(job_id, None))) is None:
         run: Unbegun | None = yield from store.lock_unbegun(job_id)
         return run
+    if row.schedule:
+        return None
     policy = row.policy or {}
     # A job that is due only later, or that waits for others, has to be replaced as usual.
     stands = row.paused or "needs" in policy or row.next_run_at > row.now
-    return (
-        None
-        if row.schedule
-        else Unbegun(None, rfc3339(row.created_at), policy, row.handler, row.queue, row.tenant, stands)
-    )
+    return Unbegun(None, rfc3339(row.created_at), policy, row.handler, row.queue, row.tenant, stands)

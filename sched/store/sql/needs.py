@@ -215,13 +215,8 @@ def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
     jobs = sa.select(_j.id, _j.scheduled_for, _j.order_key)
     rows = yield from in_portions(jobs.where(_j.id.in_(KEYS)), waiters)
     for job_id, tick, order_key in rows:
-        due.append(
-            {
-                "its_id": job_id,
-                "needs": None,
-                "next_run_at": waiting_due(needs=None, order_key=order_key) or max(tick, now),
-            }
-        )
+        at = waiting_due(needs=None, order_key=order_key) or max(tick, now)
+        due.append({"its_id": job_id, "needs": None, "next_run_at": at})
     yield from store.note_lines({row.order_key for row in rows if row.order_key})
     if due:
         yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)

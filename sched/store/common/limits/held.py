@@ -101,11 +101,9 @@ def pause_runs(store: Holding, job_id: str, change: Pause | Resume) -> Steps[Pau
     yield from store.write_held(job_id, [held.paused(run, *who) for run in going])
     changed = bool(going) or (noted and not earlier)
     continues = any(run["state"] == "running" or held.is_first_attempt(run) for run in runs)
-    return (
-        PauseResult(job_id, True, changed, who[0], who[1], who[2], continues=continues)
-        if changed or earlier or any(map(held.is_paused, runs))
-        else None
-    )
+    if changed or earlier or any(map(held.is_paused, runs)):
+        return PauseResult(job_id, True, changed, who[0], who[1], who[2], continues=continues)
+    return None
 
 
 def pause_ticks(store: Holding, job_id: str) -> Steps[None]:

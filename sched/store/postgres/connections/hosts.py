@@ -92,7 +92,8 @@ class Hosts:
         The watchdog is a thread that asks the server whether a silent connection is still alive.
         """
         self._backends: dict[tuple[str, str, int], Backends] = {}
-        self._longest_timeout = max(self._seconds, _number(given.get("tcp_user_timeout"), "tcp_user_timeout") / 1000)
+        tcp_ms = _number(given.get("tcp_user_timeout"), "tcp_user_timeout", "milliseconds")
+        self._longest_timeout = max(self._seconds, tcp_ms / 1000)
 
     def connect(
         self, kind: type[Connection | AsyncConnection], purpose: str, deadline: float = math.inf, **options: Any
@@ -294,17 +295,15 @@ def _timeout(given: dict[str, Any], default: int) -> float:
     A value of 0 gives the default. libpq reads 0 as no limit, but a silent host would then keep Rota from ever trying
     the others.
     """
-    seconds = _number(given.get("connect_timeout") or os.environ.get("PGCONNECT_TIMEOUT"), "connect_timeout")
+    seconds = _number(given.get("connect_timeout") or os.environ.get("PGCONNECT_TIMEOUT"), "connect_timeout", "seconds")
     return seconds if seconds > 0 else default
 
 
-def _number(text: str | None, option: str) -> int:
+def _number(text: str | None, option: str, unit: str) -> int:
     try:
         return int(float(text or 0))
     except (ValueError, OverflowError):
-        raise ValueError(
-            f"{option} is not a number of {'seconds' if option == 'connect_timeout' else 'milliseconds'}"
-        ) from None
+        raise ValueError(f"{option} is not a number of {unit}") from None
 
 
 def _reason(error: Exception) -> str:

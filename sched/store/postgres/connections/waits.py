@@ -85,9 +85,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
         super().__init__(*args, **options)
         self._cancelled_waits = cancelled = list[bool]()
 
-        def notice(
-            said: psycopg.errors.Diagnostic,
-        ) -> None:  # it must not refer to the connection, which would create a cycle
+        # It must not refer to the connection, which would create a cycle.
+        def notice(said: errors.Diagnostic) -> None:
             if said.source_function == "SyncRepWaitForLSN":
                 cancelled.append(True)
 
@@ -162,14 +161,9 @@ class _Waiting(psycopg.BaseConnection[Any]):
         finally:
             if since:
                 self.heard()
-        if (
-            self.proxied
-            and self.watch
-            and self.watch.session
-            and self.pgconn.transaction_status == TransactionStatus.IDLE
-        ):
+        if self.proxied and self.watch and self.watch.session and self._is_idle():
             self.watch.session = self.backend
-        if self._cancelled_waits and self.pgconn.transaction_status == TransactionStatus.IDLE:
+        if self._cancelled_waits and self._is_idle():
             self._cancelled_waits.clear()
             results = yield from self._bounded(self.ask(_EMPTY_RECORD))
             if results[-1].status != ExecStatus.TUPLES_OK:
@@ -235,6 +229,9 @@ class _Waiting(psycopg.BaseConnection[Any]):
         if self.sealed:
             raise forbidden(f"the driver's {method}()")
         return self.pgconn.transaction_status != TransactionStatus.IDLE
+
+    def _is_idle(self) -> bool:
+        return self.pgconn.transaction_status == TransactionStatus.IDLE
 
     def _give_up(self, error: BaseException) -> None:
         self.heard()
