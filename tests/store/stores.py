@@ -9,6 +9,8 @@ import pytest
 import sqlalchemy as sa
 from rota.sched.store.conformance import House
 from rota.sched.store.conformance.sql import SqlTestbed
+from rota.sched.store.postgres.connections.link import PlainRows, driving
+from rota.sched.store.transaction import run_now
 
 from tests.sql_servers import engine_of
 
@@ -21,6 +23,11 @@ def on(*stores):
 
 
 on_servers, on_every_store = on(POSTGRES, MARIADB), on(POSTGRES, MARIADB, "sqlite")
+
+
+def drive(connection, steps):
+    """Runs steps on a connection of psycopg, inside its open transaction."""
+    return run_now(driving(PlainRows(connection), steps))
 
 
 class Place:

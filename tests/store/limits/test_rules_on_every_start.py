@@ -14,11 +14,10 @@ from rota.sched.store.common.limits import shared_queues
 from rota.sched.store.common.limits.admission import keeps_others_out
 from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.conformance.limits import _Gate
-from rota.sched.store.postgres.connections.link import drive
 from rota.sched.store.postgres.reading import lists
 from rota.sched.timing.schedule import after, every
 
-from tests.store.stores import on_every_store
+from tests.store.stores import drive, on_every_store
 
 SEND = Call("send", {}, "mail")
 

@@ -27,7 +27,6 @@ from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store import open_store
 from rota.sched.store.conformance.limits import _Gate
-from rota.sched.store.postgres.connections.link import drive
 from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs import notifications, pacing
 from rota.sched.store.postgres.jobs.lanes import TRAIL, LaneBook
@@ -38,6 +37,7 @@ from rota.sched.timing.schedule import Once, Schedule
 
 from tests.conftest import BOUND
 from tests.store.conftest import heard
+from tests.store.stores import drive
 from tests.waiting import until_async
 
 if TYPE_CHECKING:

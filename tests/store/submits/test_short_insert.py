@@ -11,9 +11,10 @@ from rota import Client, Submission, after, at
 from rota.sched.base.errors import UsageError
 from rota.sched.model.job import Call
 from rota.sched.model.request import new_job
-from rota.sched.store.postgres.connections.link import drive
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 from rota.sched.timing.schedule import Once
+
+from tests.store.stores import drive
 
 ARGS = [{}, {"text": 'a "b" \\ {c}, NULL\r\n\x1e Łódź', "large": 1e22}, {"\x1e": ["\x1e", None], "share": "100%s"}]
 CALL = Call("send", {}, "mail")

@@ -458,8 +458,3 @@ class PlainRows:
             if result.status != ExecStatus.COMMAND_OK:
                 raise errors.error_from_result(result, connection.info.encoding)
         return None
-
-
-def drive(connection: psycopg.Connection[Any], steps: Steps[T]) -> T:
-    """Runs steps on a synchronous connection, inside the caller's transaction."""
-    return run_now(driving(PlainRows(connection), steps))
