@@ -982,7 +982,11 @@ MUTATIONS = (
     Mutation(
         "replaced-job-is-redriven",
         0,
-        (Edit("sched/store/common/on_conflict.py", "yield from store.note_replaced(former, job.id)", "pass"),),
+        (
+            Edit(
+                "sched/store/common/on_conflict.py", "yield from store.note_replaced(former, job.id)\n        if", "if"
+            ),
+        ),
         (CONFORMANCE + "test_a_redrive_does_not_bring_a_replaced_job_back",),
     ),
     Mutation(
@@ -1566,7 +1570,7 @@ MUTATIONS = (
     Mutation(
         "crossing-dead-job-lets-the-next-one-go",
         0,
-        (Edit(SQL_LINES, " if place.release_on_dead or not dead}", "}"),),
+        (Edit(SQL_LINES, " if each.release_on_dead or each.job_id not in blocks}", "}"),),
         (f"{CROSSINGS}[700020]",),
     ),
     Mutation(
@@ -1585,7 +1589,7 @@ MUTATIONS = (
     Mutation(
         "order-dead-job-loses-its-place",
         0,
-        (Edit(SQL_LINES, " if place.release_on_dead or not dead}", "}"),),
+        (Edit(SQL_LINES, " if each.release_on_dead or each.job_id not in blocks}", "}"),),
         (ON_SQLITE + "test_a_dead_job_blocks_its_key_until_someone_decides",),
     ),
     Mutation(
