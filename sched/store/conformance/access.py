@@ -137,6 +137,14 @@ def test_a_taken_name_reveals_nothing_about_another_users_job(house: House) -> N
     assert str(foreign) == "name 'nightly' is taken: use another name"
 
 
+def test_only_one_of_two_users_in_a_batch_gets_a_new_name(house: House) -> None:
+    house.submit(house.job(queue="mail", when=_DAILY))  # creates the queue
+    house.run(house.store.access(allow=[Right("*", "submit")]))
+    jobs = [house.job(when=_DAILY, submitter=submitter, name="nightly") for submitter in ("web", "shop")]
+    first, second = house.submit(*jobs)
+    assert (first, str(second)) == (JobRef(jobs[0].id, duplicate=False), "name 'nightly' is taken: use another name")
+
+
 def test_unused_queues_are_deleted(house: House) -> None:
     house.run(house.store.announce([HandlerRow("send", "shop", "mail", {})], ["served"]))
     jobs = [house.job(queue=queue, when=_DAILY) for queue in ("used", "unused", "paused")]

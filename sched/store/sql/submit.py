@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
 def submit(
     store: Base, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
 ) -> Steps[list[JobRef | Refused]]:
+    yield from check_packet(store.dialect, (job.args for job in jobs))
     borrowed = not own_transaction and store.dialect in MYSQL
     if borrowed:
         yield from reserve_keys(store, jobs)
@@ -76,7 +78,6 @@ def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> St
 
 def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bool) -> Steps[list[JobRef | Refused]]:
     """Stores jobs. `borrowed` means that the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
-    yield from check_packet(store.dialect, (job.args for job in jobs))
     now = yield from store.now()
     answers: dict[int, JobRef | Refused] = dict((yield from refusals(store, jobs)))
     keys, named = (yield from _known_keys(jobs, now)), (yield from _named(jobs).steps())
@@ -102,7 +103,7 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bo
             continue
         known, request, other = taken or (job.id, None, None)
         cancelled = (yield from _cancelled(known, job)) if key in keys and known != job.id else None
-        foreign = job.name is not None and other != job.submitter and not (yield from _may_change(known, job))
+        foreign = job.name is not None and other != job.submitter and not (yield from _may_change(known, job, new))
         answers[n] = repetition(job, known, request, cancelled, foreign)
     queues = {row["queue"] for row in new}
     if not (borrowed and (yield from add_queues_apart(store, queues))):
@@ -153,10 +154,11 @@ def _cancelled(job_id: str, job: NewJob) -> Steps[str | None]:
     return next((f"{reason} ({ended_at})" for reason, ended_at in rows), None)
 
 
-def _may_change(job_id: str, job: NewJob) -> Steps[bool]:
-    """Whether the submitter of a new job may change the stored job that has its name."""
+def _may_change(job_id: str, job: NewJob, new: Sequence[dict[str, Any]]) -> Steps[bool]:
+    """Whether the submitter of a new job may change the job that has its name, which is stored or among the `new` rows."""
     sender = None if job.submitter is None else Sender(job.submitter, ["change"])
-    (row,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
+    unstored = [SimpleNamespace(**row) for row in new if row["id"] == job_id]
+    (row,) = unstored or (yield Query(sa.select(t.job).where(t.job.c.id == job_id)))
     return (yield from allowed(sender, row))
 
 

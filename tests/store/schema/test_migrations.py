@@ -118,3 +118,8 @@ def test_a_migration_that_gets_no_lock_gives_up_and_changes_nothing(empty_store_
     with pytest.raises(Unreachable, match="could not lock its tables"):
         open_store(empty_store_url).migrate()
     assert report.execute(versions.VERSION).fetchone() == ("0020",)
+
+
+def test_the_folder_of_the_installation_may_have_a_percent_sign(monkeypatch):
+    monkeypatch.setattr(migrations, "__file__", "/opt/a%2Fb/__init__.py")
+    assert _config().get_main_option("script_location") == "/opt/a%2Fb"

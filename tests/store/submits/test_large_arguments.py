@@ -153,6 +153,10 @@ def test_a_job_that_a_later_statement_could_not_carry_is_refused(place, client, 
         pytest.skip("every job fits")
     with pytest.raises(Refused, match="max_allowed_packet"):
         client.submit(call(1, "'" * (allowed // 2 - 1000)))
+    debounced = {"key": "k", "on_conflict": "replace", "max_delay": 0.001}
+    client.submit(call(1, ""), **debounced)
+    with pytest.raises(Refused, match="max_allowed_packet"):
+        client.submit(call(1, "'" * (allowed // 2 - 1000)), **debounced)
 
 
 def test_batches_of_a_submit_are_bounded_in_bytes():
