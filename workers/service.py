@@ -197,7 +197,12 @@ class Worker:
         self._metrics = self._open_metrics() if settings.metrics else None
         self._isolated = Isolated(settings, prepare, self._metrics)
         broker = open_broker(
-            settings.broker, settings.namespace, store=settings.store, lease=settings.lease, links=links
+            settings.broker,
+            settings.namespace,
+            store=settings.store,
+            lease=settings.lease,
+            links=links,
+            in_order=settings.concurrency == 1,
         )
         self._broker = name_of(broker)
         self._publisher = broker.publisher("rota worker publish")

@@ -16,7 +16,9 @@ ENTRY_POINTS = "rota.brokers"
 """The entry point group of brokers. An entry point is named after the URL's scheme, and takes the URL and the namespace."""
 
 
-def open_broker(url: str, namespace: str = "", *, store: str = "", lease: float = 15.0, links: Any = None) -> Broker:
+def open_broker(  # noqa: PLR0913 - the options of one broker
+    url: str, namespace: str = "", *, store: str = "", lease: float = 15.0, links: Any = None, in_order: bool = False
+) -> Broker:
     """Returns the broker for `url`, without connecting. Raises UsageError for an invalid URL or an unknown scheme.
 
     The keyword arguments only matter to the Postgres broker (`ROTA_BROKER=store`).
@@ -24,11 +26,12 @@ def open_broker(url: str, namespace: str = "", *, store: str = "", lease: float 
     store: the URL of the store.
     lease: the duration of a consumer's lease, in seconds.
     links: the `MemberLinks` of a scheduler or worker. The broker then shares that process's connections to the store.
+    in_order: consumers get the messages of a queue in the order of their publishes, which delays each by a poll.
     """
     if url == STORE:
         from rota.sched.broker.postgres import StoreBroker  # noqa: PLC0415 - loads the driver
 
-        return StoreBroker(store, lease, links)
+        return StoreBroker(store, lease, links, in_order=in_order)
     scheme = url.partition(":")[0] if isinstance(url, str) else ""
     kind = find_plugin(ENTRY_POINTS, scheme) or find_plugin(ENTRY_POINTS, CELERY_SCHEMES.get(scheme, scheme))
     if kind is not None:

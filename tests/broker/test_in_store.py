@@ -113,6 +113,16 @@ async def test_a_publish_wakes_no_process_that_was_killed_and_tells_of_a_delayed
         await until_async(lambda: len(got) == 4)
 
 
+async def test_a_single_message_does_not_overtake_those_that_wait_for_a_poll(store_url, db, no_polls):
+    async with Pair(open_broker("store", store=store_url, lease=10 * BOUND, in_order=True)) as pair:
+        got = await pair.collect(ack=False)
+        await until_async(lambda: db.execute("select from rota.broker_consumer where room <> '{}'").rowcount)
+        db.execute(ADD, ["0", 2])
+        await pair.send("3")
+        await until_async(lambda: got)
+        assert got[0].body == b"1"
+
+
 @pytest.mark.parametrize("fate", ["held", "lost", "unwanted"])
 async def test_a_message_whose_copy_is_in_the_notification_ends_with_a_holder(broker, db, monkeypatch, fate):
     monkeypatch.setattr(consumer, "BEAT_SECONDS", 0.05)

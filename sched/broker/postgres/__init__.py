@@ -33,11 +33,12 @@ class StoreBroker:
     lease: the duration of a consumer's lease, in seconds.
     links: the store connections of a scheduler or worker. If they are given, the broker shares them and ignores
         `store`.
+    in_order: as in `open_broker`.
     """
 
     name = "the store"
 
-    def __init__(self, store: str, lease: float, links: MemberLinks | None = None) -> None:
+    def __init__(self, store: str, lease: float, links: MemberLinks | None = None, *, in_order: bool = False) -> None:
         opened = links.store if links else open_store(store) if store else None
         if not isinstance(opened, PostgresStore):
             raise UsageError(
@@ -45,11 +46,13 @@ class StoreBroker:
                 "set ROTA_STORE to a postgresql:// URL, or ROTA_BROKER to the amqp:// URL of RabbitMQ"
             )
         self._store = opened
-        self._lease = lease
+        self._lease, self._in_order = lease, in_order
         self._link: Callable[[str], AsyncLink] = links.link if links else opened.async_link
 
     def publisher(self, name: str, on_up: OnUp | None = None) -> StorePublisher:
         return StorePublisher(self._store, self._link(name.removeprefix("rota ")), name, on_up)
 
     def consumer(self, name: str, on_up: OnUp | None = None) -> StoreConsumer:
-        return StoreConsumer(self._store, self._link(name.removeprefix("rota ")), name, on_up, self._lease)
+        consumer = StoreConsumer(self._store, self._link(name.removeprefix("rota ")), name, on_up, self._lease)
+        consumer.takes_copies = not self._in_order
+        return consumer

@@ -103,6 +103,9 @@ class StoreConsumer(StoreLink):
     messages to their queues, and joins again with a new id.
     """
 
+    takes_copies = True
+    """A copy (see SPARE) can overtake the messages that wait for a poll."""
+
     def __init__(self, store: PostgresStore, link: AsyncLink, name: str, on_up: OnUp | None, lease: float) -> None:
         super().__init__(store, link, name, on_up)
         self.epoch = 0
@@ -269,6 +272,7 @@ class StoreConsumer(StoreLink):
         """
         room = {name: reader.priority for name, reader in self._readers.items() if not reader.full}
         spare = [name for name, priority in room.items() if priority >= 0 and self._readers[name].free >= SPARE]
+        spare = spare if self.takes_copies else []
         now, state, before = time.monotonic(), (list(self._readers), room, spare), self._announced
         if now < self._beat_at and state == before:
             return
