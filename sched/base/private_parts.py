@@ -113,6 +113,8 @@ PARTS = (
          "The same, for `as_completed`, whose iterator has `_todo` since Python 3.13."),
     Part("asyncio.taskgroups:TaskGroup", "_tasks", None,
          "The same, for a task group."),
+    Part("asyncio.taskgroups:TaskGroup", "_parent_task", None,
+         "Rota sees that the steps of a task group run inside an `except` block."),
     Part("asyncpg.connection:Connection", "_params", None,
          "Rota warns of a submit on a connection to another database. Asking the server would cost each submit a round trip."),
     Part("pika.connection:Connection", "_terminate_stream(self,error)", (_MEMBER,),

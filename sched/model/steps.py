@@ -8,6 +8,7 @@ earlier release reads the row as one. It is one of these:
 
 - A *call* of a step that has no result (`call_name`). It has the step's checkpoint, and its latest error. Once the
   handler has acted on that error, or on the call's cancellation, the row has ended, and is the outcome of the call.
+- A note that a step began because of an error outside the steps. It has the name of call 0 (`step_detours.py`).
 - A timer of asyncio that has fired (`timer_name`).
 
 While a run waits it is *asleep*: its state is `retrying`, it has no message, and both `retry_at` and `claimed_at` are

@@ -135,12 +135,13 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     if step.name and not step.stored:
         return (
             f"step {step.name!r}: {summary}; its handler has acted on this error with {then}, so a retry could "
-            "take another path. Move that into a step. Check what it has done before you redrive the run"
+            "take another path. Move that into a step. If it has undone earlier steps, submit a new job instead of a redrive"
         )
     if not step.stored:
         return (
             f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "
-            f"path. Move the code that has failed into a step. Check what {then} has done before you redrive the run"
+            f"path. Code that may succeed next time belongs in a step. Check what {then} has done. If it has undone "
+            "earlier steps, submit a new job instead of a redrive"
         )
     summary = summary.removesuffix(wait_again(str(step.name))).removesuffix(call_again(str(step.name)))
     retries = (
@@ -269,12 +270,11 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
     seconds = error.seconds if isinstance(error, RetryAfter) else policy.delay(number, random)
     summary = summary_of(error)
     place = f"step {step.name!r}: " if step and step.name and f"step {step.name!r}" not in summary else ""
-    unwanted = not (policy.wants(error) or isinstance(error, RetryAfter))
     if isinstance(error, NoRetry):
         final = _text(error) or "its handler raised NoRetry"
-    elif unwanted and not attempt.handler.hosted:  # a host, such as Celery, may have retried it
-        final = f"{owner} does not retry {summary}"
-    elif unwanted or number >= policy.attempts or (step and step.retry and step.last):
+    elif not (policy.wants(error) or isinstance(error, RetryAfter)):  # a host, such as Celery, may have retried it
+        final = f"the task failed with {summary}" if attempt.handler.hosted else f"{owner} does not retry {summary}"
+    elif number >= policy.attempts or (step and step.retry and step.last):
         failed = f"{number} attempts failed, the last" if number > 1 else "its only attempt failed"
         final = f"{failed} with {summary}"
     elif policy.over(age + seconds):

@@ -268,6 +268,12 @@ def held_by(task: asyncio.Task[Any]) -> list[Any]:
     return gc.get_referents(*(part for part, _ in _chain(task)))
 
 
+def handled_by(task: asyncio.Task[Any]) -> BaseException | None:
+    """`sys.exception()` for a suspended task. A coroutine lists that error as the last of its objects."""
+    last = [each for part, frame in _chain(task) if frame for each in gc.get_referents(part)[-1:]]
+    return next((each for each in reversed(last) if isinstance(each, BaseException)), None)
+
+
 def _module(frame: FrameType | None) -> str:
     return str(frame.f_globals.get("__name__")) if frame else ""
 

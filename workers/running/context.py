@@ -188,10 +188,10 @@ class RunContext:
         return coroutine
 
     def sleep(self, name: str, duration: Duration) -> None:
-        run_now(step_waits.sleep(self._steps, name, duration, awaited=False))
+        run_now(step_waits.sleep(self._steps, name, duration, sys.exception(), awaited=False))
 
     def asleep(self, name: str, duration: Duration) -> Coroutine[Any, Any, None]:
-        return self._to_await(name, step_waits.sleep(self._steps, name, duration, awaited=True))
+        return self._to_await(name, step_waits.sleep(self._steps, name, duration, sys.exception(), awaited=True))
 
     def wait_for(
         self,
@@ -201,7 +201,7 @@ class RunContext:
         default: Any = ...,
         name: str | None = None,
     ) -> Any:
-        return run_now(step_waits.wait_for(self._steps, signal, timeout, default, name, awaited=False))
+        return run_now(step_waits.wait_for(self._steps, signal, timeout, default, name, sys.exception(), awaited=False))
 
     def await_for(
         self,
@@ -211,7 +211,7 @@ class RunContext:
         default: Any = ...,
         name: str | None = None,
     ) -> Coroutine[Any, Any, Any]:
-        waiting = step_waits.wait_for(self._steps, signal, timeout, default, name, awaited=True)
+        waiting = step_waits.wait_for(self._steps, signal, timeout, default, name, sys.exception(), awaited=True)
         return self._to_await(name or signal, waiting)
 
     def call(
@@ -280,6 +280,8 @@ class RunContext:
 
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         check_flags(raw=raw)
+        if checkpoint is ...:
+            self._check_detours()
         return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
 
     def result(self, value: Any) -> None:
@@ -348,7 +350,13 @@ class RunContext:
         """
         if self._attempt.halt:
             self._check_in_time()
+        self._check_detours()
         self._whole.acted |= self._attempt.step is None
+
+    def _check_detours(self) -> None:
+        """Comes before an effect that no step can follow, so a resume has to be past its detours (`step_detours.py`)."""
+        if (steps := self._own_steps) and self._attempt.step is None and (error := steps.detours.left_out()):
+            raise steps.refuse(error)
 
     def _note_effect(self, *, in_transaction: bool = False) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""

@@ -36,7 +36,6 @@ from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import DETAILS, call_again, summary_of
 from rota.workers.commits.transaction import TURN
 from rota.workers.running import branches
-from rota.workers.running.step_outcomes import note_handled
 from rota.workers.running.step_waits import POLL_SECONDS, deadline, length_of
 
 if TYPE_CHECKING:
@@ -87,7 +86,7 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
         raise steps.refuse(NoRetry(f"step {name!r} cannot begin: {error}")) from None
 
     def outcome(call: Call) -> Work[Step]:
-        note_handled(steps, handled, name)
+        yield from steps.detours.begin_step(call, handled)
         if call.stored and call.stored.call_id:
             return call.stored
         if call.stored:

@@ -20,7 +20,7 @@ from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.exceptions import NoRetry, NoSignal
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
-from rota.workers.running.branches import held_by, in_branch
+from rota.workers.running.branches import handled_by, held_by, in_branch
 from rota.workers.runtime.left_threads import forget
 
 if TYPE_CHECKING:
@@ -123,6 +123,17 @@ def _and_parents(task: Any) -> Iterator[Any]:
                 return
 
 
+def handled_around(task: Any) -> BaseException | None:
+    """The error that another task is handling while it awaits this one, also through a task group."""
+    for each in _and_parents(task):
+        if (error := handled_by(each)) is not None:
+            return error
+        for group in (getattr(watcher, "__self__", watcher) for watcher in watchers(each)):
+            if parent := getattr(group, "_parent_task", None):
+                return handled_around(parent)
+    return None
+
+
 def _only_collects(watcher: Any) -> bool:
     """Whether a task's callback keeps the task's error from other code until all its tasks have ended or are cancelled."""
     name = getattr(watcher, "__qualname__", type(watcher).__name__)
@@ -216,6 +227,16 @@ class Failures:
     def of(self, error: BaseException | None) -> Failure | None:
         return self._of.get(id(error))
 
+    def detoured(self, error: BaseException | None) -> BaseException | None:
+        """The error of code outside the steps on which the handler is acting, among `error` and those around it."""
+        seen = set()
+        while error is not None and id(error) not in seen:
+            if (failure := self.of(error)) and failure.step.then and not failure.step.name:
+                return error
+            seen.add(id(error))
+            error = error.__context__
+        return None
+
     def known_to(self, task: asyncio.Task[Any] | None) -> list[Failure]:
         """The pending failures on which the caller may be acting."""
         known = [each for each in self.pending.copy() if not each.is_hidden_from(task)]
@@ -245,4 +266,4 @@ class Failures:
         for each in error.exceptions if isinstance(error, BaseExceptionGroup) else ():
             yield from self._behind(each, seen)
         yield from self._behind(error.__cause__, seen)
-        yield from (each for each in self._behind(error.__context__, seen) if each.step.name)
+        yield from (each for each in self._behind(error.__context__, seen) if each.step.name or each.step.then)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError, Superseded, Unreachable
-from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, Suspend, UnknownArgument
+from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend, UnknownArgument
 from rota.sched.model.policy import Retry
 from rota.sched.model.steps import SHOWN_BYTES, Step, timer_name
 from rota.sched.store.common.steps import stored_steps
@@ -67,7 +67,7 @@ def _store_failures(steps: StepState, call: Call) -> Work[None]:
         return
     steps.refuse_if_late(call)
     for each in known:
-        if _is_passing(each.error) and not (each.step.last and isinstance(each.error, RetryAfter)):
+        if is_passing(each.error) and not (each.step.last and isinstance(each.error, RetryAfter)):
             steps.refuse(each.error, each.step)  # type: ignore[arg-type]
             raise Suspend
     rows = [_packed(each, call.name) for each in known]
@@ -88,18 +88,6 @@ def _store_failures(steps: StepState, call: Call) -> Work[None]:
     yield from steps.to_the_end(call, store())
     if call.name in waits:
         call.stored = None
-
-
-def note_handled(steps: StepState, error: BaseException | None, name: str) -> None:
-    """Notes that a step begins while the handler handles an error that no step has raised, and no resume can repeat."""
-    steps.failures.note_step(name)
-    if isinstance(error, Exception) and not isinstance(error, Cancel) and not steps.failures.of(error):
-        if (step := steps.failures.blame(error)) and step.stored:
-            return
-        if _is_passing(error):
-            steps.refuse(error)
-            raise Suspend
-        steps.failures.add(Failure(error, FailedStep(then=name)))
 
 
 def _stored_failure(error: BaseException, row: Step) -> Failure:
@@ -149,6 +137,6 @@ def packed(call: Call, error: BaseException) -> dict[str, Any]:
     }
 
 
-def _is_passing(error: BaseException | None) -> bool:
+def is_passing(error: BaseException | None) -> bool:
     """Whether an error only says that the run has to go on later. A handler must not take another path for it."""
     return isinstance(error, Snooze | RetryAfter | Unreachable | Superseded)

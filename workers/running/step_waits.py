@@ -16,6 +16,7 @@ from rota.sched.model.steps import MOST_AWAITED, Step, Wait, check_name
 from rota.sched.store.common.steps import decide
 from rota.workers.attempts.judge_attempt import DETAILS, wait_again
 from rota.workers.commits.transaction import TURN
+from rota.workers.running.step_failures import handled_around
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -29,18 +30,19 @@ POLL_SECONDS = 0.1, 1.0
 """The first and the longest pause before a wait that stays in the worker asks the store again."""
 
 
-def sleep(steps: Steps, name: str, duration: Duration, *, awaited: bool) -> Work[None]:
+def sleep(steps: Steps, name: str, duration: Duration, handled: BaseException | None, *, awaited: bool) -> Work[None]:
     yield from steps.visit(
-        name, [], partial(_wait, steps, duration, f"the duration of sleep {name!r}"), awaited=awaited
+        name, [], partial(_wait, steps, handled, duration, f"the duration of sleep {name!r}"), awaited=awaited
     )
 
 
-def wait_for(  # noqa: PLR0913 - as `ctx.wait_for`
+def wait_for(  # noqa: PLR0913, PLR0917 - as `ctx.wait_for`
     steps: Steps,
     signal: str | Sequence[str],
     timeout: Duration | None,
     default: Any,
     name: str | None,
+    handled: BaseException | None,
     *,
     awaited: bool,
 ) -> Work[Any]:
@@ -54,7 +56,7 @@ def wait_for(  # noqa: PLR0913 - as `ctx.wait_for`
             raise UsageError(why)  # noqa: TRY301
     except UsageError as error:
         raise steps.refuse(error) from None
-    outcome = partial(_wait, steps, ... if timeout is None else timeout, "timeout")
+    outcome = partial(_wait, steps, handled, ... if timeout is None else timeout, "timeout")
     own = " or ".join(sorted(names)) if name is None else name
     rename = partial(_former_name, steps) if name is None else None
     step = yield from steps.visit(own, names, outcome, awaited=awaited, rename=rename)
@@ -73,13 +75,14 @@ def wait_for(  # noqa: PLR0913 - as `ctx.wait_for`
     return default
 
 
-def _wait(steps: Steps, length: Any, what: str, call: Call) -> Work[Step]:
+def _wait(steps: Steps, handled: BaseException | None, length: Any, what: str, call: Call) -> Work[Step]:
     """Returns a wait once it has ended. Raises Suspend if the run goes to sleep before."""
     if call.stored and call.stored.call_id:
         raise NoRetry(f"step {call.name!r} is stored as a call of children: give the wait another name")
     if call.stored and call.stored.ended_at:
         return call.stored
     duration = None if length is ... else length_of(length, what)
+    yield from steps.detours.go_on(call, handled_around(call.task) if handled is None else handled)
     call.number = call.stored.number if call.stored else steps.new_number(call)
     wait = Wait(call.name, call.number, list(call.signals or ()), duration, steps.renews, after_turn=steps.seen)
     attempt, pause, ends = steps.attempt, POLL_SECONDS[0], None

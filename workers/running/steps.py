@@ -33,6 +33,7 @@ from rota.workers.attempts.judge_attempt import describe, judge, summary_of, uns
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import step_outcomes
 from rota.workers.running.branches import BRANCHES, Branches
+from rota.workers.running.step_detours import Detours
 from rota.workers.running.step_failures import Failure, reads_errors
 from rota.workers.running.step_functions import Function, StepAttempt, conversion_of
 from rota.workers.running.step_order import Call, Order
@@ -66,7 +67,7 @@ class Steps(StepState):
         self._replays = attempt.run.returned
         """True until the first call without a stored outcome."""
         self._order: Order | None = None
-        self.threads = Threads(self)
+        self.threads, self.detours = Threads(self), Detours(self)
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
         self._after_gaps: list[str] = []
@@ -88,7 +89,7 @@ class Steps(StepState):
         def outcome(call: Call) -> Work[Any]:
             if not callable(function):
                 raise UsageError(f"step {name!r} got {quoted(function)}: give the function, and its arguments after it")
-            step_outcomes.note_handled(self, handled, name)
+            yield from self.detours.begin_step(call, handled)
             whole = Function(function, args, kwargs, conversion_of(function))
             if call.stored and self._unsettled:
                 self._unsettled.check_overtaken(call, whole)
@@ -102,7 +103,9 @@ class Steps(StepState):
     def end(self, error: BaseException | None) -> FailedStep | None:
         """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
         returned = self.attempt.halt is None and error is None
-        if returned and (strayed := self.threads.left_out() or self.strayed() or self.overtaken()):
+        if returned and (
+            strayed := self.threads.left_out() or self.strayed() or self.overtaken() or self.detours.left_out()
+        ):
             self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
         self.stored, self.to_await = {}, []
         attempt, step = self.attempt, self.failures.blame(error)
@@ -135,7 +138,7 @@ class Steps(StepState):
 
     # The way of each call.
 
-    def visit(  # noqa: C901, PLR0912, PLR0913 - the one way
+    def visit(  # noqa: C901, PLR0912, PLR0913, PLR0915 - the one way
         self,
         name: str,
         signals: Sequence[str] | None,
@@ -166,6 +169,7 @@ class Steps(StepState):
                 self._replays &= bool(call.outcome)
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
+                yield from self.detours.check(call)
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
@@ -297,7 +301,9 @@ class Steps(StepState):
             old = (step for step in rows if step.turn is None and step.ended_at and not self._retried)
             self._after_gaps = [step.step_name for step in old if step.number - 1 not in numbers]
             self.threads.replay(rows)
-            self.stored = {step.step_name: step for step in rows}
+            stored = {step.step_name: step for step in rows}
+            self.detours.replay(stored, retried=self._retried)
+            self.stored = stored
             self._unsettled = Unsettled.of(self.stored, self.number)
             if self._order:
                 self._order.replay(in_turns(rows))

@@ -215,7 +215,7 @@ def test_the_class_of_an_error_decides_whether_it_is_retried(error, kind):
 def test_the_reason_does_not_deny_the_retries_of_a_host(monkeypatch):
     monkeypatch.setattr(choosy, "hosted", True)
     verdict = judge(a_choosy_attempt(3), None, raised(ValueError("x")), 0)
-    assert (verdict.kind, verdict.reason) == ("dead", "3 attempts failed, the last with ValueError: x")
+    assert (verdict.kind, verdict.reason) == ("dead", "the task failed with ValueError: x")
 
 
 def test_no_attempt_begins_after_the_retry_window():

@@ -1,0 +1,170 @@
+"""A saga that has acted on an error of code outside its steps never goes on as if that error had not come."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from rota import Context, Unreachable
+
+from tests.unit.handlers import test_steps
+from tests.unit.handlers.test_step_errors import failing
+from tests.unit.handlers.test_steps import other, outcomes, reason
+
+start = test_steps.start
+
+
+def undo_by_a_child(ctx, _):
+    ctx.call("undo", other(ctx))
+
+
+def undo_and_sleep(ctx, _):
+    ctx.step("undo", int)
+    ctx.sleep("rest", 60)
+
+
+def undo_and_fail_once(ctx, once):
+    ctx.step("undo", int)
+    ctx.step("tell", once)
+
+
+def undo_by_a_fallback(ctx, once):
+    try:
+        ctx.step("undo", once)
+    except OSError:
+        ctx.call("by hand", other(ctx))
+
+
+def undo_and_wrap(ctx, _):
+    ctx.step("undo", int)
+    raise ValueError
+
+
+def undo_and_lose_the_store(ctx, _):
+    ctx.step("undo", int)
+    raise Unreachable("gone")
+
+
+@pytest.mark.parametrize("last", ["step", "transaction", "nothing"])
+@pytest.mark.parametrize(
+    "undo",
+    [undo_by_a_child, undo_and_sleep, undo_and_fail_once, undo_by_a_fallback, undo_and_wrap, undo_and_lose_the_store],
+)
+def test_neither_a_resume_nor_a_plain_redrive_ships_an_undone_order(start, undo, last):
+    read, once, shipped = failing(KeyError("blip")), failing(OSError()), []
+
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        try:
+            read()
+        except KeyError:
+            undo(ctx, once)
+            raise
+        if last == "step":
+            ctx.step("ship", shipped.append, 1)
+        elif last == "transaction":
+            with ctx.transaction():
+                shipped.append(1)
+
+    box, job = start(flow)
+    for _ in range(2):
+        box.advance("1h")
+        assert (outcomes(box)[-1], shipped) == ("dead", [])
+        assert "submit a new job" in reason(box, job)
+        assert box.client.explain(job)[0].remedy.startswith("rota show ")
+        box.client.redrive(job)
+    box.run_due()
+    assert "KeyError: 'blip'" in reason(box, job)
+    box.client.redrive(job, from_step="undo")
+    box.advance("1h")
+    assert outcomes(box)[-1] == "succeeded"
+
+
+@pytest.mark.parametrize("way", ["await", "gather", "group"])
+def test_the_tasks_that_an_except_block_awaits_are_part_of_its_detour(start, way):
+    read, shipped = failing(KeyError("blip")), []
+
+    async def flow(ctx: Context):
+        async def undo(name):
+            await ctx.acall(name, other(ctx))
+
+        try:
+            read()
+            await ctx.astep("ship", shipped.append, 1)
+        except KeyError:
+            if way == "group":
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(undo("a"))
+            else:
+                await (undo("a") if way == "await" else asyncio.gather(undo("a"), undo("b")))
+
+    box, _ = start(flow)
+    assert (outcomes(box)[-1], shipped) == ("dead", [])
+
+
+@pytest.mark.parametrize("threads", [False, True])
+def test_an_error_that_comes_again_lets_the_detour_and_its_siblings_go_on(start, threads):
+    async def with_tasks(ctx: Context):
+        async def slow():
+            await asyncio.to_thread(asyncio.run, asyncio.sleep(0.05))
+            try:
+                int("x")
+            except ValueError:
+                await ctx.astep("undo", int)
+                await ctx.asleep("rest", 600)
+
+        async def quick():
+            await ctx.asleep("nap", 60)
+            await ctx.astep("next", int)
+
+        await asyncio.gather(quick(), slow())
+
+    def with_threads(ctx: Context):
+        def slow():
+            asyncio.run(asyncio.sleep(0.05))
+            try:
+                int("x")
+            except ValueError:
+                ctx.call("undo", other(ctx))
+
+        with ThreadPoolExecutor() as pool:
+            undone = pool.submit(slow)
+            ctx.step(next(names), int)
+            undone.result()
+
+    names = iter("abc")
+    box, _ = start(with_threads if threads else with_tasks)
+    box.advance("1h")
+    assert outcomes(box)[-1] == "succeeded"
+
+
+@pytest.mark.parametrize("then", ["sleep", "retry"])
+def test_a_step_may_remove_the_cause_of_its_detour(start, then):
+    rows, send = {}, failing(OSError())
+
+    def flow(ctx: Context):
+        try:
+            rows["ann"]
+        except KeyError:
+            ctx.step("create", rows.setdefault, "ann", 1)
+        ctx.sleep("rest", 60) if then == "sleep" else send()
+        ctx.step("next", int)
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == [then, "succeeded"]
+    assert [step["step_name"] for step in box.client.get(job).steps].count("create") == 1
+
+
+def test_a_loop_may_sleep_until_an_error_is_gone(start):
+    read = failing(KeyError())
+
+    def flow(ctx: Context):
+        try:
+            read()
+        except KeyError:
+            ctx.sleep("rest", 60)
+        ctx.step("next", int)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]
