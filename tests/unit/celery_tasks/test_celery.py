@@ -687,6 +687,18 @@ def test_a_retry_with_other_arguments_is_a_new_job_that_revoke_finds(celery, sta
     assert (outcomes(box.advance("2h")), result.state, celery.calls) == ([], "REVOKED", [(0, 0), (1, 1)])
 
 
+@pytest.mark.parametrize("retries", [1, 2, 3])
+def test_explain_follows_a_task_to_the_job_of_its_last_retry(celery, start, retries):
+    @celery.task(bind=True, shared=False, max_retries=retries)
+    def count(self, n):
+        raise self.retry(args=[n + 1], countdown=1)
+
+    box = start()
+    result = count.delay(0)
+    box.advance("1m")
+    assert [each.code for each in box.client.explain(result.id)] == ["dead"]
+
+
 def test_a_failure_is_reported_once_even_if_it_is_an_error_of_rota(celery, start, heard):
     failures = heard(signals.task_failure)
 
