@@ -40,6 +40,7 @@ class DeadRun:
     redrives: how often it was redriven before this death.
     error_type, error_message, traceback: its last error. None if it has none, as when no worker had its handler.
     log: the first and the last lines that the failed attempt logged, each with `at`, `level`, `logger` and `message`.
+        The entry that stands for omitted lines also has their number, as `left_out`.
     """
 
     job_id: str

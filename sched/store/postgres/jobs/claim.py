@@ -14,7 +14,7 @@ that it claimed last have room for a whole batch of further jobs. It checks unde
 held runs (`lock_turns`), and CLAIM then starts the runs of these limits in the same transaction.
 
 A poll stores in `member.wakes_at` whether the scheduler is asleep. Clients send a NOTIFY only then, because a NOTIFY locks
-the whole database at commit. It names the lane of the job, so that a claim costs the same with any number of queues. A
+the whole database at commit. It names the queue of the job, so that a claim costs the same with any number of queues. A
 submit may read `wakes_at` just before the scheduler falls asleep. It then sends no NOTIFY, but the next poll finds the job.
 """
 
