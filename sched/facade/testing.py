@@ -52,7 +52,7 @@ from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.sql.sandbox_store import SandboxStore
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.workers.attempts.attempt import Attempt
-from rota.workers.attempts.judge_attempt import judge
+from rota.workers.attempts.judge_attempt import judge, success
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.running import failure_log, log_capture
 from rota.workers.running.call_handler import StartVariables
@@ -348,6 +348,7 @@ class Sandbox:
             failure_log.log_death(attempt, end, error)
         outcome: str = "dead" if end.dies else "succeeded" if end.kind == "completed" else end.kind
         outcome, error = ("sleep", None) if end.sleeps and outcome == "snooze" else (outcome, error)
+        end = end._replace(result=success(attempt).result) if end.kind == "completed" and attempt.result else end
         self.runs.append(self._ran(attempt.run, at, outcome, end, error))
         if fault == "delivered twice":
             self._worker.begin(message)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from pydantic import BaseModel, SecretStr, field_serializer
-from rota import App, AsyncClient, Cancel, JobRef, ResultLost, TimedOut, UsageError
+from rota import App, AsyncClient, Cancel, Context, JobRef, ResultLost, TimedOut, UsageError
 from rota.testing import Sandbox
 from typing_extensions import TypedDict
 
@@ -191,3 +191,16 @@ def test_a_checkpoint_comes_back_as_from_postgres_or_is_refused(sandbox):
     assert "is not JSON" in checkpointed(sandbox, date(2030, 1, 1))
     with pytest.warns(DeprecationWarning, match="a key that is not text"):
         assert checkpointed(sandbox, {7: (1,)}) == "{'7': [1]}"
+
+
+def test_a_sandbox_shows_the_result_that_a_transaction_has_stored():
+    shop = App("shop")
+
+    @shop.handler
+    def count(ctx: Context) -> None:
+        with ctx.transaction():
+            ctx.result(5)
+
+    with Sandbox(shop) as box:
+        box.client.submit(count.call())
+        assert [run.result for run in box.run_due()] == [5]
