@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
+from rota.sched.base.version import __version__
 from rota.sched.model.job import NewJob
 
 if TYPE_CHECKING:
@@ -64,9 +65,13 @@ def _is_before(version: str, release: tuple[int, int]) -> bool:
     return numbers is not None and tuple(map(int, numbers.groups())) < release
 
 
-def refuse_if_live(members: Sequence[Any]) -> None:
-    """Raises Refused unless `members` is empty. Each is a row with a kind, host, pid and version."""
-    if members:
+def refuse_if_live(members: Sequence[Any], *, all_stop: bool) -> None:
+    """Raises Refused if a migration would skip a release for one of the members. Each has a kind, host, pid and version.
+
+    all_stop: the migration breaks the previous release, too.
+    """
+    major, minor = map(int, __version__.split(".")[:2])
+    if members := [each for each in members if all_stop or _is_before(each[3], (major, minor - 1))]:
         raise Refused(
             f"this upgrade needs downtime, but these members are live: {_names(members)}. Nothing has changed. Stop "
             "them, and run `rota migrate` again. Jobs wait in the store meanwhile. A member that was killed counts as "

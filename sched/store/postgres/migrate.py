@@ -66,8 +66,8 @@ def _upgrade(connection: sa.Connection) -> str:
     if version and version > versions.LATEST:  # the deployment was rolled back to this release
         versions.require(version)
         return str(version)
-    if version and version < versions.STOP:  # a member that joins after this check is declared dead, and cannot rejoin
-        refuse_if_live(connection.execute(sa.text(_LIVE)).all())
+    if version and version < versions.LATEST:  # migration STOP declares a member dead that joins after this check
+        refuse_if_live(connection.execute(sa.text(_LIVE)).all(), all_stop=version < versions.STOP)
     config = _config()
     config.attributes["connection"] = connection
     command.upgrade(config, "head")

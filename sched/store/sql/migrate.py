@@ -62,8 +62,7 @@ def _upgrade(engine: sa.Engine) -> None:
             for statement in _first_rows():
                 connection.execute(statement)
         elif (_value(connection, t.migration.c.version_num) or "") < LATEST:
-            if _value(connection, t.store.c.version) < t.VERSION:
-                refuse_if_live(_live(connection))
+            refuse_if_live(_live(connection), all_stop=_value(connection, t.store.c.version) < t.VERSION)
             run_migrations(connection)
 
 

@@ -11,7 +11,7 @@ import pytest
 import sqlalchemy as sa
 from alembic import command
 from alembic.script import ScriptDirectory
-from rota import NotMigrated, Unreachable
+from rota import NotMigrated, Refused, Unreachable
 from rota.sched.store import open_store
 from rota.sched.store.postgres import migrate, migrations, versions
 from rota.sched.store.postgres.migrate import _config
@@ -60,6 +60,17 @@ def test_an_upgraded_schema_equals_a_new_one(empty_store_url, store_url, version
     with closing(open_store(empty_store_url)) as store:
         store.migrate()
     assert schema_of(empty_store_url) == schema_of(store_url)
+
+
+def test_a_migration_skips_no_release_while_its_members_are_live(house, monkeypatch):
+    monkeypatch.setattr(versions, "LATEST", "9999")
+    monkeypatch.setattr("rota.sched.store.common.older_members.__version__", "0.6.0")
+    house.join()
+    house.sql("update rota.member set version = '0.5.0.dev0'")
+    house.store.migrate()
+    house.sql("update rota.member set version = '0.4.0.dev0'")
+    with pytest.raises(Refused, match=r"these members are live: scheduler .*0\.4\.0"):
+        house.store.migrate()
 
 
 def test_the_code_names_its_latest_migration():
