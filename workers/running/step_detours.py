@@ -1,17 +1,19 @@
 """Keeps a resume from leaving a *detour*: the steps with which a handler acts on an error of code outside the steps.
 
 Rota cannot replay such an error. If it does not come again, a saga that has refunded an order would go on to ship it.
-So each call of a detour first stores a note. If the attempt then ends inside the detour, the next one has to come back
-to that call before it does anything new. A detour that the handler has left by itself binds no resume, because its step
-may have removed the cause, as one does that creates a missing row.
+So each call of a detour first stores a note, and a resume has to come back to those calls before it does anything new.
+It may skip a finished detour if it goes on as the handler has gone on after it. The detour may have removed its own
+cause, as one does that creates a missing row.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
+import math
 import threading
 import time
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.shell import word
@@ -34,12 +36,15 @@ if TYPE_CHECKING:
 class _Note(NamedTuple):
     """The result of a note's row.
 
-    occurrence: as in `Call`.
+    detour: the name of the detour's first call.
+    occurrence, after_turn: as in `Call`.
     in_thread: another thread than the handler's own has made the call.
     """
 
+    detour: str
     error: str
     occurrence: int
+    after_turn: int
     in_thread: bool
 
 
@@ -48,66 +53,89 @@ class Detours:
 
     def __init__(self, steps: StepState) -> None:
         self._steps = steps
-        self._open: dict[str, _Note] = {}
+        self._begun: dict[int, tuple[str, BaseException]] = {}
+        """The name and the error of each detour of this attempt, by the error's id."""
+        self._owed: dict[str, _Note] = {}
         """The calls to which this attempt has to come back."""
+        self._ends: dict[str, float] = {}
+        """The number of each stored detour's last step. Infinite if one of its calls has not ended."""
+        self._reached = 0
+        """The highest number of a stored step to which this attempt has come back."""
 
     def replay(self, stored: Mapping[str, Step], *, retried: bool) -> None:
         """retried: the handler has raised another error since its latest step, and so had left that step's detour."""
-        latest = max((row.after_turn or 0 for row in stored.values()), default=0)
-        for row in stored.values():
+        rows = sorted(stored.values(), key=lambda row: row.number)
+        for row in rows:
             if (name := row.call_of) and row.step_name == call_name(name, 0):
-                note = _Note(*json.loads(str(row.result)))
+                note = self._owed[name] = _Note(*json.loads(str(row.result)))
                 own = (stored.get(call_name(name, note.occurrence)), stored.get(name))
-                outcome = next((each for each in own if each and each.ended_at), None)
-                if outcome is None or (outcome.seen_at > latest and not retried):
-                    self._open[name] = note
+                end = next((max(row.number, each.number) for each in own if each and each.ended_at), math.inf)
+                self._ends[note.detour] = max(end, self._ends.get(note.detour, 0))
+        if retried and rows and rows[-1].number in self._ends.values():
+            self._reached = rows[-1].number + 1
 
     def begin_step(self, call: Call, handled: BaseException | None) -> Work[None]:
         """Begins or continues a detour if `handled`, the error that the caller is handling, cannot be replayed."""
         failures = self._steps.failures
         error = handled_around(call.task) if handled is None else handled
         failures.note_step(call.name)
-        new = isinstance(error, Exception) and not isinstance(error, Cancel) and not failures.of(error)
-        if new and error is not None and not ((step := failures.blame(error)) and step.stored):
-            if is_passing(error):
+        if isinstance(error, Exception) and not isinstance(error, Cancel) and not failures.of(error):
+            follows_step = (step := failures.blame(error)) and step.stored
+            if not (follows_step and (isinstance(error, ExceptionGroup) or failures.behind(error.__cause__))):
+                self._begun.setdefault(id(error), (call.name, error))
+            if not follows_step and is_passing(error):
                 self._steps.refuse(error)
                 raise Suspend
-            failures.add(Failure(error, FailedStep(then=call.name)))
+            if not follows_step:
+                failures.add(Failure(error, FailedStep(then=call.name)))
         if error is not None:
             yield from self.go_on(call, error)
 
     def go_on(self, call: Call, handled: BaseException | None) -> Work[None]:
         """Stores the note of a call that is part of a detour. A wait begins none, so a loop may sleep until an error is gone."""
-        steps = self._steps
-        if call.outcome or call.name in self._open or (error := steps.failures.detoured(handled)) is None:
+        steps, name = self._steps, call_name(call.name, 0)
+        if not self._begun or call.outcome or (call.occurrence == 1 and name in (steps.stored or {})):
             return
-        note = _Note(summary_of(error), call.occurrence, self._in_thread(call))
-        row = Step(call_name(call.name, 0), steps.new_number(call), "", None, json.dumps(note), call_of=call.name)
-        yield from steps.keep(call, steps.keeping([row._replace(after_turn=steps.seen)]))
+        error, seen = handled_around(call.task) if handled is None else handled, set()
+        while error is not None and id(error) not in self._begun and id(error) not in seen:
+            seen.add(id(error))
+            error = error.__context__
+        if begun := self._begun.get(id(error)):
+            note = _Note(begun[0], summary_of(begun[1]), call.occurrence, steps.seen, self._in_thread(call))
+            row = Step(name, steps.new_number(call), "", None, json.dumps(note), call_of=call.name)
+            yield from steps.keep(call, steps.keeping([row._replace(after_turn=steps.seen)]))
 
-    def check(self, call: Call) -> Work[None]:
+    def check(self, call: Call, handled: BaseException | None) -> Work[None]:
         """Refuses a call without a stored outcome, unless the handler's other tasks and threads come back to their detours."""
         steps, limit = self._steps, time.monotonic() + branches.PATIENCE
-        while not (call.outcome or call.name in self._open) and self.left_out():
-            busy = self._in_thread(call) or any(note.in_thread for note in self._open.values())
+        if not self._owed:
+            return
+        if row := call.outcome or call.stored or call.row:
+            self._reached = max(self._reached, row.number)
+        if call.outcome or call.name in self._owed:
+            return
+        left_out = partial(self.left_out, steps.seen, None if handled is None else summary_of(handled))
+        while left_out():
+            busy = self._in_thread(call) or any(note.in_thread for note in self._owed.values())
             if tasks := steps.tasks_of(call):
                 look = yield tasks.look_from_outside()
-                if look.locked:  # perhaps by this task. A later check decides
+                if look.locked and row:  # this call, which is not new, may have to end first
                     return
-                busy = busy or look.working or any(each.outcome for each in steps.calls.copy())
-            if (error := self.left_out()) and not (busy and time.monotonic() < limit):
+                busy = busy or look.working or look.locked or any(each.outcome for each in steps.calls.copy())
+            if (error := left_out()) and not (busy and time.monotonic() < limit):
                 raise error
             yield (asyncio.sleep if call.awaited else time.sleep)(branches.LOOK_SECONDS)
             steps.refuse_if_late(call)
 
     def _in_thread(self, call: Call) -> bool:
-        return threading.get_ident() != self._steps.thread and not (
-            (tasks := self._steps.tasks_of(call)) and tasks.main
-        )
+        tasks = self._steps.tasks_of(call)
+        return threading.get_ident() != self._steps.thread and not (tasks and tasks.main)
 
-    def left_out(self) -> NoRetry | None:
-        for name, note in self._open.items():
-            if name not in self._steps.occurrences:
+    def left_out(self, turn: float = math.inf, handling: str | None = None) -> NoRetry | None:
+        """The error for a resume that has skipped a detour. A deploy may add steps before its `turn`, or while `handling` its error."""
+        for name, note in self._owed.items():
+            skipped = name not in self._steps.occurrences and self._reached <= self._ends[note.detour]
+            if skipped and note.after_turn <= turn and note.error != handling:
                 error = NoRetry(
                     f"the handler has begun step {name!r} because code outside the steps raised {note.error}, but takes "
                     "another path in this resume: move that code into a step. Check what the handler has done. If it has undone "

@@ -123,14 +123,22 @@ def _and_parents(task: Any) -> Iterator[Any]:
                 return
 
 
-def handled_around(task: Any) -> BaseException | None:
-    """The error that another task is handling while it awaits this one, also through a task group."""
-    for each in _and_parents(task):
-        if (error := handled_by(each)) is not None:
+def handled_around(future: Any, depth: int = 20) -> BaseException | None:
+    """The error that another task is handling while it awaits this one, in any of asyncio's ways."""
+    for watcher in watchers(future) if future is not None and depth else ():
+        if isinstance(watcher, FunctionType) and watcher.__module__ == "asyncio.tasks":  # `gather`, `shield` or `wait`
+            cells = dict(zip(watcher.__code__.co_freevars, watcher.__closure__ or (), strict=True))
+            outer = next((cells[name].cell_contents for name in ("outer", "waiter") if name in cells), None)
+        else:
+            outer = (
+                next(iter(watcher.args), None) if isinstance(watcher, partial) else getattr(watcher, "__self__", None)
+            )
+            outer = getattr(outer, "_parent_task", None) if isinstance(outer, asyncio.TaskGroup) else outer
+        error = handled_by(outer) if isinstance(outer, asyncio.Task) else None
+        if error is None and isinstance(outer, asyncio.Future):
+            error = handled_around(outer, depth - 1)
+        if error is not None:
             return error
-        for group in (getattr(watcher, "__self__", watcher) for watcher in watchers(each)):
-            if parent := getattr(group, "_parent_task", None):
-                return handled_around(parent)
     return None
 
 
@@ -227,16 +235,6 @@ class Failures:
     def of(self, error: BaseException | None) -> Failure | None:
         return self._of.get(id(error))
 
-    def detoured(self, error: BaseException | None) -> BaseException | None:
-        """The error of code outside the steps on which the handler is acting, among `error` and those around it."""
-        seen = set()
-        while error is not None and id(error) not in seen:
-            if (failure := self.of(error)) and failure.step.then and not failure.step.name:
-                return error
-            seen.add(id(error))
-            error = error.__context__
-        return None
-
     def known_to(self, task: asyncio.Task[Any] | None) -> list[Failure]:
         """The pending failures on which the caller may be acting."""
         known = [each for each in self.pending.copy() if not each.is_hidden_from(task)]
@@ -263,7 +261,9 @@ class Failures:
         if failure := self.of(error):
             yield failure
             return
-        for each in error.exceptions if isinstance(error, BaseExceptionGroup) else ():
-            yield from self._behind(each, seen)
-        yield from self._behind(error.__cause__, seen)
-        yield from (each for each in self._behind(error.__context__, seen) if each.step.name or each.step.then)
+        members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+        causes = [failure for each in (*members, error.__cause__) for failure in self._behind(each, seen)]
+        yield from causes
+        for each in self._behind(error.__context__, seen):
+            if each.step.name or (each.step.then and not causes):  # a failed step of a detour keeps its retries
+                yield each

@@ -16,7 +16,6 @@ from rota.sched.model.steps import MOST_AWAITED, Step, Wait, check_name
 from rota.sched.store.common.steps import decide
 from rota.workers.attempts.judge_attempt import DETAILS, wait_again
 from rota.workers.commits.transaction import TURN
-from rota.workers.running.step_failures import handled_around
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -82,7 +81,7 @@ def _wait(steps: Steps, handled: BaseException | None, length: Any, what: str, c
     if call.stored and call.stored.ended_at:
         return call.stored
     duration = None if length is ... else length_of(length, what)
-    yield from steps.detours.go_on(call, handled_around(call.task) if handled is None else handled)
+    yield from steps.detours.go_on(call, handled)
     call.number = call.stored.number if call.stored else steps.new_number(call)
     wait = Wait(call.name, call.number, list(call.signals or ()), duration, steps.renews, after_turn=steps.seen)
     attempt, pause, ends = steps.attempt, POLL_SECONDS[0], None

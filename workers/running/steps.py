@@ -169,7 +169,7 @@ class Steps(StepState):
                 self._replays &= bool(call.outcome)
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
-                yield from self.detours.check(call)
+                yield from self.detours.check(call, handled)
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)

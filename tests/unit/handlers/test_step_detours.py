@@ -4,7 +4,7 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from rota import Context, Unreachable
+from rota import Context, Retry, Unreachable, step
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_step_errors import failing
@@ -74,12 +74,13 @@ def test_neither_a_resume_nor_a_plain_redrive_ships_an_undone_order(start, undo,
         box.client.redrive(job)
     box.run_due()
     assert "KeyError: 'blip'" in reason(box, job)
+    assert reason(box, job).endswith("--from-step=undo")
     box.client.redrive(job, from_step="undo")
     box.advance("1h")
     assert outcomes(box)[-1] == "succeeded"
 
 
-@pytest.mark.parametrize("way", ["await", "gather", "group"])
+@pytest.mark.parametrize("way", ["await", "gather", "group", "shield", "wait"])
 def test_the_tasks_that_an_except_block_awaits_are_part_of_its_detour(start, way):
     read, shipped = failing(KeyError("blip")), []
 
@@ -95,7 +96,12 @@ def test_the_tasks_that_an_except_block_awaits_are_part_of_its_detour(start, way
                 async with asyncio.TaskGroup() as group:
                     group.create_task(undo("a"))
             else:
-                await (undo("a") if way == "await" else asyncio.gather(undo("a"), undo("b")))
+                await {
+                    "await": lambda: undo("a"),
+                    "gather": lambda: asyncio.gather(undo("a"), undo("b")),
+                    "shield": lambda: asyncio.shield(undo("a")),
+                    "wait": lambda: asyncio.wait([asyncio.create_task(undo("a"))]),
+                }[way]()
 
     box, _ = start(flow)
     assert (outcomes(box)[-1], shipped) == ("dead", [])
@@ -152,7 +158,7 @@ def test_a_step_may_remove_the_cause_of_its_detour(start, then):
     box, job = start(flow)
     box.advance("1h")
     assert outcomes(box) == [then, "succeeded"]
-    assert [step["step_name"] for step in box.client.get(job).steps].count("create") == 1
+    assert [each["step_name"] for each in box.client.get(job).steps].count("create") == 1
 
 
 def test_a_loop_may_sleep_until_an_error_is_gone(start):
@@ -166,5 +172,107 @@ def test_a_loop_may_sleep_until_an_error_is_gone(start):
         ctx.step("next", int)
 
     box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]
+
+
+@pytest.mark.parametrize("in_fallback", [False, True])
+@pytest.mark.parametrize("raises", [False, True])
+def test_a_step_that_both_paths_reach_hides_no_detour(start, raises, in_fallback):
+    read, shipped = failing(KeyError()), []
+
+    def saga(ctx):
+        try:
+            read()
+            if not raises:
+                ctx.step("ship", shipped.append, 1)
+        except KeyError:
+            ctx.step("refund", int)
+            if raises:
+                raise
+        finally:
+            ctx.call("unlock", other(ctx))
+        ctx.step("ship more", shipped.append, 1)
+
+    def flow(ctx: Context):
+        try:
+            ctx.step("card", int, "x" if in_fallback else "1")
+        except ValueError:
+            return saga(ctx)
+        return saga(ctx)
+
+    box, _ = start(flow)
+    assert (outcomes(box)[-1], shipped) == ("dead", [])
+
+
+def test_a_lock_hides_no_detour(start, monkeypatch):
+    monkeypatch.setattr("rota.workers.running.branches.PATIENCE", 0.2)
+    read, once, shipped = failing(KeyError()), failing(OSError()), []
+
+    async def flow(ctx: Context):
+        async def order(name):
+            async with one:
+                try:
+                    read()
+                    await ctx.astep(f"ship {name}", shipped.append, name)
+                except KeyError:
+                    await ctx.astep(f"refund {name}", step(retry=Retry(base=600))(once))
+
+        one = asyncio.Semaphore(1)
+        await asyncio.gather(order("a"), order("b"))
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box)[-1], "a" in shipped) == ("dead", False)
+
+
+def test_a_loop_may_create_missing_rows_across_retries(start):
+    rows, once = {}, failing(None, OSError(), None, OSError())
+
+    def flow(ctx: Context):
+        for name in "abc":
+            try:
+                rows[name]
+            except KeyError:
+                ctx.step(name, lambda name=name: rows.setdefault(name, once()))
+        once()
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["retry", "retry", "sleep", "succeeded"]
+
+
+def test_a_step_of_a_detour_keeps_its_retries_in_a_task_group(start):
+    once = failing(OSError())
+
+    async def flow(ctx: Context):
+        try:
+            int("x")
+        except ValueError:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(ctx.astep("undo", once))
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["retry", "succeeded"]
+
+
+def test_a_deploy_may_add_steps_above_a_detour_and_inside_it(start):
+    added = []
+
+    def flow(ctx: Context):
+        for name in added[:1]:
+            ctx.step(name, int)
+        ctx.step("charge", int)
+        try:
+            int("x")
+        except ValueError:
+            for name in (*added[1:], "undo"):
+                ctx.step(name, int)
+            ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    added += ["above", "inside"]
     box.advance("1h")
     assert outcomes(box) == ["sleep", "succeeded"]
