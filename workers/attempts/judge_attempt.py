@@ -41,6 +41,7 @@ DETAILS = "_rota_details"
 FOOTNOTE = "_rota_footnote"
 """The attribute of an exception for a last line of its stored traceback. `add_note` does not work on every exception."""
 ONE_BLOCK = "a transaction block completes the run, so put it last, and give each earlier block checkpoint=..."
+UNDONE = "If it has begun to undo earlier steps, undo the rest yourself, and submit a new job with a new key"
 _SUSPECT = 2
 """After this many errors, the run itself may be the cause of its next error, and not the service that it calls.
 
@@ -135,13 +136,12 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     if step.name and not step.stored:
         return (
             f"step {step.name!r}: {summary}; its handler has acted on this error with {then}, so a retry could "
-            "take another path. Move that into a step. If it has undone earlier steps, submit a new job instead of a redrive"
+            f"take another path. Move that into a step. {UNDONE}"
         )
     if not step.stored:
         return (
             f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "
-            f"path. Code that may succeed next time belongs in a step. Check what {then} has done. If it has undone "
-            "earlier steps, submit a new job instead of a redrive"
+            f"path. Code that may succeed next time belongs in a step. Check what {then} has done. {UNDONE}"
         )
     summary = summary.removesuffix(wait_again(str(step.name))).removesuffix(call_again(str(step.name)))
     retries = (
@@ -151,8 +151,8 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     )
     return (
         f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {then}, so each resume "
-        f"raises it again.{retries} A redrive undoes nothing, so check what the handler has done since. If it has undone "
-        f"earlier steps, submit a new job. Otherwise use `rota redrive {attempt.run.key} "
+        f"raises it again.{retries} A redrive undoes nothing, so check what the handler has done since. "
+        f"{UNDONE}. Otherwise use `rota redrive {attempt.run.key} "
         f"--from-step={word(str(step.name))}`"
     )
 

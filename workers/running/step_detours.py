@@ -3,7 +3,7 @@
 Rota cannot replay such an error. If it does not come again, a saga that has refunded an order would go on to ship it.
 So each call of a detour first stores a note, and a resume has to come back to those calls before it does anything new.
 It may skip a finished detour if it goes on as the handler has gone on after it. The detour may have removed its own
-cause, as one does that creates a missing row.
+cause, as one does that creates a missing row. In turn, a resume may begin no detour where the run has gone on without it.
 """
 
 from __future__ import annotations
@@ -16,11 +16,12 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from rota.sched.base.errors import Refused
 from rota.sched.base.shell import word
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
 from rota.sched.model.steps import Step, call_name
 from rota.workers.attempts.attempt import FailedStep
-from rota.workers.attempts.judge_attempt import DETAILS, summary_of
+from rota.workers.attempts.judge_attempt import DETAILS, UNDONE, summary_of
 from rota.workers.running import branches
 from rota.workers.running.step_failures import Failure, handled_around
 from rota.workers.running.step_outcomes import is_passing
@@ -81,15 +82,34 @@ class Detours:
         failures.note_step(call.name)
         if isinstance(error, Exception) and not isinstance(error, Cancel) and not failures.of(error):
             follows_step = (step := failures.blame(error)) and step.stored
-            if not (follows_step and (isinstance(error, ExceptionGroup) or failures.behind(error.__cause__))):
-                self._begun.setdefault(id(error), (call.name, error))
             if not follows_step and is_passing(error):
                 self._steps.refuse(error)
                 raise Suspend
-            if not follows_step:
+            replayed = follows_step and (isinstance(error, ExceptionGroup) or failures.behind(error.__cause__))
+            if not (replayed or id(error) in self._begun):
+                yield from self._refuse_if_passed(call, error)
+                self._begun.setdefault(id(error), (call.name, error))
+            if not (follows_step or failures.of(error)):
                 failures.add(Failure(error, FailedStep(then=call.name)))
         if error is not None:
             yield from self.go_on(call, error)
+
+    def _refuse_if_passed(self, call: Call, error: Exception) -> Work[None]:
+        """Fails the attempt before a new detour from a place that an earlier attempt has passed without the error."""
+        steps, summary = self._steps, summary_of(error)
+        if call.stored or call.row or self._in_thread(call) or any(n.error == summary for n in self._owed.values()):
+            return
+        rows = (row for row in (steps.stored or {}).values() if row.after_turn == steps.seen and not row.is_timer)
+        later = {row.call_of or row.step_name for row in rows} - self._owed.keys() - steps.occurrences.keys()
+        if later and (tasks := steps.tasks_of(call)):
+            look = yield tasks.look_from_outside()
+            if look.working or look.locked:  # another task may yet come to those steps
+                return
+        if name := min(later - steps.occurrences.keys(), default=None):
+            raise Refused(
+                f"step {call.name!r} cannot begin: code outside the steps has raised {summary} in this resume, but the run "
+                f"has already gone on to step {name!r} without that error. Move that code into a step"
+            ) from error
 
     def go_on(self, call: Call, handled: BaseException | None) -> Work[None]:
         """Stores the note of a call that is part of a detour. A wait begins none, so a loop may sleep until an error is gone."""
@@ -138,8 +158,8 @@ class Detours:
             if skipped and note.after_turn <= turn and note.error != handling:
                 error = NoRetry(
                     f"the handler has begun step {name!r} because code outside the steps raised {note.error}, but takes "
-                    "another path in this resume: move that code into a step. Check what the handler has done. If it has undone "
-                    f"earlier steps, submit a new job. Otherwise redrive the run with --from-step={word(name)}"
+                    "another path in this resume: move that code into a step. Check what the handler has done. "
+                    f"{UNDONE}. Otherwise redrive the run with --from-step={word(name)}"
                 )
                 vars(error)[DETAILS] = {"then": name}
                 return error

@@ -276,3 +276,30 @@ def test_a_deploy_may_add_steps_above_a_detour_and_inside_it(start):
     added += ["above", "inside"]
     box.advance("1h")
     assert outcomes(box) == ["sleep", "succeeded"]
+
+
+@pytest.mark.parametrize("awaited", [False, True])
+@pytest.mark.parametrize(("errors", "end"), [(1, "succeeded"), (3, "dead")])
+def test_an_error_that_first_comes_at_a_resume_does_not_refund_a_shipped_order(start, awaited, errors, end):
+    read, refunds = failing(None, *[KeyError()] * errors), []
+
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        try:
+            read()
+            ctx.step("ship", int)
+        except KeyError:
+            return ctx.step("refund", refunds.append, 1)
+        return ctx.sleep("rest", 60)
+
+    async def aflow(ctx: Context):
+        try:
+            read()
+            await ctx.acall("ship", other(ctx))
+        except KeyError:
+            await asyncio.gather(*(ctx.astep(name, refunds.append, 1) for name in "ab"))
+
+    box, job = start(aflow if awaited else flow)
+    box.advance("1h")
+    assert (outcomes(box)[:2], outcomes(box)[-1], refunds) == (["sleep", "retry"], end, [])
+    assert end == "succeeded" or "already gone on to step 'ship'" in reason(box, job)
