@@ -175,7 +175,7 @@ JSON = {"json": flag("--json", "Print JSON for scripts: one object, or one objec
 RATE = {"rate": text("Rate at which the runs start, such as 10/s. Default: all at once.", "N/s", callback=_rate)}
 ENCODING = {"encoding": text("The file's encoding, such as cp1252. Rota recognises UTF-8, UTF-16 and UTF-32.", "NAME")}
 DRY_RUN = {"dry_run": flag("--dry-run", "Change nothing, and print what would be done.")}
-REASON = {"reason": Annotated[text("The reason, for the job's record.", "TEXT"), MAY_BE_EMPTY]}
+REASON = {"reason": Annotated[text("The reason, for the record of the job or the pause.", "TEXT"), MAY_BE_EMPTY]}
 
 
 # The options that define a job. `submit`, `update` and files of jobs share them.
@@ -195,17 +195,20 @@ DEFINITION = {
     "max_runs": text("End the schedule after N runs.", "N"),
     "jitter": text("Delay each tick by up to this time, to spread the load.", "D"),
     "catchup_window": text("Skip missed ticks that are older than this.", "D"),
-    "catchup_limit": text("Run at most this many missed ticks, up to 1000.", "N"),
+    "catchup_limit": text("With run_all, run at most this many missed ticks, up to 1000.", "N"),
     "grace": text("Delay after which a tick counts as missed.", "D"),
     "dst_gap": text("Action if a clock change skips the local time: run_after, shift or skip.", "POLICY"),
     "dst_overlap": text("Action if the local time occurs twice: first, last, both or skip.", "POLICY"),
     "start": text("Do not run before this time (RFC 3339).", "T"),
-    "end": text("Do not run after this time (RFC 3339).", "T"),
+    "end": text("Run no tick that lies after this time (RFC 3339).", "T"),
     "exclude": repeated("Do not run on this date. Repeatable.", "DATE"),
     "attempts": text("Maximum number of attempts. Default: the handler's.", "N"),
-    "retry_for": text("Stop retrying this long after the due time. The run is then dead.", "D"),
+    "retry_for": text("Plan no retry for later than this after the due time. The run is dead instead.", "D"),
     "timeout": text("Time limit of each attempt. Default: the handler's.", "D"),
-    "expires": text("Start no attempt later than this after the due time. The run expires instead.", "D"),
+    "expires": text(
+        "Start no attempt later than this after the due time, unless the run has stored a step or waited. It expires instead.",
+        "D",
+    ),
     "expect": text("Report the schedule as overdue after this time without a successful run.", "D"),
 }
 """The options that define when a job runs and how its runs are handled, by parameter name."""

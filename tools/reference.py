@@ -68,7 +68,7 @@ def fence(language: str, code: str) -> str:
 
 SHARED = {
     "json": ("--json", "Print JSON for scripts: one object, or one object on each line."),
-    "store": ("--store URL", "The store. Default: `ROTA_STORE`."),
+    "store": ("--store URL", "The store. Default: `ROTA_STORE`, or that of `rota dev` in this folder."),
     "broker": ("--broker URL", "The broker. Default: `ROTA_BROKER`."),
     "namespace": ("--namespace NAME", "The namespace in the broker's vhost. Default: `ROTA_NAMESPACE`."),
 }
@@ -108,7 +108,7 @@ CLI = """
 `rota` submits and inspects jobs, runs schedulers and workers, and checks the setup. Most commands need only `ROTA_STORE`.
 Options override environment variables, which [settings](settings.md) lists.
 
-- A job is given by its id, by a unique prefix of the id, or by the name of its schedule.
+- A job is given by its id, by a unique prefix of the id, by its key, or by the name of its schedule.
 - A run is written `JOB@TIME`, as `rota runs` and `rota dead` print it.
 - Durations (`D`) and times (`T`) have [several forms](../explanation/time.md#durations-and-times-as-text), such as `90s` and
   `2026-12-01T09:00:00+01:00`.
@@ -459,7 +459,7 @@ def members(cls: type) -> Iterator[str]:
     bodies = [source(each).body for each in reversed(cls.__mro__) if each.__module__.startswith("rota.")]
     named = [each for body in bodies for each in body if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef)]
     public = [each for each in named if each.name[0] != "_" and each.name not in INTERNAL and doc(each)]
-    properties = [each for each in public if "property" in map(code, each.decorator_list)]
+    properties = [each for each in public if any("property" in code(one) for one in each.decorator_list)]
     if properties:
         yield "Properties:"
         yield "\n".join(f"- `{each.name}`: {' '.join(doc(each).split())}" for each in properties)
@@ -520,7 +520,8 @@ A process looks for the parts that it needs when it starts as a member, opens a 
 stops with an error that names the library, its version and the part. Go back to the version that you had before, or upgrade Rota.
 `requirements-dev.txt` has the versions with which Rota is tested.
 
-The check imports no library. If your process imports one only later, Rota looks for the names in its source. Otherwise it also
+If your process imports a library only later, Rota looks for the names in its source, and imports it only if one seems missing.
+For an imported library, Rota also
 compares the parameters. No check can see that a part behaves differently, so try an update before you deploy it.
 """
 

@@ -29,7 +29,7 @@ User = Annotated[str, typer.Argument(metavar="USER", help="The AMQP user. '*' st
 def list_(client: Client) -> None:
     """List the rights of AMQP users.
 
-    In addition, all users may change and redrive the jobs that they submitted.
+    In addition, all users may change and redrive the jobs that they submitted, except those of `rota_command`.
     """
     rights = client.run(client.store.access())
     for right in rights:

@@ -38,9 +38,10 @@ NOTES = {
 def apply(store: str | None, app: str | None, *, dry_run: bool, prune: bool, yes: bool) -> None:
     """Store the schedules that an app declares with `app.schedule`.
 
-    Prints what differs from the store, and asks before it changes anything if you run it in a terminal. It never touches schedules of
-    other apps, or those that people have submitted. So you can run it at each deploy, on several hosts at once. It changes all
-    schedules or none, never undoes a pause, and does not restart a schedule that has ended.
+    Prints what differs from the store, and asks before it changes anything if you run it in a terminal without --json. It never
+    touches schedules of other apps, or those that people have submitted. So you can run it at each deploy, on several hosts at
+    once. It changes all schedules or none, never undoes a pause, and does not restart a schedule that has reached its `end` or
+    `max_runs`. It does store a cancelled schedule again.
     """
     from rota.sched.apps.load_app import load_app  # noqa: PLC0415 - keeps `rota --help` fast
 

@@ -137,7 +137,8 @@ def pause(client: Client, **which: Any) -> None:
     """Pause jobs or a queue.
 
     Nothing new starts until you resume them. That includes retries, and runs that a limit holds. Attempts that have begun continue,
-    and so does a first attempt that the broker already has. In a paused queue, so does a retry that the broker already has.
+    and so does a first attempt that the broker already has. In a paused queue, so does a retry that the broker already has. A
+    trigger or redrive ignores the pause of a job.
     """
     _pause_or_resume("pause", client, **which)
 

@@ -57,7 +57,8 @@ def crontab(
 ) -> None:
     """Create a schedule for each line of a crontab.
 
-    The commands run in workers whose app has the handler `rota_command`. As in cron, they are not retried.
+    The commands run in workers whose app has the handler `rota_command`. As in cron, a failed command is not retried. But a command
+    starts again if its worker dies or hands it back.
 
     Rota rejects lines that it cannot import, prints the reasons, and exits with code 1. You can import the same file again: only
     new lines are added. Cancel the schedules of lines that you have changed or removed.

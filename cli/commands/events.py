@@ -54,7 +54,8 @@ def events(
 ) -> None:
     """Show which events are on, switch them on or off, or follow them.
 
-    Schedulers publish events for other services to the exchange `rota.events`. Events that are off cost nothing.
+    Schedulers publish events for other services to the exchange `rota.events`. Events that are off cost nothing. Only Postgres can
+    switch events.
     """
     if on + off + follow > 1 or ((queue or handler) and not follow):
         raise UsageError("give only one of --on, --off and --follow; --queue and --handler need --follow")

@@ -48,7 +48,8 @@ if TYPE_CHECKING:
 def export(client: Client, day: str | None, out: str | None, *, days: bool, force: bool, **which: Any) -> None:
     """Export a day of history to a file.
 
-    The file has gzipped JSON lines, one for each run that ended on that day and matches the filters.
+    The file has gzipped JSON lines, one for each run that ended on that day and matches the filters. Dead runs are not part of
+    history. Filters need --out.
     """
     if days == (day is not None):
         raise UsageError("give --day, or --list to see the available days")

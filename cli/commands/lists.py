@@ -34,8 +34,8 @@ LIMIT = {"limit": count(f"List at most this many entries. Default: {SHOWN}.")}
 def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) -> None:
     """List scheduled jobs.
 
-    The next job to run comes first. A job that a scheduler has claimed is not listed, even if it still waits for a
-    worker or a limit: see `rota runs`.
+    Jobs come by due time, or with --order-key in that key's order. A one-off job that a scheduler has claimed is not listed, even
+    if it still waits for a worker or a limit: see `rota runs`.
     """
     _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN + 1, **keywords(which)), limit)
 

@@ -42,7 +42,10 @@ if TYPE_CHECKING:
     from rota.sched.client.client import Client
 
 WHICH = {
-    "runs": several("RUN", "Dead runs, as `rota dead` prints them: JOB@TIME. A job stands for all its dead runs."),
+    "runs": several(
+        "RUN",
+        "Dead runs, as `rota dead` prints them: JOB@TIME. A job stands for all its dead runs, if it has at most 500.",
+    ),
     "members_of": text("Select the dead members of this job at all depths, instead of runs or filters.", "ID"),
     **OF_RUNS,
     "everything": flag("--all", "Select all dead runs, instead of runs or filters."),

@@ -75,7 +75,7 @@ def migrate(store: str | None, *, sql: bool) -> None:
     options={
         **MEMBER,
         "batch": text("Claim at most this many jobs at once. Default: 500.", "N"),
-        "confirm_window": text("Maximum number of messages awaiting the broker's confirm. Default: 2000.", "N"),
+        "confirm_window": text("Maximum number of runs awaiting the broker's confirm. Default: 2000.", "N"),
         "reconcile_after": text(
             "Check for a lost message if a run has not started after this time. Default: 120s.", "D"
         ),
@@ -106,7 +106,7 @@ def scheduler(**options: Any) -> None:
         **QUEUES,
         **MEMBER,
         "concurrency": text("Maximum number of concurrent runs in each process. Default: 16.", "N"),
-        "processes": text("The number of processes. Default: 1.", "N"),
+        "processes": text("The number of processes. For Celery, it multiplies the concurrency. Default: 1.", "N"),
         "max_runs": text("Replace a process after this many runs. Default: never.", "N"),
         "max_memory": text("Replace a process that uses more memory, such as 500MB. Default: never.", "SIZE"),
         "prefetch": text(
@@ -117,7 +117,8 @@ def scheduler(**options: Any) -> None:
 def worker(app: list[str] | None, queue: list[str] | None, **options: Any) -> None:
     """Run a worker for one app or several.
 
-    It runs until SIGTERM or SIGINT, then finishes its runs. It logs to stderr, with --json as JSON lines.
+    It runs until SIGTERM or SIGINT, then finishes its runs or hands them back, within --drain-timeout. It logs to stderr, with
+    --json as JSON lines.
     """
     need_unix("`rota worker`")
     queues = tuple(queue or ()) or None

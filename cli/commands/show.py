@@ -26,9 +26,9 @@ Target = Annotated[
 
 @command("rota show 0199c1d2-7b31-7c0e", "rota show nightly-refresh --json")
 def show(client: Client, job: Target) -> None:
-    """Show a job with all its runs.
+    """Show a job with its runs.
 
-    This includes what it waits for, its next run, its live and dead runs, and its history, with their steps and signals.
+    This includes what it waits for, its next run, its live and dead runs, and its latest 20 ended runs, with their steps and signals.
     JOB@TIME shows only that run.
     """
     view = client.get(job)
@@ -42,8 +42,8 @@ def show(client: Client, job: Target) -> None:
 def explain(client: Client, job: Target) -> None:
     """Explain why a job has not run.
 
-    The reason that matters most comes first. Each comes with a command that helps. If the job has run, this says when, and
-    what delayed it.
+    The reason that matters most comes first. Each comes with a command that helps, if there is one. If the job has run, this says
+    when, and what delayed it.
     """
     reasons = client.explain(job)
     if not output.scripted.get():

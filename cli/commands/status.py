@@ -79,7 +79,8 @@ def load(
 ) -> None:
     """Show the load of all schedules in the next 24 hours.
 
-    This counts the fires in each minute, finds the schedules that cause spikes, and shows how jitter would spread them.
+    This counts the fires in each minute, finds the schedules that cause spikes, and shows how jitter would spread them. It leaves
+    out paused schedules.
     """
     spread = seconds(jitter, "--jitter")
     found = [dict(row) for row in client.schedules(limit=limit and limit + 1, **keywords(which))]

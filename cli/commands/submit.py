@@ -93,7 +93,9 @@ NEEDS = {
         "on_conflict": text(
             "If another job has this key: refuse (the default), keep that job, or replace it.", "ACTION"
         ),
-        "max_delay": text("With replace, run at most this long after the first submit that the job has replaced.", "D"),
+        "max_delay": text(
+            "With replace, be due at most this long after the first submit that the job has replaced.", "D"
+        ),
         "signal": text("With keep or replace, send this signal to the job that has the key afterwards.", "NAME"),
         "signal_value": text("The value of --signal. Default: null.", "JSON"),
         "signal_key": text("An idempotency key for --signal.", "KEY"),
@@ -112,7 +114,7 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
 
     The job runs now unless you give a time or schedule. At least one worker must have announced the handler.
 
-    With --wait, the command prints the result as JSON. It exits with code 1 if the run does not succeed in time.
+    With --wait, the command prints the result as JSON. It exits with code 1 if the run does not succeed in time, or its result is lost.
 
     With --file, the command checks all rows, and then stores a job for each. The columns are the handler's arguments, or options
     such as handler, key and at. Within 7 days, you can submit the file again: Rota skips the rows that it has stored.
@@ -248,9 +250,9 @@ def _described(ref: JobRef) -> dict[str, Any]:
 def update(client: Client, job: str | None, name: str | None, queue: str | None, **definition: Any) -> None:
     """Change a stored job.
 
-    Everything that you do not name stays the same. The value `none` restores a default, as in `--jitter none`. The new
-    schedule starts with its next tick, and no tick runs twice. If you change the times of a paused schedule, Rota skips
-    the ticks that it has missed.
+    Everything that you do not name stays the same. The value `none` restores a default, as in `--jitter none`, except for --queue.
+    The new schedule starts with its next tick, and no tick runs twice. If you change the times of a paused schedule, Rota skips the
+    ticks that it has missed.
     """
     target = job or name
     if target is None or (job and name):

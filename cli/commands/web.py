@@ -29,7 +29,7 @@ def web(store: str | None, listen: str | None) -> None:
     """Serve the console for browsers.
 
     It shows jobs, runs and workers, explains why a job has not run, and lets operators pause, cancel and redrive. Only
-    this host can open it, unless you set a password: see the settings ROTA_WEB_*.
+    this host can open it, unless you set another address, and a password or a user header: see the settings ROTA_WEB_*.
     """
     need_unix("`rota web`")
     settings = common.settings("store", store=store, web=listen)

@@ -179,8 +179,8 @@ class App:
     def client(self) -> Client:
         """The default client. It connects on first use, and threads and forked processes can share it. You need not close it.
 
-        While a sandbox is open, this is the sandbox's client. Raises UsageError if neither `store` nor ROTA_STORE is
-        set.
+        While a sandbox is open, this is the sandbox's client. Raises UsageError if no store is set by `store`, ROTA_STORE, the
+        worker or Django.
         """
         from rota.sched.client import default  # noqa: PLC0415 - a module of handlers does not load the client
 
@@ -237,13 +237,13 @@ class App:
             retry: the retry policy for failed attempts. Default: `Retry()`.
             timeout: the time limit of each attempt, in seconds, as a timedelta, or as text such as "5m". An async handler is
                 cancelled at its time limit. A sync handler has to check `ctx.cancelled` or `ctx.deadline`.
-            isolate: "process" runs each attempt in a separate process, which is killed at the time limit even if it hangs.
+            isolate: "process" runs attempts in separate, reused processes. A process is killed at the time limit even if it hangs.
             limit: how many runs may be active or start at a time. Handlers can share a `Limit`.
             on_dead: a handler of this app that takes a `DeadRun`. It gets one job for each run that fails for good.
 
         Raises:
-            UsageError: the app already has a handler of this name, or the function has parameters that cannot be passed by name or
-                as JSON.
+            UsageError: the app already has a handler of this name, or the function has a parameter that cannot be passed by name,
+                or a required one that JSON cannot express.
         """
         if function is None:
             return partial(self.handler, **options)
@@ -306,8 +306,8 @@ class App:
             def carry(call: Call) -> dict[str, str]:
                 return {"request_id": request_id.get()}
 
-        Rota calls the hook in the caller's thread or task, for each one-off job of this app's handlers. If the hook
-        raises an exception, the submit raises it too, and stores nothing.
+        Rota calls the hook in the caller's thread or task, for each one-off job that comes from `handler.call(...)` of this app. If
+        the hook raises an exception, the submit raises it too, and stores nothing.
 
         Args:
             function: a plain function that receives the call. It returns a dict of JSON values, or None.
@@ -350,8 +350,8 @@ class App:
                 yield
                 pool.close()
 
-        Each process of an isolated handler enters and leaves the hook as well. If the hook raises an exception at its start, the
-        worker does not start.
+        Each process of an isolated handler enters the hook as well, and leaves it unless the process is killed. If the hook raises
+        an exception at its start, the worker does not start.
 
         Args:
             function: a generator function without parameters, sync or async. It runs in the event loop of the worker.
@@ -371,7 +371,8 @@ class App:
             def hide_cards(text: str) -> str:
                 return re.sub("[0-9]{16}", "[card]", text)
 
-        It applies to all apps of the process, before Rota's own masks. If it fails, Rota hides the whole text.
+        It applies to all apps of the process, before Rota's own masks. If it fails, Rota hides the whole text. The copy of a step's
+        error that Rota stores for resumes is not masked.
 
         Args:
             function: gets a text, and returns it without secrets. It may get the same text more than once.

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 
 class RotaError(Exception):
-    """The base class of Rota's exceptions.
+    """The base class of Rota's errors. `NoRetry`, `NoSignal`, `RetryAfter`, `Snooze`, `Cancel` and `Suspend` are not among them.
 
     code: a stable word that programs can compare, such as "not_found".
     exit_code: the exit code of a command that fails with this error.
@@ -66,7 +66,7 @@ class RunFailed(RotaError):
 
     run: the run, as JOB@TIME.
     outcome: `dead`, `cancelled`, `expired`, `skipped` or `discarded`.
-    reason: why it ended, as `rota show` prints it. For a dead run, this is its last error.
+    reason: why it ended, as `rota show` prints it. If it has died of an error, the reason includes that error.
     """
 
     code = "run_failed"
@@ -119,6 +119,6 @@ class Unreachable(RotaError):
 
 
 class NotMigrated(Unreachable):
-    """The store's schema does not fit this version of Rota. Run `rota migrate`."""
+    """The store's schema does not fit this version of Rota. Run `rota migrate`, or upgrade Rota if the schema is newer."""
 
     code = "not_migrated"

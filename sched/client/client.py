@@ -66,8 +66,9 @@ class Client(Requests, Blocking):
     """A client for submitting and managing jobs. `Client.open` creates one.
 
     Threads can share a client. They take turns on one connection, and open more, up to 32, while requests wait for locks or
-    keys. At most three connections wait for locks, and further requests try again from time to time. Submits that come at the same time share a commit. After a fork, the child process opens its own connection.
-    If a proxy or a restart has closed the connection, the next request opens a new one.
+    keys. At most three connections wait for locks, and further requests try again from time to time. Simultaneous submits of small
+    one-off jobs can share a commit, but not with `order_key`, `needs`, "keep" or "replace". After a fork, the child process opens
+    its own connection. If a proxy or a restart has closed the connection, the next request opens a new one.
     """
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:

@@ -32,7 +32,7 @@ class ReadMethods(Base):
 
     @request
     def get(self, target: str | JobRef) -> Plan[JobView]:
-        """Returns a job with its live, dead and ended runs.
+        """Returns a job with its live and dead runs, and its latest 20 ended ones.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` returns only that run.
@@ -63,8 +63,9 @@ class ReadMethods(Base):
 
         Args:
             state: only jobs in this state. "waiting" selects the jobs that wait behind others of their order key.
-            limit: read only this many rows, in one request. The next job to run then comes first.
+            limit: read only this many rows, in one request. They then come by due time, or with `order_key` in that key's order.
             recent: search only the latest 20,000 rows or so, in one request. This takes a bounded time, however large the store is.
+                It is ignored with `job`. On Postgres, `jobs` also ignores it with `order_key`.
             queue, handler, tenant, order_key: only jobs with these values.
             job: only this job, by id, unique prefix of the id, name or key.
             arg: only jobs with these arguments, by name. They are compared as text, so "7" finds the number 7, too.
@@ -117,7 +118,8 @@ class ReadMethods(Base):
             backfilled: True selects only the runs of backfills, and False only the others.
             awaits: only runs that wait for this signal, or were waiting for it when they ended.
             cause: only dead runs with this cause, as `rota dead --causes` prints it.
-            since, until: only runs that a scheduler claimed in this period, or for ended runs, that ended in it.
+            since, until: only runs that a scheduler claimed in this period, or for ended runs, that ended in it. For a sleeping
+                run, the end of its wait counts.
         """
         from rota.sched.client import lists
 
@@ -134,7 +136,8 @@ class ReadMethods(Base):
     def causes(self, *, limit: int | None = None, **which: Unpack[RunKeywords]) -> Listing[CauseRow]:
         """Groups the latest 20,000 dead runs by queue, handler and cause, as `rota dead --causes` does.
 
-        The cause of the latest death comes first. It takes the filters of `runs`, and returns at most `limit` causes.
+        The cause of the latest death comes first. It takes the filters of `runs`, and returns at most `limit` causes. Without
+        `queue`, Postgres reads an equal share of the 20,000 from each queue.
         """
         from rota.sched.client import lists
 
@@ -142,7 +145,7 @@ class ReadMethods(Base):
 
     @listing
     def members(self, target: str | JobRef, *, state: str | None = None, deep: bool = False) -> Listing[BatchMember]:
-        """Lists the jobs that a job needs, in the order of `needs`, as `rota members` does. It pages like `jobs`.
+        """Lists the jobs that a job needs, in the order of `needs`, and those that it has called, as `rota members` does. It pages like `jobs`.
 
         Rota keeps this list as long as it keeps the job or its history. While the job waits, `get(...).needs` counts
         its members by state.
@@ -209,7 +212,7 @@ class ReadMethods(Base):
     ) -> Plan[Any]:
         """Waits until a run has ended, and returns its result: the handler's return value, or what it passed to `ctx.result`.
 
-        If `wait` knows the handler, the result has the type of the handler's return annotation. Otherwise it is JSON.
+        If `wait` knows the handler, and the result fits its return annotation, the result has that type. Otherwise it is JSON.
 
         On Postgres, a second connection is notified of the end at once, for up to 64 jobs of a client. `wait` also
         polls the store: after 20 ms, and then less often, down to once a second. Polling finds the end on other stores,
@@ -243,7 +246,8 @@ class ReadMethods(Base):
             for reason in client.explain("nightly-refresh"):
                 print(reason.text, reason.remedy)
 
-        The reason that matters most comes first. Each has a `code` for scripts, a `text`, and the command that helps as `remedy`.
+        The reason that matters most comes first. Each has a `code` for scripts, a `text`, and as `remedy` the command that helps,
+        if there is one.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` explains only that run.

@@ -51,7 +51,7 @@ class WriteMethods(Base):
         connection: object | None = None,
         **options: Unpack[Options],
     ) -> Plan[JobRef]:
-        """Submits a job and returns a reference to it. Once this returns, the job is stored and will run.
+        """Submits a job and returns a reference to it. Without `connection`, the job is stored once this returns.
 
             client.submit(send_invoice.call(invoice_id=7), after("5m"), key="invoice-7")
 
@@ -60,14 +60,16 @@ class WriteMethods(Base):
             when: the time or schedule, from `at`, `after`, `cron` or `every`. Default: now.
             connection: stores the job in a transaction of yours. Pass an SQLAlchemy connection or session, or a connection of
                 psycopg, psycopg2 or sqlite3. The job exists once you commit. `AsyncClient` takes the asyncio versions, and asyncpg.
-            key: an idempotency key. For 7 days, the same request with this key returns the same job instead of a new one.
+            key: an idempotency key. For 7 days, the same request with this key returns the same job, even a cancelled one, unless
+                `on_conflict` is "keep" or "replace".
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
                 same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job
                 and stores this one. If that job is running, it gets no further attempt, and this one waits for it.
-            max_delay: with "replace", the job runs at most this long after the first submit that it has replaced. From then on, a
+            max_delay: with "replace", the job is due at most this long after the first submit that it has replaced. From then on, a
                 submit gives its arguments to the job that waits, and returns that job.
             signal: with "keep" or "replace", a name and a value, such as `("message", text)`. The job that has the key afterwards gets
-                this signal. If that job ends without taking it, Rota starts another for it.
+                this signal. If that job ends without taking it, Rota starts another for it. That does not apply if the job was
+                cancelled before it began, or was started for a signal and has taken none.
             signal_key: an idempotency key for the signal. For 7 days, a repeated submit sends nothing, and starts no job.
             meta: JSON values by name, such as a request id, which the run finds in `ctx.meta`. For jobs that run once.
             needs: the job's members, at most 100,000: new jobs as for `submit_many`, and stored jobs by reference, id or key. The job
@@ -80,9 +82,10 @@ class WriteMethods(Base):
             name: a unique name for a schedule. It works like a key, but for as long as the schedule exists.
             queue: the queue of the job. Default: the handler's.
             tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.
-            retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. Overrides the handler's policy.
+            retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. Each number that is set overrides the handler's.
             timeout: the time limit of each attempt. Overrides the handler's.
-            expires: the time after the run's due time within which each attempt has to start. Otherwise the run expires.
+            expires: the time after the run's due time within which each attempt has to start. Otherwise the run expires. The limit
+                no longer applies once the run has stored a step or waited.
             expect: the longest time that a schedule may be without a successful run, such as "26h". After that, it is overdue, and
                 `rota status` says so.
 
@@ -90,8 +93,8 @@ class WriteMethods(Base):
             UsageError: an argument is invalid.
             Conflict: the key or name belongs to another request.
             Refused: a member is a schedule, or would close a cycle. It is NotFound if the member does not exist. Nothing is stored.
-            Unreachable: the store did not answer, even after three more tries. The message says whether the job may have been
-                stored. With a key or a name, you can safely submit it again.
+            Unreachable: the store did not answer in time, or could not be reached in four tries. The message says whether the job
+                may have been stored. With a name, or a key without "keep" or "replace", you can safely submit it again.
         """
         job, shared = requests.new_job(call, when, **options), self._commits.get() if self._commits else None
         first = shared.first_try(job) if shared and connection is None and shared.accepts(job) else None
@@ -100,7 +103,7 @@ class WriteMethods(Base):
 
     @request
     def submit_many(self, items: Iterable[Submittable], *, connection: object | None = None) -> Plan[list[JobRef]]:
-        """Submits many jobs and returns their references in the same order. Each batch of 1000 takes one round trip.
+        """Submits many jobs and returns their references in the same order. Each batch of 1000 takes one transaction.
 
             client.submit_many(send_invoice.call(invoice_id=n) for n in range(5000))
 
@@ -138,11 +141,14 @@ class WriteMethods(Base):
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` cancels a single run.
-            members: also cancel the jobs that it needs or has called, at all depths, even if other jobs need them, too. Dead ones stay dead.
-            running: also stop runs that are running. Async handlers are cancelled, and sync handlers see `ctx.cancelled`.
+            members: also cancel the jobs that it needs or has called, at all depths, even if other jobs need them, too. Dead ones
+                stay dead, but one that blocks its order key is discarded.
+            running: also stop runs that are running. Async handlers are cancelled, isolated ones are killed, and others see
+                `ctx.cancelled`.
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
-            state: select only jobs or only live runs in this state. A selected schedule still ends with its waiting runs.
+            state: select only jobs or only live runs in this state. A selected schedule still ends with its waiting runs. "waiting"
+                selects only runs, and not the jobs behind an order key.
             limit: the most jobs and single runs to cancel.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called with the result of each batch of up to 500 matches. If it raises an exception, the
@@ -151,7 +157,7 @@ class WriteMethods(Base):
             which: further keywords are the filters of `runs`, except `cause`. `error` selects only runs.
 
         Raises:
-            UsageError: the call selects nothing, has both a target and filters, or a filter is empty.
+            UsageError: the call has no target, filter or `everything`, has both a target and filters, or a filter is empty.
             NotFound: the job, queue or handler does not exist.
         """
         from rota.sched.client.cancel import cancelling
@@ -183,8 +189,9 @@ class WriteMethods(Base):
 
             client.update("nightly-refresh", tz="Europe/Rome", misfire="skip", reason="moved")
 
-        No run is lost or duplicated. Ticks that are already due follow the old definition, and the new schedule starts
-        with its first tick after now. You can safely send the same update again.
+        No tick runs twice. If you change a schedule's times, the new ones start after now. Ticks that are already due then follow
+        the old definition, or are skipped if the schedule is paused. Repeating an update changes nothing, except with `run_now` or
+        `after`.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
@@ -199,11 +206,12 @@ class WriteMethods(Base):
             reason: the reason for the record.
             connection: changes the job in a transaction of yours, as for `submit`. The change takes effect when you commit.
             parts: new values for single fields: the parameters of `cron` and `every`, and `retry`, `timeout`, `expires`,
-                `expect` and `queue`. None restores the default. A `retry` given as a dict changes only the numbers in it.
+                `expect` and `queue`. None restores the default, except for `queue`. A `retry` given as a dict changes only the
+                numbers in it.
 
         Raises:
             UsageError: the change is invalid or impossible.
-            NotFound: the job does not exist or has already ended.
+            NotFound: the job does not exist or has ended, or its last run is already in the broker or has begun.
             Conflict: the job has another version. The message says who changed it.
         """
         from rota.sched.handlers.signature import by_name
@@ -247,8 +255,9 @@ class WriteMethods(Base):
     ) -> Plan[PauseResult]:
         """Resumes a paused job. The misfire policy of a schedule decides which of the missed ticks run.
 
-        A job that runs once starts now if it is late. If the job was paused with `members`, this resumes all its paused members, too.
-        Takes the same arguments as `pause`, and raises the same errors.
+        A job that runs once starts now if it is late. If a job with `needs` was paused with `members`, this resumes all its paused
+        members, too. For the children of `ctx.call`, give `members` again. Takes the same arguments as `pause`, and raises the same
+        errors.
         """
         from rota.sched.client.members import pausing
         from rota.sched.model.edits import Resume
@@ -321,7 +330,7 @@ class WriteMethods(Base):
 
         Raises:
             NotFound: the job does not exist or has ended.
-            Refused: the job runs only once, or the range has unknown ticks. Then nothing has changed.
+            Refused: the job runs only once, or the range has unknown ticks without `unknown` or `dry_run`. Then nothing has changed.
             UsageError: the range is invalid or has more than 100,000 ticks, or the store cannot backfill.
         """
         from rota.sched.client.backfill import backfilling
@@ -357,7 +366,8 @@ class WriteMethods(Base):
         """Stores the schedules that an app declares with `app.schedule`, as `rota apply` does.
 
         Returns what has changed: for each schedule its `name`, `what` was done, and the differing fields `before` and `after`. It
-        changes all schedules or none, never undoes a pause, and does not restart a schedule that has ended.
+        changes all schedules or none, never undoes a pause, and does not restart a schedule that has reached its `end` or
+        `max_runs`. It does store a cancelled schedule again.
 
         Args:
             app: the app.
@@ -434,7 +444,7 @@ class WriteMethods(Base):
         500 runs. If the redrive is interrupted, the same call continues with the rest.
 
         Args:
-            runs: the runs to redrive, as `JOB@TIME`. A job stands for all its dead runs.
+            runs: the runs to redrive, as `JOB@TIME`. A job stands for all its dead runs, and is refused with more than 500.
             everything: select all dead runs, without a filter.
             members_of: select the dead members of this job at all depths, instead of runs or filters.
             args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument.
@@ -454,7 +464,8 @@ class WriteMethods(Base):
             max_redrives: skip runs that were already redriven this many times.
 
         Raises:
-            UsageError: the call selects no runs, a filter is empty, or no handler accepts the new arguments.
+            UsageError: the call has no runs, filter, `members_of` or `everything`, a filter is empty, or no handler accepts the new
+                arguments.
         """
         from rota.sched.client.redrive import how_to_redrive, redriving, selecting
         from rota.sched.handlers.signature import by_name

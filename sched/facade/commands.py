@@ -45,14 +45,14 @@ def rota_command(
 ) -> dict[str, int | str]:
     """Runs one shell command and returns `{"exit": 0, "output": "..."}`.
 
-    A cancel, a worker that shuts down, or the handler's timeout stops the command: its process group gets SIGTERM, and SIGKILL
-    five seconds later. With `isolate="process"`, the worker kills it at once.
+    A cancel with `running`, the end of a worker's drain, or the handler's timeout stops the command: its process group gets
+    SIGTERM, and SIGKILL five seconds later if the shell still runs. With `isolate="process"`, the worker kills it at once.
 
     Args:
         ctx: the context of the run.
         command: the command line for `sh -c`.
         stdin: the command's input.
-        env: additional environment variables.
+        env: additional environment variables. `SHELL` replaces `sh`, and `HOME` sets the directory.
         user: the user that the command belongs to. A worker cannot switch users, so it has to run as this user already.
 
     Raises:

@@ -325,7 +325,7 @@ class Sandbox:
     # Faults.
 
     def kill_worker(self) -> None:
-        """Makes the next attempt lose its worker just before its outcome is stored. The run then starts again."""
+        """Makes the next attempt lose its worker just before its outcome is stored. A run that has not committed starts again."""
         self._faults.append("killed")
 
     def deliver_twice(self) -> None:

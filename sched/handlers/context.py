@@ -72,7 +72,10 @@ class Context(Protocol):
 
     @property
     def attempt(self) -> int:
-        """The number of this attempt, starting at 1. Attempts that ended because their worker died do not count."""
+        """The number of this attempt, starting at 1.
+
+        Snoozes, lost workers and errors that a breaker covers do not count. A stored step, a wait or a redrive restarts the count.
+        """
 
     @property
     def is_last_attempt(self) -> bool:
@@ -91,7 +94,7 @@ class Context(Protocol):
 
     @property
     def meta(self) -> Mapping[str, Any]:
-        """The context from the code that submitted the job: see `App.on_submit`. Jobs that this run submits inherit it."""
+        """The context from the code that submitted the job: see `App.on_submit`. One-off jobs that this run submits inherit it."""
 
     @property
     def fence(self) -> int:
@@ -114,16 +117,18 @@ class Context(Protocol):
 
     @property
     def cancelled(self) -> bool:
-        """True if the attempt should stop: it was cancelled, has exceeded its timeout, or its worker is shutting down.
+        """True if the attempt should stop: after a cancel with `running`, its timeout, or the end of its worker's lease.
 
-        Check this regularly in long sync handlers. Async handlers are cancelled instead.
+        A stopping worker sets it only when it hands the run back, near the end of its drain timeout. Check this regularly in long
+        sync handlers. Async handlers are cancelled instead, and isolated ones are killed.
         """
 
     def write(self, statement: str | sa.Executable, parameters: Parameters = None) -> None:
         """Records a write that commits together with the run's completion, after the handler has returned.
 
-        The call is the same in `def` and `async def`. If the handler raises or a statement fails, none of the run's writes take effect.
-        The writes of many runs share a transaction, which makes this much faster than `transaction`.
+        The call is the same in `def` and `async def`. If the handler raises or a statement fails, no pending write takes effect. A
+        step or a `transaction` commits its writes earlier, and those stay. The writes of many runs share a transaction, which makes
+        this much faster than `transaction`.
 
         Args:
             statement: one INSERT, UPDATE, DELETE, MERGE or REPLACE, as SQL text with `:names` or as a statement of SQLAlchemy.
@@ -177,7 +182,7 @@ class Context(Protocol):
         """
 
     async def asleep(self, name: str, duration: Duration) -> None:
-        """Sleeps in an async handler, as `sleep` does."""
+        """Sleeps in an async handler, as `sleep` does. The run keeps its worker while another of its tasks works."""
 
     def wait_for(
         self,
@@ -192,7 +197,7 @@ class Context(Protocol):
         Args:
             signal: its name. With a list of names, the call returns the first signal that comes, as a pair of its name and its value.
             timeout: the longest wait, counted from the first call. Default: for ever.
-            default: what the call returns after the timeout. Without it, the call raises NoSignal.
+            default: what the call returns after the timeout. It needs a `timeout`. Without a default, the call raises NoSignal.
             name: the name of this wait among the steps of the run. Default: that of the signal. Give one to wait for a signal again.
         """
 
@@ -224,8 +229,9 @@ class Context(Protocol):
                 names a handler that a worker has announced.
             when: the time of the child. Default: now.
             return_exceptions: return the error instead of raising it.
-            options: those of `Client.submit`. But `timeout` limits the wait for the child, after which Rota cancels it. To
-                limit each attempt of the child instead, pass `Submission(call, timeout=...)`.
+            options: those of `Client.submit`, except `signal` and `max_delay`. But `timeout` limits the wait for the child. Rota
+                then cancels the child, unless it existed before the call, or another job waits for it. To limit each attempt of the
+                child instead, pass `Submission(call, timeout=...)`.
 
         Raises:
             ChildFailed: the child is dead, or was cancelled, discarded or has expired. CallTimedOut after the timeout.
@@ -286,6 +292,7 @@ class Context(Protocol):
 
         Use `with` in a sync handler and `async with` in an async one. Only the end of the block commits. If the block raises,
         neither the writes nor the completion take effect. An ORM session on the connection may commit and roll back as usual.
+        Inside a step, a block without `checkpoint` commits with the step's result instead, and the run goes on.
 
         Args:
             raw: return a psycopg connection instead of an SQLAlchemy connection.
@@ -303,7 +310,8 @@ class Context(Protocol):
     def result(self, value: Any) -> None:
         """Sets the run's result, in place of the return value. It can have the same types as an argument, or else raises UsageError.
 
-        A result of more than 64 kB of JSON is not stored, and `Client.wait` raises ResultLost.
+        A result of more than 64 KiB of JSON is not stored, and `Client.wait` raises ResultLost. A call inside a step makes the run
+        dead.
         """
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
@@ -335,11 +343,12 @@ class Context(Protocol):
         """
 
     def checkpoint(self, value: Any) -> None:
-        """Stores a JSON value of at most 64 kB for later attempts, which read it from `last_checkpoint`. For sync handlers.
+        """Stores a JSON value of at most 64 KiB for later attempts, which read it from `last_checkpoint`. For sync handlers.
 
-        The checkpoint survives the death of the worker. Raises Superseded if the run was taken from this attempt.
-        Inside `ctx.transaction()`, the checkpoint is rolled back if the block raises. Outside a transaction, raises
-        Refused if `write` or `follow` has recorded something that is not yet committed.
+        The checkpoint survives the death of the worker. Outside a step, a redrive drops it, unless `transaction(checkpoint=...)`
+        has committed it. Raises Superseded if the run was taken from this attempt. Inside `ctx.transaction()`, the checkpoint is
+        rolled back if the block raises. Outside a transaction, raises Refused if `write` or `follow` has recorded something that is
+        not yet committed.
         """
 
     async def acheckpoint(self, value: Any) -> None:
@@ -347,7 +356,7 @@ class Context(Protocol):
 
     @property
     def last_checkpoint(self) -> Any:
-        """The latest checkpoint of this run, from this attempt or an earlier one. None if there is none."""
+        """The latest checkpoint of this run, from this attempt or an earlier one, or None. Inside a step, that of the step."""
 
 
 CURRENT: ContextVar[Context | None] = ContextVar("run", default=None)
@@ -362,7 +371,8 @@ If a `logging.Handler` submits a job at that time, the job goes to the default c
 def current_run() -> Context | None:
     """Returns the context of the run that is calling this function. None outside a run.
 
-    It works in the handler's thread or task, and in the tasks that the handler starts, but not in its threads.
+    It works in the handler's thread or task, in the tasks that the handler starts, and in `asyncio.to_thread`, but not in plain
+    threads.
     """
     return CURRENT.get()
 

@@ -36,7 +36,7 @@ class ChildFailed(RunFailed, NoRetry):
 
     job_id: the id of the child.
     outcome: `dead`, `cancelled`, `expired` or `discarded`. `unknown` if its history was deleted before a scheduler had read it.
-    reason: why the child has ended. For a dead one, this is its last error.
+    reason: why the child has ended. If it has died of an error, the reason includes that error.
     """
 
     job_id: str
@@ -44,7 +44,10 @@ class ChildFailed(RunFailed, NoRetry):
 
 
 class CallTimedOut(ChildFailed, TimedOut):
-    """`ctx.call` raises this ChildFailed if its timeout has passed. Rota has then cancelled the child. `outcome` is `timed_out`."""
+    """`ctx.call` raises this ChildFailed if its timeout has passed. `outcome` is `timed_out`.
+
+    Rota has then cancelled the child, unless it existed before the call, or another job waits for it.
+    """
 
     code = "timed_out"
 
@@ -93,12 +96,13 @@ class RetryAfter(_Delay):
         if response.status_code == 429:
             raise RetryAfter(float(response.headers["Retry-After"]))
 
-    The attempt counts. If it was the last one, the run is dead.
+    The attempt counts. If it was the last one, or the delay would end after `retry_for`, the run is dead.
 
     Args:
         seconds: the delay, in seconds, as a timedelta, or as text such as "5m".
         limit: True also pauses the handler's `Limit` for this time, so that no other run bothers the service. "key" pauses only the
-            runs that have the same key as this one. In both cases, the attempt does not count, up to 20 times for each run.
+            runs that have the same key as this one. In both cases, the attempt does not count if this is among the run's first 20
+            errors. Without a `Limit`, True has no effect.
     """
 
     def __init__(self, seconds: float | str | timedelta, *, limit: bool | Literal["key"] = False) -> None:

@@ -25,8 +25,8 @@ def step(*, retry: Retry) -> Callable[[F], F]:
         @step(retry=Retry(attempts=5))
         def ship(order_id: int) -> str: ...
 
-    The handler sees the function's error only after the last attempt. Between two attempts, the run holds no worker.
-    A direct call of the function is not retried.
+    The handler sees the function's error only after the last attempt. Between two attempts, the run holds no worker, unless other
+    tasks or threads of the handler are still working. A direct call of the function is not retried.
 
     Args:
         retry: the policy, which replaces that of the handler. Its `retry_for` counts from the first failure.

@@ -81,13 +81,13 @@ class Settings:
     prefetch: int = 0
     """Unacknowledged messages per queue that a worker may have. 0 adapts the number to the rate at which runs start."""
     drain_timeout: float = 30.0
-    """Time that a scheduler or worker has to finish its work after SIGTERM. A worker then hands back the runs that are left."""
+    """Time that a scheduler or worker has to finish its work after SIGTERM. A worker uses up to 3 s of it to hand runs back."""
     reconcile_after: float = 120.0
-    """If a run has waited this long, and its queue is empty or newer runs have started, it is published again."""
+    """If a published run has waited this long, and its queue is empty or newer runs have started, it is published again."""
     unknown_after: float = 3600.0
     """A run becomes dead if, for this long, no worker has had its handler or accepted its arguments."""
     ack_timeout: float = 1800.0
-    """The `consumer_timeout` of your RabbitMQ. A worker republishes or requeues a message after a third of it."""
+    """The `consumer_timeout` of your RabbitMQ. A worker republishes or requeues a message within a third of it."""
     batch: int = 500
     """Jobs that a scheduler claims at once, at most."""
     bundle: int = 0
@@ -95,9 +95,9 @@ class Settings:
     confirm_window: int = 2000
     """Runs that a scheduler may have published without a confirm from the broker, at most."""
     history_keep: float = 14 * 86_400.0
-    """Ended runs are deleted this long after the end of their day (UTC)."""
+    """Ended runs are deleted this long after the end of their day (UTC). Dead runs stay."""
     log_level: str = "info"
-    """`debug`, `info`, `warning` or `error`, in any letter case."""
+    """`debug`, `info`, `warning` or `error`, in any letter case. `rota dev` uses only `--log-level`."""
     attempt_log: int = 16_000
     """Size of the log that the store keeps with the error of a failed attempt, from `4kB` to `256kB`. `0` or `off` keeps none."""
     metrics: str = ""
@@ -105,7 +105,7 @@ class Settings:
     web: str = "127.0.0.1:7682"
     """Address of the console, as HOST:PORT."""
     web_password: str = field(default="", repr=False)
-    """Password of the console, with any user name. Required unless only this host can open the console."""
+    """Password of the console, with any user name. To listen for other hosts, set this, the read password or the user header."""
     web_read_password: str = field(default="", repr=False)
     """Password of users who may only read in the console."""
     web_user_header: str = ""
@@ -113,7 +113,7 @@ class Settings:
     web_operators: tuple[str, ...] = ()
     """Users whom the reverse proxy names and who may change something, separated by commas. `*` means all."""
     web_names: tuple[str, ...] = ()
-    """Host names of the console, separated by commas. Only needed without a password, if the reverse proxy passes on the `Host`."""
+    """Host names of the console, separated by commas. Needed if a proxy passes on the `Host`, unless users log in only by password."""
     web_prefix: str = ""
     """Path at which a reverse proxy serves the console, such as `/rota`. Default: the proxy's header `X-Forwarded-Prefix`."""
     broker_management: str = field(default="", repr=False)

@@ -172,9 +172,9 @@ class DeadResult:
     more: bool = False
     """Whether more runs match beyond the limit."""
     read: int = 0
-    """The number of dead runs in this batch."""
+    """The number of dead runs that a filter has read in this batch. 0 in the final result."""
     total: int = 0
-    """The number of dead runs in all batches. Only the first batch has it."""
+    """The number of dead runs that a filter has to read. Only the first batch and the final result have it."""
     rest: DeadFilter | None = None
     """The filter for the next batch. None after the last one."""
     dropped: set[str] = field(default_factory=set)

@@ -46,7 +46,7 @@ class Edited:
     """The result of `Client.update`.
 
     version: the new version of the job.
-    changed: False if the job already had these values.
+    changed: False if the job already had these values, and `run_now` was not set.
     next, due: the job's next tick, and the time when it is due.
     runs: the number of ticks that were already due before the change and still run.
     skipped: the number of ranges of consecutive ticks that were already due and are skipped.
@@ -104,11 +104,11 @@ class Triggered:
 class Cancelled:
     """The result of `Client.cancel`.
 
-    job: whether the job has ended. With filters, whether any job has.
+    job: whether any schedule or unclaimed job has ended. A one-off job that a scheduler has claimed counts only as a run.
     runs: the number of runs that have ended.
     asked: the number of running runs that received a stop request.
     running: the number of runs that are still running. They get no further attempt.
-    targets: with filters, the ids of the jobs and the single runs (`JOB@TIME`) that were cancelled or asked to stop.
+    targets: with filters or `members`, the ids of the jobs and the single runs (`JOB@TIME`) that were cancelled or asked to stop.
     more: whether more of them match beyond the limit.
     """
 

@@ -78,12 +78,14 @@ class Selection:
         Mapping[str, str] | None,
         About("NAME=VALUE", "Only with this argument. Can be repeated.", "customer_id=7", "pairs", keyword="arg"),
     ] = None
-    error: Annotated[str | None, About("TEXT", "Only runs with this text in their errors.", "text", of="runs")] = None
+    error: Annotated[
+        str | None, About("TEXT", "Only runs with this text in their reason or errors.", "text", of="runs")
+    ] = None
     cause: Annotated[
         str | None, About("CAUSE", "Only dead runs with this cause, as `rota dead --causes` prints it.", of="dead")
     ] = None
     backfilled: Annotated[
-        bool | None, About("", "Only the runs of backfills, or only others.", "yes", "flag", "runs")
+        bool | None, About("", "Only the runs of backfills. --no-backfilled: only others.", "yes", "flag", "runs")
     ] = None
     awaits: Annotated[str | None, About("SIGNAL", "Only runs that wait for this signal.", "approved", of="runs")] = None
     since: Annotated[

@@ -129,7 +129,7 @@ class _OfApp(_Typed):
 
 @dataclass(frozen=True, slots=True)
 class Call(_OfApp):
-    """A handler and its arguments, ready to be submitted. `handler.call(...)` makes one. One that you make yourself needs a `queue`."""
+    """A handler and its arguments, ready to be submitted. `handler.call(...)` makes one. `Client` needs a `queue` for any other."""
 
     handler: str
     args: dict[str, Any]
@@ -153,7 +153,8 @@ class Call(_OfApp):
 
             send_invoice.call(7).submit(after("5m"), key="invoice-7")
 
-        Inside a handler this is `ctx.submit`. While a sandbox is open, the job goes there. Otherwise it goes to `App.client`.
+        Inside a handler this is `ctx.submit`, unless you pass `connection`, the call's app has another store, or Django has a
+        transaction open. While a sandbox is open, the job goes there. Otherwise it goes to `App.client`.
         """
         ref: JobRef = submitter.load().submit(self, Once() if when is None else when, connection, options)
         return ref

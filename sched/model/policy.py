@@ -49,14 +49,16 @@ class Retry:
     is dead, and waits in the store until you redrive or discard it.
 
     Args:
-        attempts: the most attempts of a run, including the first.
+        attempts: the most attempts that may fail. Each stored step or wait restarts this count and `retry_for`.
         base: the longest delay after the first failure, in seconds or as text such as "90s".
         cap: the longest delay after any failure.
-        retry_for: the time after the run was due within which an attempt may start. Default: no limit.
+        retry_for: a failure makes the run dead if its retry would be due more than this long after the run was due. A retry that
+            waits for a worker can start later, which `expires` prevents. Default: no limit.
         on: the exceptions to retry. Any other exception makes the run dead at once. Default: all.
         never: the exceptions that make the run dead at once, even if `on` includes them.
 
-    A job can override the numbers with its own `retry`. `on` and `never` always come from the handler.
+    A job can override the numbers with its own `retry`. `on` and `never` always come from the handler. They do not apply to
+    `RetryAfter`, to `Unreachable`, or to an error that a `Breaker` exempts from the attempts.
     """
 
     attempts: int = 5

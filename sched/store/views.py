@@ -253,7 +253,7 @@ class Page(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class JobView:
-    """Everything about a job: its row until it ends, its live runs, its dead runs, and its latest history.
+    """Everything about a job: its row until its last tick is claimed, its live runs, its dead runs, and its latest history.
 
     needs: None unless the job waits for other jobs. It then has the number of its `members` at all depths, and their numbers by state
         in `states`. `direct` has both for the first level. `left` counts those that it waits for, and `blocking` the dead ones among
@@ -281,7 +281,7 @@ class JobView:
 
     @property
     def state(self) -> str:
-        """The state of its latest live run, or else scheduled, paused, dead, or the last outcome."""
+        """The state of its latest live run (held ones come last), or else scheduled, paused, dead, or the last outcome."""
         if self.runs and all(map(waits_for_resume, self.runs)):
             return "paused"
         if self.runs:

@@ -241,12 +241,14 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> S
             "wait" claims it when that run has ended, and `misfire` decides which ticks run then. "cancel_other" cancels the other
             run.
         jitter: delays each tick by up to this time, to spread the load. The delay of a tick is always the same.
-        start, end: the first and the last instant at which the job may run. A date alone includes that whole day in `tz`.
+        start, end: the first and the last instant that a tick may have. A late run can start after `end`. A date as text includes
+            that whole day in `tz`.
         exclude: dates on which the job does not run, such as "2026-12-25".
-        max_runs: ends the schedule after this number of runs.
+        max_runs: ends the schedule after this number of runs. Triggered and backfilled runs do not count.
         dst_gap: when a tick runs whose local time a clock change skips: right after the change ("run_after", the default), later
             by the length of the change ("shift"), or not at all ("skip").
-        dst_overlap: when a tick runs whose local time occurs twice: "first" (default), "last", "both" or "skip".
+        dst_overlap: when a tick runs whose local time occurs twice: "first" (default), "last", "both" or "skip". Neither `dst_gap`
+            nor `dst_overlap` applies if the minute or hour is a wildcard.
 
     Raises:
         UsageError: the expression or a policy is invalid, or the expression can never fire.
@@ -259,8 +261,8 @@ def every(interval: float | str | timedelta, **policies: Unpack[IntervalPolicies
 
         client.submit(poll.call(), every("30s"), name="poll")
 
-    The first run comes one interval after the submit, or at `start` if you give one. The duration of runs does not shift later
-    ones.
+    The first run comes one interval after the submit, or at `start` if you give one. A past `start` only aligns the ticks. The
+    duration of runs does not shift later ones.
 
     Args:
         interval: at least 0.1 seconds, as a number, a timedelta, or text such as "30s".

@@ -1,8 +1,8 @@
 """The codes of reasons, from which `make reference` writes docs/reference/explain.md."""
 
 CODES = {
-    "overdue": "a schedule has not run or succeeded as often as it expects. The other reasons say why",
-    "too_late": "a run has passed its `expires` without starting",
+    "overdue": "a schedule has not succeeded as often as it expects. The other reasons say why",
+    "too_late": "a run has passed its `expires` before its next attempt has started",
     "paused": "the job or its queue is paused",
     "worker_gone": "the worker of a running run sends no heartbeats",
     "no_scheduler": "no scheduler is running",
@@ -12,7 +12,7 @@ CODES = {
     "not_due": "the time of the next run has not come",
     "due": "a scheduler takes it next",
     "queue_full": "its queue has reached its cap",
-    "waits_for_worker": "all workers of its queue are busy",
+    "waits_for_worker": "the run is published, and no worker of its queue has started it yet",
     "suspect": "the run may have crashed workers, and waits until one can run it alone",
     "held": "a limit or a breaker holds the run back",
     "works_on": "the code of another run has not stopped, and still counts toward that limit",
@@ -23,7 +23,7 @@ CODES = {
     "needs": "it waits for other jobs",
     "dead_member": "a job that it needs is dead",
     "running": "a worker is running it",
-    "retrying": "an attempt or a step has failed, and waits for its retry",
+    "retrying": "an attempt or a step has failed or snoozed, and waits for its retry",
     "sleeping": "the run is in `ctx.sleep`",
     "waits_for_signal": "the run is in `ctx.wait_for`",
     "waits_for_children": "the run is in `ctx.call` or `ctx.call_all`",
@@ -33,12 +33,12 @@ CODES = {
     "ran_late": "the latest run has succeeded, but began more than 10 seconds late",
     "dead": "a run has failed for good",
     "cancelled": "the latest run was cancelled",
-    "expired": "the latest run did not start before its `expires`",
+    "expired": "the latest run did not start an attempt or a retry before its `expires`",
     "discarded": "the latest run was dead, and was discarded",
     "skipped": "the schedule has skipped a tick",
     "missed": "a backfill can run a tick that did not succeed",
     "unread_signal": "the run has ended without taking a signal",
-    "key_used": "the key names an earlier job, so a later submit with it has stored nothing",
+    "key_used": "the key names an earlier job, so for 7 days a submit with it stores nothing, except with `keep` or `replace`",
     "unknown": "the store has no job with this id",
 }
 """The meaning of each code. An explanation can also have the problems of the status that are in `TROUBLE`."""

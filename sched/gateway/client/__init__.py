@@ -148,7 +148,7 @@ class BrokerClient:
         Args:
             target: the result of `submit`, the job's full id or its name. `JOB@TIME` cancels a single run.
             running: also stop runs that are running.
-            members: also cancel the jobs in its `needs`, recursively, if the user may change them.
+            members: also cancel the jobs that it needs or has called, at all depths, if the user may change them.
             reason: a text for the history of the job.
 
         Raises:

@@ -88,7 +88,7 @@ class Limit:
         each: the limit of each key.
         breaker: pauses the limit while a service is down.
 
-    `rota limits set` changes these numbers without a deployment.
+    `rota limits set` changes `running` and `rate` without a deployment, for the whole limit or for one key.
     """
 
     name: str

@@ -32,7 +32,8 @@ class Breaker:
     runs that wait for a worker go back to the store. After the pause, one run tries the service, then two, four and eight. If one of
     them fails, the next pause is twice as long.
 
-    An error in `on` is the fault of the service, so it does not count as an attempt, up to 20 times for each run.
+    An error in `on` is the fault of the service, so it does not count as an attempt if it is among the run's first 20 errors. The
+    run is then retried in spite of `NoRetry`, `never` and `retry_for`.
 
     Args:
         on: the exceptions that show that the service is down.
