@@ -466,3 +466,12 @@ def test_catchup_and_missed_survive_retries_and_redrives(house: House) -> None:
     (again,) = house.claim(scheduler)
     (begun,) = house.begin(worker, again)
     assert (begun.catchup, begun.missed) == (True, 4)
+
+
+@pytest.mark.parametrize("overlap", ["skip", "wait", "cancel_other"])
+def test_a_tick_waits_for_the_code_after_a_transaction(house: House, overlap: Any) -> None:
+    line = _Line(house, overlap)
+    house.run(house.store.settle([End(line.key, line.begun.fence, "succeeded", goes_on=True, waits=True)]))
+    assert [line.tick(), line.tick(), line.tick(), house.claim(line.scheduler)] == [[], [], [], []]
+    house.run(house.store.settle([End(line.key, line.begun.fence, "completed")]))
+    assert len(house.claim(line.scheduler)) == 1

@@ -45,7 +45,7 @@ from rota.sched.store.postgres.fragments import (
     text_array,
     tick,
 )
-from rota.sched.store.postgres.jobs.admission import admit
+from rota.sched.store.postgres.jobs.admission import GOING_ON, admit
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
 from rota.sched.store.postgres.jobs.pacing import POLL_SECONDS
@@ -81,9 +81,12 @@ limit %(limit)s for update skip locked
 """
 
 ALIVE_JOBS = f"""
-select job_id::text, count(*) filter (where backfill is null)::int, bool_or(backfill is not null),
-  min(case when {ASLEEP} then scheduled_for else claimed_at end) filter (where backfill is null and {state_that(is_admitted)})
-from rota.run where job_id = any(%(ids)s::uuid[]) group by 1
+select id, count(*) filter (where own)::int, bool_or(not own), min(since) filter (where own) from (
+  select job_id::text as id, backfill is null as own,
+    case when {state_that(is_admitted)} then case when {ASLEEP} then scheduled_for else claimed_at end end as since
+  from rota.run where job_id = any(%(ids)s::uuid[])
+  union all select id, false, null from ({GOING_ON}) g) r
+group by 1
 """
 OWN_RUNS = (
     f"select {tick('scheduled_for')} from rota.run where job_id = %(id)s and backfill is null order by scheduled_for"
@@ -217,8 +220,8 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     jobs, plan = [Due(*job) for _queue, _due_at, _held, *job in rows], TickPlan(now)
     live: dict[str, tuple[int, Beside | None]] = {}
     if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
-        for job_id, own, backfilled, since in (yield Query(ALIVE_JOBS, {"ids": text_array(taking_turns)})):
-            live[job_id] = own, Beside(since) if backfilled else None
+        for job_id, own, others, since in (yield Query(ALIVE_JOBS, {"ids": text_array(taking_turns)})):
+            live[job_id] = own, Beside(since) if others else None
     for job in jobs:
         own, beside = live.get(job.job_id, (0, None))
         plan.add(job, live=own, beside=beside)
