@@ -13,7 +13,7 @@ A `Sandbox` runs an app's jobs in the test itself, with a store in a temporary f
 With pytest, the fixture `rota_sandbox` does the same for the app that your fixture `rota_app` returns.
 
 The store, the retry policies, the limits and the context of the handlers are the real ones. Handlers run one after the other, and
-their timeouts do not apply. `datetime.now()` still returns the real time, so handlers should use `ctx.scheduled_for`.
+no timeout interrupts them. `datetime.now()` still returns the real time, so handlers should use `ctx.scheduled_for`.
 """
 
 from __future__ import annotations

@@ -218,7 +218,7 @@ def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -
     else:
         return end
     run = attempt.run
-    if run.failures < FORGIVEN:
+    if run.failures < FORGIVEN and not (end.dies and isinstance(error, (NoRetry, attempt.handler.retry.never))):
         end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(run.failures + 1, random))
     keyed = {"keyed": {"": {"key": limit.key, "default": attempt.handler.default_key}}}
     key = StoredLimit(limit.name, code=keyed).key_of(run.tenant, run.args) if per_key else None

@@ -335,5 +335,5 @@ class _Errand:
         else:
             error = type(error)(f"{error}. The job was not {effect}")
         if isinstance(error, Unreachable):
-            error.unknown, error.late = self._sent, late
+            error.unknown, error.late, error.remedy = self._sent, late, remedy if self._sent else ""
         return error

@@ -33,7 +33,7 @@ class Breaker:
     them fails, the next pause is twice as long.
 
     An error in `on` is the fault of the service, so it does not count as an attempt if it is among the run's first 20 errors. The
-    run is then retried in spite of `NoRetry`, `never` and `retry_for`.
+    run is then retried in spite of `retry_for`. But `NoRetry` and the handler's `never` still make it dead.
 
     Args:
         on: the exceptions that show that the service is down.

@@ -369,6 +369,7 @@ async def test_without_a_scheduler_the_error_gives_a_key_that_is_safe(store_url,
     error = await until_async(taken, "a confirm")
     assert (error.unknown, error.late) == (True, True)
     assert "may be stored, now or later" in str(error)
+    assert str(error).endswith(f": {error.remedy}")
     async with scheduler(store_url, broker_url), client_of(url) as client:
         assert (await client.submit(CALL, key=str(error).split("key='")[1][:36])).duplicate
 

@@ -6,6 +6,7 @@ import json
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from rota import Breaker, Limit
 from rota.sched.apps.app import App
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, new_job_id
@@ -273,3 +274,15 @@ def test_the_stored_size_of_an_error_is_bounded(kind):
     assert verdict.reason.count("x") >= 2000
     assert len(verdict.reason) < 3000
     assert len(describe(3, error)) < 10_000
+
+
+@app.handler(retry=Retry(never=KeyError), limit=Limit("bank", breaker=Breaker(on=(Exception,))))
+def guarded() -> None: ...
+
+
+@pytest.mark.parametrize(("error", "kind"), [(OSError(), "snooze"), (NoRetry("paid"), "dead"), (KeyError(), "dead")])
+def test_a_breaker_counts_an_error_that_must_not_be_retried_but_does_not_retry_it(error, kind):
+    attempt = an_attempt(1)
+    attempt.handler = guarded
+    verdict = judge(attempt, None, raised(error), 0)
+    assert (verdict.kind, verdict.fault is None) == (kind, False)
