@@ -101,9 +101,7 @@ class Due(NamedTuple):
 
 
 class Beside(NamedTuple):
-    """Marks a schedule that has live backfilled runs, or a handler that goes on after its `ctx.transaction()`.
-
-    Its regular runs wait for those, instead of being skipped.
+    """Marks a schedule that has live backfilled runs. Its regular runs wait for them, instead of being skipped.
 
     since: when the oldest of its regular live runs was claimed, or stopped being held. None if all of them are held, or
         there are none. For a sleeping run it is the tick, because the run's claim time is set to its wake-up time.
@@ -183,7 +181,7 @@ class TickPlan:
         """Plans one job. If its schedule cannot be computed, only this job is paused.
 
         live: the number of its runs that have not ended, without backfilled ones.
-        beside: see `Beside`. Set only if the runs of the job must not overlap.
+        beside: set if the job has live backfilled runs, and its runs must not overlap.
         """
         try:
             if live or beside or not self._add_punctual(due):

@@ -469,9 +469,11 @@ def test_catchup_and_missed_survive_retries_and_redrives(house: House) -> None:
 
 
 @pytest.mark.parametrize("overlap", ["skip", "wait", "cancel_other"])
-def test_a_tick_waits_for_the_code_after_a_transaction(house: House, overlap: Any) -> None:
+def test_the_code_after_a_transaction_counts_as_the_previous_run(house: House, overlap: Any) -> None:
     line = _Line(house, overlap)
     house.run(house.store.settle([End(line.key, line.begun.fence, "succeeded", goes_on=True, waits=True)]))
     assert [line.tick(), line.tick(), line.tick(), house.claim(line.scheduler)] == [[], [], [], []]
+    assert (line.states(), house.future(line.job.id)["held"]) == ([], overlap != "skip")
     house.run(house.store.settle([End(line.key, line.begun.fence, "completed")]))
-    assert len(house.claim(line.scheduler)) == 1
+    assert len(house.claim(line.scheduler)) == (overlap != "skip")
+    assert len(line.tick()) == (overlap != "wait")

@@ -210,9 +210,6 @@ A handler's `ctx.transaction()` stores the run's outcome under the user's settin
 crash of Postgres.
 """
 
-NO_OWN_RUN = "not exists (select from rota.run r where r.job_id = j.id and r.backfill is null)"
-"""SQL that is true if schedule `j` has no live runs, except backfilled ones."""
-
 
 def covers(run: str, *, tenant: bool = True) -> str:
     """SQL that is true if limit `l` applies to a run or job. The primary keys of `handler` and `limits` find these limits."""

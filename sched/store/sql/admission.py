@@ -33,7 +33,8 @@ GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(~t.queue.c.paused)
 """The queues that are not paused, each with its cap on runs that are published but have not begun."""
 
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED)
-FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
+_GOES_ON = _j.id.in_(sa.select(_r.job_id).where(t.GOES_ON))
+FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE, ~_GOES_ON)
 """Schedules that have waited for their runs to end (`job.held`), and can continue. Backfilled runs do not count."""
 
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)

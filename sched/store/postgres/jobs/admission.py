@@ -26,7 +26,6 @@ from rota.sched.store.postgres.fragments import (
     IDLE,
     IS_HELD,
     LIVE_MEMBER,
-    NO_OWN_RUN,
     NOT_HELD,
     RESULT_MAY_COME,
     SAME_RUN,
@@ -39,6 +38,7 @@ from rota.sched.store.postgres.fragments import (
 )
 from rota.sched.store.postgres.jobs.held import hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
+from rota.sched.store.postgres.jobs.overlap import GOING_ON, NO_OWN_RUN
 from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
@@ -125,17 +125,13 @@ with locked as materialized (
 select x.id::text from unnest(%(ids)s::uuid[]) x(id)
 where x.id in (select id from locked) or not exists (select from rota.job j where j.id = x.id)
 """
-GOING_ON = f"""
-select id from (select left(split_part(limits, '["{JOB}', 2), 36) as id from rota.going_on where {RESULT_MAY_COME}) g
-where id = any(%(ids)s::uuid[]::text[])
-"""
-"""The schedules whose runs must not overlap, and whose handler still runs after its `ctx.transaction()`."""
 BUSY_JOBS = f"""
 select distinct job_id::text from rota.run
 where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = 'waiting' and ready_at is null)
 union select x.id::text from unnest(%(ids)s::uuid[]) x(id)
 where (select goes_on and {RESULT_MAY_COME} from rota.history h where h.job_id = x.id order by ended_at desc limit 1)
-union {GOING_ON}"""
+union select job_id::text from {GOING_ON} g where job_id = any(%(ids)s::uuid[])
+"""
 
 
 def _admit(order: str) -> str:

@@ -37,7 +37,6 @@ from rota.sched.store.postgres.fragments import (
     JOB_TO_RUN,
     JOBS,
     LIVE_MEMBER,
-    NO_OWN_RUN,
     SAME_JOB,
     SAME_RUN,
     TURNS,
@@ -54,6 +53,7 @@ from rota.sched.store.postgres.jobs import pacing
 from rota.sched.store.postgres.jobs.lanes import START, LaneBook, Walk, share
 from rota.sched.store.postgres.jobs.limits import RENEWAL
 from rota.sched.store.postgres.jobs.order import GIVE_TURNS
+from rota.sched.store.postgres.jobs.overlap import NO_OWN_RUN
 from rota.sched.store.transaction import Query, Steps, Transaction
 from rota.sched.store.values import Claimed
 

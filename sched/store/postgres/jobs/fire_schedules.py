@@ -31,7 +31,6 @@ from rota.sched.store.postgres.fragments import (
     JOB_TO_HISTORY,
     JOB_TO_RUN,
     LIVE_MEMBER,
-    NO_OWN_RUN,
     REMEMBER,
     SAME_JOB,
     array,
@@ -45,9 +44,10 @@ from rota.sched.store.postgres.fragments import (
     text_array,
     tick,
 )
-from rota.sched.store.postgres.jobs.admission import GOING_ON, admit
+from rota.sched.store.postgres.jobs.admission import admit
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
+from rota.sched.store.postgres.jobs.overlap import GOING_ON, NO_OWN_RUN
 from rota.sched.store.postgres.jobs.pacing import POLL_SECONDS
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
@@ -85,7 +85,9 @@ select id, count(*) filter (where own)::int, bool_or(not own), min(since) filter
   select job_id::text as id, backfill is null as own,
     case when {state_that(is_admitted)} then case when {ASLEEP} then scheduled_for else claimed_at end end as since
   from rota.run where job_id = any(%(ids)s::uuid[])
-  union all select id, false, null from ({GOING_ON}) g) r
+  union all select job_id::text, (
+    select backfill from rota.history h where h.job_id = g.job_id and goes_on order by ended_at desc limit 1) is null, claimed_at
+  from {GOING_ON} g where job_id = any(%(ids)s::uuid[])) r
 group by 1
 """
 OWN_RUNS = (
@@ -220,8 +222,8 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     jobs, plan = [Due(*job) for _queue, _due_at, _held, *job in rows], TickPlan(now)
     live: dict[str, tuple[int, Beside | None]] = {}
     if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
-        for job_id, own, others, since in (yield Query(ALIVE_JOBS, {"ids": text_array(taking_turns)})):
-            live[job_id] = own, Beside(since) if others else None
+        for job_id, own, backfilled, since in (yield Query(ALIVE_JOBS, {"ids": text_array(taking_turns)})):
+            live[job_id] = own, Beside(since) if backfilled else None
     for job in jobs:
         own, beside = live.get(job.job_id, (0, None))
         plan.add(job, live=own, beside=beside)
