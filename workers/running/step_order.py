@@ -50,6 +50,7 @@ class Call:
     row: the stored row of this call, which has its checkpoint and its error (`sched/model/steps.py`).
     occurrence: how often the handler has called a step of this name in this attempt.
     attempts: how often its function has failed.
+    failed_at: when it has first failed, on the monotonic clock.
     absorbs: the number of cancels that did not end the call, and that its replay therefore ignores, too.
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     settling: it has taken a turn, and has not returned.
@@ -67,6 +68,7 @@ class Call:
     number: int = 0
     after_turn: int = 0
     attempts: int = 0
+    failed_at: float = math.inf
     turn: int = 0
     settling: bool = False
     absorbs: int = 0

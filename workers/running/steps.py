@@ -118,7 +118,8 @@ class Steps(StepState):
     def is_last_attempt(self, own: Any) -> bool | None:
         """Answers for a step with its own retries, and for a handler that is handling a step's error. Otherwise None."""
         if own.step is not None:
-            return own.call.retry and own.call.attempts + 1 >= own.call.retry.attempts  # type: ignore[no-any-return]
+            retry, age = own.call.retry, time.monotonic() - own.call.failed_at
+            return retry and (own.call.attempts + 1 >= retry.attempts or retry.over(age))  # type: ignore[no-any-return]
         step = self.failures.blame(sys.exception())
         return step.last if step and step.attempts else None
 
@@ -392,9 +393,10 @@ class Steps(StepState):
         if call.retry and call.attempts >= call.retry.attempts:  # those were its attempts before a redrive
             call.attempts = 0
         self.new_number(call)
-        if row and row.until:  # the run has slept in the step's backoff, and another wait may have woken it
+        if row and (row.until or (call.retry and call.retry.retry_for)):
             now, _ = yield from self.keep(call, self.keeping())
-            if row.until > now:
+            call.failed_at = time.monotonic() - seconds_between(row.begun_at, now) if call.attempts else math.inf
+            if row.until and row.until > now:  # the run has slept in the step's backoff, and another wait has woken it
                 yield from self.parking.park(call, row, seconds_between(now, row.until), self.tasks_of(call))
 
     def _failed(self, call: Call, own: StepAttempt, error: BaseException) -> Work[Halt]:
@@ -410,6 +412,7 @@ class Steps(StepState):
             call.attempts += own.halt is not None or verdict(step=step).kind != "snooze"  # a breaker may forgive it
             now, (call.row,) = yield from self.keep(call, self.keeping([row._replace(attempts=call.attempts)]))
             row, step = call.row, step._replace(age=seconds_between(call.row.begun_at, now))
+            call.failed_at = time.monotonic() - step.age
         if own.halt:
             raise error
         end = verdict(step=step)

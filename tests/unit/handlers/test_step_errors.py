@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager, nullcontext, suppress
 from contextvars import copy_context
 from dataclasses import dataclass
-from datetime import date, datetime
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from functools import partial
@@ -1343,3 +1343,20 @@ def test_the_loops_of_sync_handlers_do_not_share_the_connections_of_the_workers_
     box, _ = start(lambda ctx: asyncio.run(ctx.asleep("rest", 60)))
     box.advance("1h")
     assert outcomes(box) == ["sleep", "succeeded"]
+
+
+def test_an_attempt_of_a_step_is_its_last_once_its_retry_for_has_passed(start):
+    seen = []
+
+    @step(retry=Retry(attempts=50, retry_for="1m"))
+    def ship(ctx):
+        seen.append(ctx.is_last_attempt)
+        raise KeyError
+
+    def flow(ctx: Context):
+        ctx.step("ship", ship, ctx)
+
+    box, _ = start(flow)
+    box.now += timedelta(hours=1)
+    box.run_due()
+    assert (seen, outcomes(box)) == ([False, True], ["retry", "dead"])
