@@ -49,7 +49,8 @@ def list_(reason: str | None, limit: int | None, *, body: bool, **links: Any) ->
     """
     columns: output.Columns = {"ID": "id", "TYPE": "type", "QUEUE": "queue", "PARKED AT (UTC)": "parked_at"}
     columns = {**columns, "BYTES": "size", "REASON": "reason", **({"BODY": "body"} if body else {})}
-    output.listing(asyncio.run(_rows(links, reason or "", limit or 100, body=body)), columns, "nothing is parked")
+    empty = "no parked message has this reason" if reason else "nothing is parked"
+    output.listing(asyncio.run(_rows(links, reason or "", limit or 100, body=body)), columns, empty)
 
 
 @command("rota parked replay order-7", "rota parked replay --reason 'queue mail'", options=CHOSEN, group=group)

@@ -164,7 +164,7 @@ class ReadMethods(Base):
 
     @request
     def last_runs(self, jobs: Iterable[str | JobRef], limit: int = 20) -> Plan[dict[str, list[RunRow]]]:
-        """Returns the last runs that have ended or died, for each of several jobs by its id. The latest tick comes first.
+        """Returns the runs that have ended or died last, for each of several jobs by its id. Of these, the latest tick comes first.
 
         Large arguments may be left out.
 

@@ -59,6 +59,7 @@ def test_a_message_that_is_too_big_to_be_copied_does_not_stop_its_queue(fleet, q
 async def test_parked_messages_are_listed_replayed_and_dropped(store_url, broker_url, service, rota):  # noqa: F811
     async with scheduler(store_url, broker_url) as (_, _, consumer):
         assert await rota("list") == "nothing is parked\n"
+        assert await rota("list", "--reason", "zzz") == "no parked message has this reason\n"
         service.publish({"handler": "later"}, message_id="m1", app_id="shop", reply=False)
         await until_async(lambda: ready(broker_url, PARKED) == 1, "the first to be parked")
         service.publish(b"secret", message_id="m2", reply=False)
