@@ -32,7 +32,7 @@ The limit exists because a scheduler computes the missed ticks one by one while 
 MISFIRE: dict[str, tuple[str, Callable[[Any, int, bool], list[datetime]]]] = {
     "run_latest": ("only the latest", lambda due, _limit, _on_time: due.latest(1)),
     "run_earliest": ("only the earliest", lambda due, _limit, _on_time: [due.cursor]),
-    "run_all": ("all in order, at most the latest catchup_limit", lambda due, limit, _on_time: due.latest(limit)),
+    "run_all": ("all, but at most the latest catchup_limit", lambda due, limit, _on_time: due.latest(limit)),
     "skip": (
         "the latest if it is within grace, otherwise none",
         lambda due, _limit, on_time: due.latest(1) if on_time else [],
