@@ -130,6 +130,9 @@ def _ended(run: Row, status: StatusView, *, final: bool) -> Reason:
     if run["outcome"] != "succeeded":
         why = f": {run['reason']}" if run["reason"] else ""
         return Reason(run["outcome"], f"{run_text(run)} ended at {time_text(run['ended_at'])}{why}.{end}")
+    if run.get("late_result") == "pending":
+        text = f"{run_text(run)} has committed at {time_text(run['ended_at'])}, but its handler is still working."
+        return Reason("succeeded", text, f"rota show {run_id(run)}")
     text = (
         f"{run_text(run)} began at {time_text(run['begun_at'])} and took {span_text(run['begun_at'], run['ended_at'])}."
     )

@@ -204,3 +204,18 @@ def test_a_sandbox_shows_the_result_that_a_transaction_has_stored():
     with Sandbox(shop) as box:
         box.client.submit(count.call())
         assert [run.result for run in box.run_due()] == [5]
+
+
+def test_explain_says_that_a_handler_still_works_after_its_transaction():
+    shop = App("shop")
+
+    @shop.handler
+    def look(ctx: Context) -> str:
+        with ctx.transaction():
+            pass
+        return box.client.explain(ctx.job_id)[0].text
+
+    with Sandbox(shop) as box:
+        job = box.client.submit(look.call())
+        assert "still working" in box.run_due()[0].result
+        assert "still working" not in box.client.explain(job)[0].text
