@@ -63,17 +63,19 @@ class Detours:
         self._reached = 0
         """The highest number of a stored step to which this attempt has come back."""
 
-    def replay(self, stored: Mapping[str, Step], *, retried: bool) -> None:
-        """retried: the handler has raised another error since its latest step, and so had left that step's detour."""
-        rows = sorted(stored.values(), key=lambda row: row.number)
-        for row in rows:
+    def replay(self, stored: Mapping[str, Step]) -> None:
+        for row in sorted(stored.values(), key=lambda row: row.number):
             if (name := row.call_of) and row.step_name == call_name(name, 0):
                 note = self._owed[name] = _Note(*json.loads(str(row.result)))
                 own = (stored.get(call_name(name, note.occurrence)), stored.get(name))
                 end = next((max(row.number, each.number) for each in own if each and each.ended_at), math.inf)
                 self._ends[note.detour] = max(end, self._ends.get(note.detour, 0))
-        if retried and rows and rows[-1].number in self._ends.values():
-            self._reached = rows[-1].number + 1
+
+    def returned(self, *, retried: bool) -> NoRetry | None:
+        """The error for a handler that has returned. A retry of the code below a finished last detour may skip that detour."""
+        if retried and self._steps.number in self._ends.values():
+            self._reached = self._steps.number + 1
+        return self.left_out()
 
     def begin_step(self, call: Call, handled: BaseException | None) -> Work[None]:
         """Begins or continues a detour if `handled`, the error that the caller is handling, cannot be replayed."""

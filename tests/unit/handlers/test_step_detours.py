@@ -143,21 +143,54 @@ def test_an_error_that_comes_again_lets_the_detour_and_its_siblings_go_on(start,
     assert outcomes(box)[-1] == "succeeded"
 
 
-@pytest.mark.parametrize("then", ["sleep", "retry"])
+@pytest.mark.parametrize("way", ["raise after the block", "redrive"])
+@pytest.mark.parametrize("last", ["step", "transaction"])
+def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, last):
+    connect, read, shipped = failing(None, OSError()), failing(KeyError()), []
+
+    def flow(ctx: Context):
+        refunded = False
+        connect()
+        ctx.step("charge", int)
+        try:
+            read()
+        except KeyError:
+            refunded = ctx.step("refund", bool, 1)
+            if way == "redrive":
+                raise
+        if refunded:
+            raise ValueError
+        if last == "step":
+            return ctx.step("ship", shipped.append, 1)
+        with ctx.transaction():
+            return shipped.append(1)
+
+    box, job = start(flow)
+    if way == "redrive":
+        box.client.redrive(job)
+    box.advance("1h")
+    assert (outcomes(box)[-2:], shipped) == (["retry", "dead"], [])
+    assert reason(box, job).endswith("--from-step=refund")
+
+
+@pytest.mark.parametrize("then", ["sleep", "failed step", "error after the last step"])
 def test_a_step_may_remove_the_cause_of_its_detour(start, then):
     rows, send = {}, failing(OSError())
 
     def flow(ctx: Context):
+        ctx.step("first", int)
         try:
             rows["ann"]
         except KeyError:
             ctx.step("create", rows.setdefault, "ann", 1)
-        ctx.sleep("rest", 60) if then == "sleep" else send()
-        ctx.step("next", int)
+        if then == "error after the last step":
+            return send()
+        ctx.sleep("rest", 60) if then == "sleep" else ctx.step("send", send)
+        return ctx.step("next", int)
 
     box, job = start(flow)
     box.advance("1h")
-    assert outcomes(box) == [then, "succeeded"]
+    assert outcomes(box) == ["sleep" if then == "sleep" else "retry", "succeeded"]
     assert [each["step_name"] for each in box.client.get(job).steps].count("create") == 1
 
 
