@@ -176,6 +176,18 @@ def test_a_live_tick_waits_for_the_running_backfill_and_then_goes_first(outage: 
     assert [running.key.scheduled_for, *outage.one_by_one()] == [outage.ticks[0], live, *outage.ticks[1:]]
 
 
+@pytest.mark.parametrize("expires", [None, "1m"])
+def test_expires_limits_the_wait_for_a_backfill_and_grace_does_not(outage: _Outage, expires: str | None) -> None:
+    outage.happen(policy(expires=expires), overlap="wait", misfire="skip", grace=60)
+    outage.backfill(outage.ticks[0], outage.ticks[0])
+    (running,) = outage.begin()
+    live = outage.tick()
+    assert outage.begin() == []
+    outage.house.bed.pass_time(600)
+    outage.end(running)
+    assert outage.one_by_one() == ([] if expires else [live])
+
+
 def test_ticks_that_wait_for_a_backfill_do_not_skip_each_other_but_a_slow_one_does(outage: _Outage) -> None:
     outage.happen(overlap="skip")
     outage.backfill()
