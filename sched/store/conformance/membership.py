@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
+from rota.sched.store.values import NewMember
 
 if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun, Dispatch
@@ -69,6 +70,26 @@ def test_the_first_sweep_after_a_pause_declares_no_member_dead(house: House) -> 
     assert house.recover(scheduler).dead_members == []
     assert house.sweep().dead_members == [], "all members have a new lease"
     assert house.lose(scheduler, worker).dead_members == [worker]
+
+
+def test_an_outage_shorter_than_a_lease_uses_up_only_half_of_it(house: House) -> None:
+    def dead_after(seconds: float) -> list[int]:
+        house.bed.pass_time(seconds)
+        return house.run(house.store.sweep(3000, (), 240)).dead_members
+
+    worker = house.join("worker")
+    house.bed.silence(worker)  # for 3600 s: 800 before the outage, and 2800 during it
+    assert dead_after(2800) == []
+    assert dead_after(0) == [], "a second scheduler sweeps before the next heartbeat"
+    house.bed.silence(worker)
+    assert dead_after(2800) == [worker], "slow sweeps still find a dead member"
+
+
+def test_a_member_keeps_a_lease_that_is_longer_than_the_schedulers(house: House) -> None:
+    worker = house.run(house.store.join(NewMember("worker", "host", 1, "0", lease=5000)))
+    house.bed.silence(worker)
+    assert house.sweep().dead_members == []
+    assert house.lose(house.join(), worker).dead_members == [worker]
 
 
 def test_only_unconfirmed_runs_of_a_dead_scheduler_are_adopted(house: House) -> None:
@@ -152,6 +173,20 @@ def test_an_overdue_retry_is_published_again(house: House) -> None:
     (again,) = house.claim(scheduler)
     (second,) = house.begin(worker, again)
     assert second.attempt == 2
+
+
+def test_a_retry_behind_a_backlog_is_published_again_only_once(house: House) -> None:
+    scheduler, worker, dispatch, begun = house.started()
+    house.run(house.store.beat(scheduler, {}, dispatch.dispatch))
+    house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=30)]))
+    house.bed.pass_time(31 + _AFTER)
+    assert _missing(house) == 1
+    (again,) = house.claim(scheduler)
+    house.run(house.store.beat(scheduler, {}, again.dispatch))
+    house.bed.pass_time(100 * _AFTER)
+    assert _missing(house) == 0
+    (second,) = house.begin(worker, again)
+    assert (second.attempt, second.losses) == (2, 0)
 
 
 def test_unconfirmed_runs_of_a_scheduler_that_left_are_adopted(house: House) -> None:

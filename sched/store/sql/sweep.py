@@ -32,13 +32,9 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
     ((swept, scanned),) = yield Query(sa.select(t.store.c.swept_at, t.store.c.scanned_at).with_for_update())
     now, m = (yield from store.now()), t.member.c
     gap = abs(seconds_between(swept, now)) if swept else lease + 1
-    paused = gap > lease
-    # Sweeps are normally less than half a lease apart. A longer gap means that the store has stalled, and heartbeats
-    # with it. So the excess is added to each member's lease.
-    late = sa.select(m.id).where(m.state == "live", m.beat_at < shifted(now, -lease - max(0.0, gap - lease / 2)))
-    dead = [] if paused else [row[0] for row in (yield Query(late.order_by(m.id).with_for_update(skip_locked=True)))]
-    if paused:
+    if gap > lease:
         yield Query(sa.update(t.member).where(m.state == "live").values(beat_at=now))
+    dead = [] if gap > lease else (yield from _expired(now, lease, max(0.0, gap - lease / 2)))
     if swept and swept > shifted(now, STEP_SECONDS):  # the clock was set back: let housekeeping notice
         yield Query(sa.update(t.store).where(sa.func.coalesce(t.store.c.kept_at, "") < swept).values(kept_at=swept))
     if dead:
@@ -50,6 +46,22 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
     if scan:
         yield from settle_limits(store)
     return (yield from _recover(store, dead, now, empty, after)) if scan else Swept()
+
+
+def _expired(now: str, lease: float, stall: float) -> Steps[list[int]]:
+    """Locks and returns the members whose lease has expired.
+
+    Sweeps are normally less than half a lease apart. The rest of a longer gap is a `stall` of the store, and is added to
+    the old heartbeats. It is stored, because another scheduler may sweep before the next heartbeat arrives.
+    """
+    m, dead, old = t.member.c, [], shifted(now, -lease / 2 if stall else -lease)
+    late = sa.select(m.id, m.beat_at, m.lease_s).where(m.state == "live", m.beat_at < old)
+    for member, beat_at, own in (yield Query(late.order_by(m.id).with_for_update(skip_locked=True))):
+        if seconds_between(beat_at, now) - stall > max(own, lease):
+            dead.append(member)
+        elif stall:
+            yield Query(sa.update(t.member).where(m.id == member).values(beat_at=shifted(beat_at, stall)))
+    return dead
 
 
 def _recover(store: Base, dead: list[int], now: str, empty: Sequence[str], after: float) -> Steps[Swept]:

@@ -62,14 +62,15 @@ _SETTLED = "turn.at - interval '5 min'"
 TURN = f"""
 with turn as materialized (
   select d.low, d.ran_at, now.at, abs(extract(epoch from now.at - d.ran_at)) > %(lease)s as paused,
+    make_interval(secs => greatest(0, extract(epoch from now.at - d.ran_at) - %(lease)s / 2)) as stall,
     coalesce(abs(extract(epoch from now.at - d.looked_at)) >= %(after)s / 4, true) or exists (
       select from rota.member m where m.state <> 'live' and m.ended_at > d.looked_at - interval '10 s') as scan
   from rota.duty d cross join (select clock_timestamp() as at) now
   where d.name = 'recovery' for update of d skip locked
 ),
 late as materialized (
-  select m.id from turn join rota.member m
-    on not turn.paused and m.state = 'live' and m.beat_at < turn.at - make_interval(secs => %(lease)s)
+  select m.id from turn join rota.member m on not turn.paused and m.state = 'live'
+    and m.beat_at + turn.stall < turn.at - make_interval(secs => greatest(m.lease_s, %(lease)s))
   order by m.id for update of m skip locked
 ),
 dead as (
@@ -77,8 +78,9 @@ dead as (
   where m.id = late.id and m.beat_at < turn.at - make_interval(secs => %(lease)s) returning m.id
 ),
 spared as (
-  update rota.member m set beat_at = turn.at from turn
-  where turn.paused and m.state = 'live' and abs(extract(epoch from turn.at - m.beat_at)) > %(lease)s / 2
+  update rota.member m set beat_at = case when turn.paused then turn.at else m.beat_at + turn.stall end from turn
+  where (turn.paused or turn.stall > '0') and m.state = 'live' and m.id not in (select id from late)
+    and abs(extract(epoch from turn.at - m.beat_at)) > %(lease)s / 2
 ),
 set_back as (
   update rota.duty d set ran_at = greatest(d.ran_at, turn.ran_at) from turn
@@ -101,6 +103,8 @@ Returns no row if another scheduler is running this statement.
 
 - If the last sweep was more than a lease ago, members may have been unable to send heartbeats. All members whose last heartbeat
   is old, or in the future, get a new lease.
+- Sweeps are normally less than half a lease apart. The rest of a longer gap is a `stall` of the store, and is added to the old
+  heartbeats. It is stored, because another scheduler may sweep before the next heartbeat arrives.
 - If the last sweep is in the future, the clock was set back. That time is copied to the row `retention`, so that
   housekeeping notices the change.
 - A scan of the runs is due after a member has ended, and every `after / 4` seconds.
