@@ -247,7 +247,8 @@ class Duties(Protocol):
 
         `empty` lists the queues in which the broker has no message. `after` is the longest time, in seconds, that a message
         normally takes until its run begins. Concurrent sweeps are safe. If the last sweep was more than a lease ago, all live
-        members get a new lease.
+        members get a new lease. A shorter gap between sweeps uses up at most half of `lease`. A member that has joined with a
+        longer lease keeps that one.
         """
 
     def redispatch(self, refs: Sequence[tuple[RunKey, int]]) -> Transaction[int]:
