@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
     from rota.sched.model.limits import StoredLimit
+    from rota.sched.model.steps import Step
 
 DOUBTS = 10
 """Each time that a run's message seems lost, the wait for the next message doubles, at most this many times."""
@@ -471,8 +472,15 @@ class Run(NamedTuple):
     def to_death(self) -> Death:
         return Death(self.key, str(self.reason))
 
-    def redriven(self, by: str, args: str | None, now: str, ready: str) -> Run:
-        """The dead run runs again at `ready`, with all its attempts."""
+    def redriven(self, by: str, args: str | None, now: str, ready: str, steps: Iterable[Step] = ()) -> Run:
+        """The dead run runs again at `ready`, with all its attempts.
+
+        A run that has stored a step or a wait must not expire half done. Its policy loses `expires`, because a store
+        computes the expiry again when the run gets the turn of its order key.
+        """
+        policy, own = self.policy, json.loads(self.policy or "{}")
+        if own.pop("expires", None) and any((step.ended_at or step.until) and not step.is_timer for step in steps):
+            policy = json.dumps(own, ensure_ascii=False) if own else None
         entry = {"at": now, "by": by, "died_at": self.ended_at, "reason": self.reason, "attempts": self.attempt}
         if args is not None:
             entry["args"] = for_record(self.args)
@@ -482,14 +490,14 @@ class Run(NamedTuple):
             **_inherited(self),
             due_at=ready,
             claimed_at=ready,
-            expires_at=expiry(ready, self.policy),
+            expires_at=expiry(ready, policy),
             catchup=self.catchup,
             missed=self.missed,
             errors=self.errors,
             backfill=self.backfill,
             limits=self.limits,
             lineage=json.dumps([*json.loads(self.lineage or "[]"), entry]),
-        )._replace(ready_at=ready, args=args or self.args)
+        )._replace(ready_at=ready, args=args or self.args, policy=policy)
 
     def discarded(self, why: str, now: str) -> Run:
         return self.ended("discarded", f"{why}; it died of: {self.reason}", now)

@@ -14,11 +14,12 @@ from rota.sched.base.errors import Conflict, NotFound, Refused
 from rota.sched.base.ids import new_job_id
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.model.policy import policy
 from rota.sched.model.steps import NewSignal, Step, Wait, call_name
 from rota.sched.store.common import steps as _common
 from rota.sched.store.common.submit import all_or_none, submit_jobs
 from rota.sched.store.conformance.capabilities import _require
-from rota.sched.store.optional import FormerKeys, KeptSteps
+from rota.sched.store.optional import FormerKeys, KeptSteps, OrderKeys
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ class _Flow:
         _require(house, KeptSteps)
         self.house, self.store = house, _common.keeping_steps(house.store)
         self.scheduler, self.worker = house.join(), house.join("worker")
-        house.submit(job := house.job(**fields))
+        house.run(submit_jobs(house.store, [job := house.job(**fields)]))
         self.id = job.id
         if begin:
             assert self.begins()
@@ -338,3 +339,25 @@ def test_a_redrive_from_a_step_forgets_the_signals_that_the_repeated_waits_have_
     flow.redrive("wait 2")
     assert (flow.begins(), flow.unread(), flow.wait("wait 2", "go", number=2)) == (True, ["other"], "open")
     assert [flow.signal("go", n, key=f"key {n}") for n in (1, 2)] == [False, True]
+
+
+@pytest.mark.parametrize("order_key", [None, "account"])
+@pytest.mark.parametrize("done", ["nothing", "failed call", "step", "sleep"])
+def test_a_redriven_run_expires_only_if_it_has_not_got_anywhere(house: House, done: str, order_key: str | None) -> None:
+    if order_key:
+        _require(house, OrderKeys)
+    flow = _Flow(house, policy=policy(expires=60), order_key=order_key)
+    if done == "failed call":
+        flow.keep(_call("a", error="no", attempts=1))
+    elif done == "step":
+        flow.step("a")
+    elif done == "sleep":
+        flow.wait("a", "go")
+        flow.sleep("a", seconds=10)
+        assert flow.begins(after=11)
+    assert flow.end("dead")
+    flow.redrive()
+    (dispatch,) = house.claim(flow.scheduler)
+    house.bed.pass_time(61)
+    begins = house.begins(flow.worker, dispatch)
+    assert (len(begins.begun), begins.expired) == ((1, 0) if done in {"step", "sleep"} else (0, 1))

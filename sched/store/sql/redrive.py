@@ -16,14 +16,14 @@ from rota.sched.model.filters import escaped, has_args
 from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
 from rota.sched.model.on_dead import job_for
-from rota.sched.model.run import Run
+from rota.sched.model.run import Run, expiry
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
 from rota.sched.store.sql.handlers import served
 from rota.sched.store.sql.large_args import args_of, brief, check_packet
-from rota.sched.store.sql.steps import awaiting
+from rota.sched.store.sql.steps import awaiting, steps_of
 from rota.sched.store.sql.submit import job_row
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -56,8 +56,10 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
     spacing = 1 / how.per_second if how.per_second else 0.0
 
     def write(keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
-        dead = enumerate((yield from _locked(store, keys)))
-        again = [run.redriven(how.by, how.args_after(run.args), now, shifted(start, n * spacing)) for n, run in dead]
+        again = []
+        for n, run in enumerate((yield from _locked(store, keys))):
+            steps = (yield from steps_of(run.key)) if expiry(now, run.policy) else []
+            again.append(run.redriven(how.by, how.args_after(run.args), now, shifted(start, n * spacing), steps))
         yield from check_packet(store.dialect, (run.args for run in again))
         yield from store.write(again)
         return {run.key: datetime.fromisoformat(run.due_at) for run in again}

@@ -73,6 +73,12 @@ _LOCKED = """locked as materialized (
   order by d.job_id, d.scheduled_for for update of d skip locked
 )"""
 
+_POLICY = """case when k.policy ? 'expires' and (
+  select true from rota.step s where s.job_id = k.job_id and s.scheduled_for = k.scheduled_for
+    and coalesce(s.ended_at, s.until) is not null and not starts_with(s.step_name, ' timer ') limit 1
+) then nullif(k.policy - 'expires', '{}') else k.policy end"""
+"""The policy of the redriven run `k`, as in `Run.redriven`."""
+
 # The dispatch number identifies a run's current message, and 0 matches none. A scheduler gives the run a new number
 # when it publishes the run. The run's due time and expiry count from the redrive. Only redriven runs leave `dead`: if
 # `run` already has a row for the same job and time, the dead row stays.
@@ -82,13 +88,13 @@ start as materialized (select greatest(clock_timestamp(), %(ready_from)s::timest
 again as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, errors,
     lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed, backfill, limits)
-  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(INHERITED, "k", args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)")}, k.errors,
+  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(INHERITED, "k", args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)", policy="t.policy")}, k.errors,
     coalesce(k.lineage, '[]') || (
       jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
         'reason', k.reason, 'attempts', k.attempt)
       || case when coalesce(%(args)s::jsonb, %(arg)s::jsonb) is null then '{{}}' else jsonb_build_object('args', {brief("k.args")}) end),
-    ready, ready, ready, ready + make_interval(secs => (k.policy ->> 'expires')::float8), k.catchup, k.missed, k.backfill, k.limits
-  from locked k cross join lateral (select start.at + make_interval(secs => %(spacing)s * (k.n - 1)) as ready from start) t
+    ready, ready, ready, ready + make_interval(secs => (t.policy ->> 'expires')::float8), k.catchup, k.missed, k.backfill, k.limits
+  from locked k cross join lateral (select start.at + make_interval(secs => %(spacing)s * (k.n - 1)) as ready, {_POLICY} as policy from start) t
   on conflict do nothing
   returning job_id, scheduled_for, queue, claimed_at
 ),
