@@ -426,3 +426,18 @@ def test_paused_schedules_can_be_triggered_but_one_off_jobs_cannot(house: House)
     with pytest.raises(Refused, match="runs once"):
         _update(house, once, args={"n": 2}, run_now=True)
     assert house.future(once.id)["args"] == {"n": 1}
+
+
+def test_resume_and_trigger_find_a_retrying_job_that_runs_once(house: House) -> None:
+    *_, begun = house.started()
+    house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=60)]))
+    done = house.change(begun.key.job_id, Resume(ME))
+    assert (done.paused, done.changed) == (False, False)
+    with pytest.raises(Refused, match="rota retry") as refusal:
+        house.change(begun.key.job_id, Trigger(ME))
+    assert not isinstance(refusal.value, NotFound)
+    house.cancel(begun.key.job_id)
+    with pytest.raises(NotFound):
+        house.change(begun.key.job_id, Resume(ME))
+    with pytest.raises(NotFound):
+        house.change(begun.key.job_id, Trigger(ME))

@@ -6,11 +6,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
-from rota.sched.base.errors import Conflict, NotFound
+from rota.sched.base.errors import Conflict, NotFound, Refused
 from rota.sched.base.ids import RunKey, check_name, key_or_run
 from rota.sched.model import edits
 from rota.sched.model.dead import DeadFilter
-from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, Resume, Update
+from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, PauseResult, Resume, Trigger, Update
 from rota.sched.store.common.changes.locked_job import LockedJob, note_declared, set_pause
 from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
 from rota.sched.store.common.find_job import find_job
@@ -99,6 +99,12 @@ def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[
         return result
     if isinstance(change, Pause | Resume) and (state := (yield from pause_runs(store, job_id, change))):
         return state
+    if isinstance(change, Resume | Trigger) and (yield from store.rows("run", Filter(job=job_id, limit=1))):
+        if isinstance(change, Resume):
+            return PauseResult(job_id, paused=False, changed=False)
+        raise Refused(
+            f"job {job_id} has no further ticks, so it can have no extra run: `rota retry` starts a retry now"
+        )
     raise NotFound(
         f"job {job_id} has no future run to change: its run is already queued, has begun or has ended; see `rota show`"
     )
