@@ -147,10 +147,11 @@ def _overdue() -> Steps[list[tuple[Any, Expected]]]:
 
 def _latest(kind: RowKind, which: Filter) -> Any:
     """All rows of a kind, the latest first. With `until`, only those before it."""
-    if kind in {"job", "schedule"}:
-        return sa.select(t.job).where(*[t.job.c.recurring] * (kind == "schedule")).order_by(t.job.c.id.desc())
-    at = t.run.c.claimed_at if kind == "run" else t.run.c.ended_at
+    jobs = kind in {"job", "schedule"}
+    at = t.job.c.created_at if jobs else t.run.c.claimed_at if kind == "run" else t.run.c.ended_at
     until = [] if which.until is None else [at <= rfc3339(which.until)]
+    if jobs:
+        return sa.select(t.job).where(*[t.job.c.recurring] * (kind == "schedule"), *until).order_by(t.job.c.id.desc())
     return sa.select(t.run).where(t.run.c.state.in_(_STATES[kind]), *until).order_by(at.desc())
 
 

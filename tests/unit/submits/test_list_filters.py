@@ -248,3 +248,10 @@ def test_mypy_finds_a_misspelled_policy_filter_and_key(tmp_path):
     ]
     done = mypy("-c", "\n".join(lines), cwd=tmp_path)
     assert {int(line.split(":")[1]) for line in done.stdout.splitlines() if ": error:" in line} == {*range(3, 9), 11}
+
+
+def test_a_recent_search_of_jobs_covers_the_latest_before_until(box, monkeypatch):
+    monkeypatch.setattr(reading, "RECENT", 2)
+    until = box.now
+    box.client.submit_many(fine.call(n) for n in (5, 6))
+    assert numbers(box.client.jobs(recent=True, until=until)) == [3, 4]
