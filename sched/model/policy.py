@@ -226,7 +226,7 @@ def _numbers(retry: object) -> dict[str, Any] | None:
         return retry.numbers()
     if not isinstance(retry, dict) or set(retry) - set(NUMBERS):
         raise UsageError(f"retry is {quoted(retry, 200)}: give Retry(...), or some of {', '.join(NUMBERS)}")
-    checked = Retry(**{"cap": max(seconds(retry.get("base", 0), "Retry base"), 3600.0), **retry}).numbers()
+    checked = Retry(**{"base": 0, "cap": retry.get("base", 0), **retry}).numbers()
     return {name: checked[name] for name in given(retry)}
 
 

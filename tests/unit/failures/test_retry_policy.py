@@ -128,3 +128,10 @@ def test_a_retry_for_of_none_leaves_that_of_the_handler():
 def test_a_verdict_survives_the_way_back_from_a_pool_of_processes(error):
     back = pickle.loads(pickle.dumps(error))
     assert (type(back), str(back), vars(back)) == (type(error), str(error), vars(error))
+
+
+def test_a_job_can_have_a_cap_below_the_default_base():
+    assert policy({"cap": 1}).retrying(Retry()) == Retry(base=1, cap=1)
+    assert policy({"cap": "1s"}).retrying(Retry(base=0.1)) == Retry(base=0.1, cap=1)
+    with pytest.raises(UsageError, match="below base 2"):
+        policy({"cap": 1, "base": 2})
