@@ -83,6 +83,8 @@ class Base:
     """Whether lists omit large arguments. Set it to save memory if you collect many rows, as the console does."""
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
+        if isinstance(cast("object", store), str):
+            raise UsageError(f"the store is a text: to connect to a URL, use {type(self).__name__}.open(url)")
         if name is not None:
             check_text(name, "name", requests.SCOPE_LIMIT)
         self.store = store
