@@ -212,7 +212,7 @@ class Sandbox:
         self._loop = event_loop.take()
         self._duties = SimulatedScheduler(self._own_client)
         self._worker = SimulatedWorker(self._own_client, app, limits=limits, pools=self._pools)
-        self._kept_at = self.now
+        self._kept_at, self._announced = self.now, self._registered()
         self._faults: list[Fault] = []
         self._weighted = ByWeights(app.weights) if app.weights else None
         self._hooks = AsyncExitStack()
@@ -334,7 +334,14 @@ class Sandbox:
 
     # The simulated worker.
 
+    def _registered(self) -> object:
+        return [(len(each.handlers), each.dead_handler) for each in self.app.apps]
+
     def _run(self, message: Dispatch) -> None:
+        if self._announced != self._registered():  # the test has added a handler or an `on_dead`
+            self.app = self._worker.app = together(self.app.apps)
+            self._worker.announce()
+            self._announced = self._registered()
         attempt = self._worker.begin(message)
         if not isinstance(attempt, Attempt):
             return

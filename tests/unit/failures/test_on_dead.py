@@ -114,3 +114,20 @@ def test_on_dead_is_one_handler_of_the_same_app():
     app.on_dead(right)
     with pytest.raises(UsageError, match="already has an on_dead, right"):
         app.on_dead(right)
+
+
+@pytest.mark.parametrize("others", [[], [App("other")]])
+def test_an_open_sandbox_learns_of_a_new_on_dead(others):
+    app = App("shop")
+
+    @app.handler
+    def charge():
+        raise NoRetry
+
+    with Sandbox([app, *others]) as sandbox:
+
+        @app.on_dead
+        def alert(dead: DeadRun): ...
+
+        charge.call().submit()
+        assert [run.handler for run in sandbox.run_due()] == ["charge", "alert"]
