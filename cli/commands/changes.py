@@ -12,7 +12,8 @@ from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_k
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
-from rota.sched.base.ids import short
+from rota.sched.base.ids import RunKey, short
+from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.edits import PauseResult
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.names import find_handler
@@ -64,7 +65,7 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
         "members": flag("--members", "Also cancel the jobs that the named jobs need or have called, at all depths."),
         **OF_LIVE_RUNS,
         "state": text(
-            "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying, sleeping or held.",
+            "Only jobs that are scheduled, paused or waiting, and runs that are waiting, running, retrying, sleeping or held.",
             "STATE",
         ),
         "everything": flag("--all", "Select all jobs and live runs, instead of ids or filters."),
@@ -246,9 +247,21 @@ def trigger(ids: list[str] | None, client: Client, reason: str | None) -> None:
     def one(target: str) -> tuple[dict[str, Any], str]:
         done = client.trigger(target, reason=reason)
         paused = ", although it is paused" if done.paused else ""
-        return {"run": str(done.key), "paused": done.paused}, f"runs now{paused}, as {output.run_id(*done.key)}"
+        words = f"runs {_start_of_extra_run(client, done.key)}{paused}, as {output.run_id(*done.key)}"
+        return {"run": str(done.key), "paused": done.paused}, words
 
     _each(ids, one)
+
+
+def _start_of_extra_run(client: Client, key: RunKey) -> str:
+    view = client.get(key.job_id)
+    if view.job and view.job["queue_paused"]:
+        return f"once queue {view.job['queue']} is resumed"
+    schedule = stored_schedule(view.job["schedule"]) if view.job else None
+    working = {run["scheduled_for"] for run in view.history if run.get("late_result") == "pending"}
+    if schedule and schedule.overlap != "allow" and working - {key.scheduled_for}:
+        return "once the handler of the previous run has returned"
+    return "now"
 
 
 @command(

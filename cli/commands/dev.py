@@ -67,7 +67,10 @@ AGAIN = "ROTA_DEV_AGAIN"
         "broker": text("The broker. Default: ROTA_BROKER, or one inside this process.", "URL"),
         "namespace": BROKER["namespace"],
         "concurrency": text("Maximum number of concurrent runs. Default: 16.", "N"),
-        "log_level": text("debug, info, warning or error. Default: info for your code, and warning for Rota.", "LEVEL"),
+        "log_level": text(
+            "debug, info, warning or error. Default: ROTA_LOG_LEVEL, or info for your code and warning for Rota.",
+            "LEVEL",
+        ),
     },
 )
 def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
@@ -77,8 +80,9 @@ def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
     """
     need_unix("`rota dev`", "; tests can use rota.testing.Sandbox")
     queues = tuple(queue or ()) or None
-    found = Settings.from_env(os.environ, app=_reference(app), queues=queues, drain_timeout=5, **options).need("app")
-    level = options["log_level"]
+    options["drain_timeout"] = None if os.environ.get("ROTA_DRAIN_TIMEOUT") else 5
+    found = Settings.from_env(os.environ, app=_reference(app), queues=queues, **options).need("app")
+    level = found.log_level if "log_level" in found.chosen(os.environ, options) else None
     prepare = partial(logs.configure_member, level or "warning", as_json=output.scripted.get(), of_app=level or "info")
     prepare()
     from rota.sched.apps.load_app import load_app  # noqa: PLC0415 - as in all commands

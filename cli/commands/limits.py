@@ -8,9 +8,10 @@ import typer
 from rota.cli.common import add_group, command
 from rota.cli.options import MAY_BE_EMPTY, REASON, count, text
 from rota.cli.render import output
-from rota.sched.base.durations import count_text, seconds
+from rota.sched.base.durations import count_text
 from rota.sched.client.explain.reasons import why_paused
 from rota.sched.model.limits import NEVER, EnforceLimits, PauseLimit, SetLimit, UnsetLimit
+from rota.sched.model.policy import positive
 
 if TYPE_CHECKING:
     from rota.sched.client.client import Client
@@ -88,8 +89,7 @@ def pause(name: Name, client: Client, span: str | None, key: str | None, reason:
 
     No run with this limit or key starts. Those that have started continue.
     """
-    length = seconds(span, "--for") if span else None
-    _change(client, PauseLimit(name, length, client.name, reason, key=key), EnforceLimits())
+    _change(client, PauseLimit(name, positive(span, "--for"), client.name, reason, key=key), EnforceLimits())
 
 
 @command("rota limits resume stripe", "rota limits resume stripe --key acme", options=KEY, group=group)

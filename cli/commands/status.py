@@ -80,7 +80,7 @@ def load(
     """Show the load of all schedules in the next 24 hours.
 
     This counts the fires in each minute, finds the schedules that cause spikes, and shows how jitter would spread them. It leaves
-    out paused schedules.
+    out paused schedules, and those of paused queues.
     """
     spread = seconds(jitter, "--jitter")
     found = [dict(row) for row in client.schedules(limit=limit and limit + 1, **keywords(which))]

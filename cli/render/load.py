@@ -66,7 +66,7 @@ def forecast(rows: Iterable[Row], jitter: float) -> tuple[Row, list[str]]:
 def _planned(rows: Iterable[Row], broken: list[str]) -> Iterator[Planned]:
     """Yields the schedules that are not paused. Adds the errors of invalid ones to `broken`."""
     for row in rows:
-        if row["paused"]:
+        if row["paused"] or row["queue_paused"]:
             continue
         try:
             schedule = replace(Schedule.from_json(row["schedule"]), max_runs=row["runs_left"])

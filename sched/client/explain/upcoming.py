@@ -37,7 +37,7 @@ def blocked(job: Row, status: StatusView) -> list[Reason]:
         found.append(queue_paused(queue))
     if job["held"]:
         text = "A run is due, but the previous one has not ended, and `overlap` allows only one at a time."
-        return [*found, Reason("overlap", text, f"rota runs --job {name}")]
+        return [*found, Reason("overlap", text, command("show", name))]
     if (job["next_run_at"] or "") > status.now:
         return found
     since = f"It has been due since {time_text(job['next_run_at'])}."
