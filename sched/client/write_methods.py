@@ -147,8 +147,8 @@ class WriteMethods(Base):
                 `ctx.cancelled`.
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
-            state: select only jobs or only live runs in this state. A selected schedule still ends with its waiting runs. "waiting"
-                selects only runs, and not the jobs behind an order key.
+            state: select only the jobs and live runs in this state. A selected schedule still ends with its waiting runs. "waiting"
+                includes the jobs behind an order key, as it does for `jobs`.
             limit: the most jobs and single runs to cancel.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called with the result of each batch of up to 500 matches. If it raises an exception, the
@@ -440,8 +440,9 @@ class WriteMethods(Base):
 
             client.redrive(handler="send_invoice", error="timeout", per_second=10)
 
-        A redriven run gets all its attempts again, and `expires` counts from the redrive. Rota commits after each batch of up to
-        500 runs. If the redrive is interrupted, the same call continues with the rest.
+        A redriven run gets all its attempts again. `expires` counts from the redrive, unless the run has stored a step or a wait,
+        after which it never expires. Rota commits after each batch of up to 500 runs. If the redrive is interrupted, the same call
+        continues with the rest.
 
         Args:
             runs: the runs to redrive, as `JOB@TIME`. A job stands for all its dead runs, and is refused with more than 500.
