@@ -97,7 +97,7 @@ class Settings:
     history_keep: float = 14 * 86_400.0
     """Ended runs are deleted this long after the end of their day (UTC). Dead runs stay."""
     log_level: str = "info"
-    """`debug`, `info`, `warning` or `error`, in any letter case. `rota dev` uses only `--log-level`."""
+    """`debug`, `info`, `warning` or `error`, in any letter case. In `rota dev`, Rota's own loggers default to `warning`."""
     attempt_log: int = 16_000
     """Size of the log that the store keeps with the error of a failed attempt, from `4kB` to `256kB`. `0` or `off` keeps none."""
     metrics: str = ""

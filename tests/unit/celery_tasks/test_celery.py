@@ -1107,6 +1107,16 @@ def test_a_purge_spares_the_report_of_a_revoke(celery, start):
     assert [run["handler"] for run in box.client.runs()] == ["celery-revoked"]
 
 
+def test_a_purge_spares_a_delayed_task_behind_an_order_key(celery, start):
+    box = start()
+    for countdown in (None, 600):
+        celery.note.apply_async([countdown], countdown=countdown, order_key="a")
+    SimulatedScheduler(box.client).claim()
+    assert celery.control.purge() == 1
+    box.advance("1h")
+    assert noted(celery) == [600]
+
+
 def test_purge_skips_a_queue_that_was_never_used(celery, start):
     celery.conf.task_queues = [Queue("archive"), Queue("celery")]
     start()
