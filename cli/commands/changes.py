@@ -65,7 +65,7 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
         "members": flag("--members", "Also cancel the jobs that the named jobs need or have called, at all depths."),
         **OF_LIVE_RUNS,
         "state": text(
-            "Only jobs that are scheduled, paused or waiting, and runs that are waiting, running, retrying, sleeping or held.",
+            "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying, sleeping or held.",
             "STATE",
         ),
         "everything": flag("--all", "Select all jobs and live runs, instead of ids or filters."),

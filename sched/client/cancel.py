@@ -23,7 +23,7 @@ from rota.sched.model.states import LISTED_STATES
 from rota.sched.store.common.needs.graph import above, top_down
 from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import transaction
-from rota.sched.store.views import JOB_STATES, LISTED_JOB_STATES, Filter
+from rota.sched.store.views import JOB_STATES, Filter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -77,7 +77,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
             f"only dead runs have a {name}, and they cannot be cancelled: discard them, or select by error"
         )
     kinds: list[RowKind] = []
-    if state in {None, *LISTED_JOB_STATES} and not set(named) & (RUN_FILTERS.keys() - JOB_FILTERS.keys()):
+    if state not in LISTED_STATES and all(which.get(name) is None for name in RUN_FILTERS.keys() - JOB_FILTERS.keys()):
         kinds.append("job")
     if state not in JOB_STATES:
         kinds.append("run")

@@ -147,8 +147,8 @@ class WriteMethods(Base):
                 `ctx.cancelled`.
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
-            state: select only the jobs and live runs in this state. A selected schedule still ends with its waiting runs. "waiting"
-                includes the jobs behind an order key, as it does for `jobs`.
+            state: select only jobs or only live runs in this state. A selected schedule still ends with its waiting runs. "waiting"
+                selects only runs. Select the jobs behind an order key with `order_key`.
             limit: the most jobs and single runs to cancel.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called with the result of each batch of up to 500 matches. If it raises an exception, the

@@ -433,9 +433,8 @@ def test_resume_and_trigger_find_a_retrying_job_that_runs_once(house: House) -> 
     house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=60)]))
     done = house.change(begun.key.job_id, Resume(ME))
     assert (done.paused, done.changed) == (False, False)
-    with pytest.raises(Refused, match="rota retry") as refusal:
+    with pytest.raises(NotFound, match="rota retry"):
         house.change(begun.key.job_id, Trigger(ME))
-    assert not isinstance(refusal.value, NotFound)
     house.cancel(begun.key.job_id)
     with pytest.raises(NotFound):
         house.change(begun.key.job_id, Resume(ME))

@@ -125,12 +125,3 @@ def test_banners_of_problems_are_marked_and_show_commands_as_code(blocked):
         banners = page(blocked.place.url, path, query).partition('class="reasons"')[2].partition("</ul>")[0]
         assert "<code>rota " in banners
         assert not re.search("`|<li>|<b>", banners)
-
-
-def test_a_cancel_of_the_waiting_selects_what_the_lists_show_as_waiting(line):
-    line.submit(1, 2, 3, order_key=KEY)
-    assert line.begin() == [1]
-    later = line.client.submit(event.call(4), after("1h"))
-    listed = sorted(job["id"] for job in line.client.jobs(state="waiting"))
-    assert sorted(line.client.cancel(state="waiting").targets) == listed == sorted([line.jobs[2], line.jobs[3]])
-    assert (line.after(1), [job["id"] for job in line.client.jobs()]) == ([], [later.id])

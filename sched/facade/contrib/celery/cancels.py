@@ -32,8 +32,7 @@ def purge(queue: str) -> int:
     ended = sum(bool((done := client.cancel(job, reason="purged")).job or done.runs) for job in due)
     for state in ("held", "waiting"):
         for handler in sorted({run["handler"] for run in client.runs(queue=queue, state=state)} - {*REPORTS}):
-            for flag in (False, True):  # a filter of runs spares the delayed jobs that wait behind an order key
-                ended += client.cancel(queue=queue, handler=handler, state=state, backfilled=flag, reason="purged").runs
+            ended += client.cancel(queue=queue, handler=handler, state=state, reason="purged").runs
     return ended
 
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
-from rota.sched.base.errors import Conflict, NotFound, Refused
+from rota.sched.base.errors import Conflict, NotFound
 from rota.sched.base.ids import RunKey, check_name, key_or_run
 from rota.sched.model import edits
 from rota.sched.model.dead import DeadFilter
@@ -102,7 +102,7 @@ def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[
     if isinstance(change, Resume | Trigger) and (yield from store.rows("run", Filter(job=job_id, limit=1))):
         if isinstance(change, Resume):
             return PauseResult(job_id, paused=False, changed=False)
-        raise Refused(
+        raise NotFound(
             f"job {job_id} has no further ticks, so it can have no extra run: `rota retry` starts a retry now"
         )
     raise NotFound(
