@@ -28,6 +28,7 @@ from contextlib import suppress
 from typing import IO, TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.member.lifecycle import LAST_ACTS
 
 if TYPE_CHECKING:
     from rota.sched.handlers.context import Context
@@ -38,6 +39,8 @@ GRACE = 5.0
 """Seconds between SIGTERM and SIGKILL when a command has to stop."""
 _POLL = 0.2
 """Seconds between two checks of whether the command has to stop."""
+_GROUPS: set[int] = set()
+"""The process groups of the running commands."""
 
 
 def rota_command(
@@ -46,7 +49,7 @@ def rota_command(
     """Runs one shell command and returns `{"exit": 0, "output": "..."}`.
 
     A cancel with `running`, the end of a worker's drain, or the handler's timeout stops the command: its process group gets
-    SIGTERM, and SIGKILL five seconds later if the shell still runs. With `isolate="process"`, the worker kills it at once.
+    SIGTERM, and SIGKILL five seconds later or when the worker exits. With `isolate="process"`, the worker kills it at once.
 
     Args:
         ctx: the context of the run.
@@ -94,7 +97,9 @@ def rota_command(
     kept = bytearray()
     reader = threading.Thread(target=_keep_end, args=(process.stdout, kept), daemon=True)
     reader.start()
+    _GROUPS.add(process.pid)
     status = process.wait() if isolated else _wait(ctx, process)
+    _GROUPS.discard(process.pid)
     reader.join(_POLL)  # a background process may keep the pipe open for a long time
     text = bytes(kept).decode(errors="replace")[-KEPT:].replace("\0", "\ufffd")
     if status != 0:
@@ -106,21 +111,30 @@ def rota_command(
 
 def _wait(ctx: Context, process: subprocess.Popen[bytes]) -> int:
     """Waits for the command to end, and returns its exit status. Stops the command if the attempt is cancelled."""
-    terminated: float | None = None
-    while True:
-        try:
+    while not ctx.cancelled:
+        with suppress(subprocess.TimeoutExpired):
             return process.wait(_POLL)
-        except subprocess.TimeoutExpired:
-            if terminated is None and ctx.cancelled:
-                terminated = time.monotonic()
-                _signal_group(process.pid, signal.SIGTERM)
-            elif terminated is not None and time.monotonic() - terminated > GRACE:
-                _signal_group(process.pid, signal.SIGKILL)
+    with suppress(ProcessLookupError, PermissionError):  # the whole group has ended. macOS may raise the latter
+        os.killpg(process.pid, signal.SIGTERM)
+        deadline = time.monotonic() + GRACE
+        while time.monotonic() < deadline:
+            time.sleep(_POLL / 10)
+            process.poll()  # until it is reaped, the shell stays in its group
+            os.killpg(process.pid, 0)
+        os.killpg(process.pid, signal.SIGKILL)
+    return process.wait()
 
 
-def _signal_group(group: int, number: int) -> None:
-    with suppress(PermissionError):  # macOS raises this if the command has just ended
-        os.killpg(group, number)
+def _kill_remaining(_code: int) -> None:
+    """Kills the commands of a worker that exits without waiting for its threads, as at the end of a drain."""
+    if _GROUPS:
+        time.sleep(1)  # for `_wait` to send SIGTERM, and for the commands to react
+    for group in _GROUPS.copy():
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(group, signal.SIGKILL)
+
+
+LAST_ACTS.append(_kill_remaining)
 
 
 def _keep_end(stream: IO[bytes], kept: bytearray) -> None:

@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from tests.integration.conftest import alive
+
 pytestmark = pytest.mark.tier("core")
 
 APP = """
@@ -44,3 +46,20 @@ def test_commands_return_their_output_and_stop_when_they_are_cancelled(fleet, tm
     shown = json.loads(fleet.rota("show", done, "--json"))
     assert shown["history"][0]["result"] == {"exit": 0, "output": "hello\n1\n"}
     assert "exit status 3 of 'echo why; exit 3': why" in fleet.rota("show", failed, "--json")
+
+
+@pytest.mark.tier("rest")
+def test_a_child_that_ignores_sigterm_does_not_outlive_the_drain_of_its_worker(fleet, tmp_path):
+    (tmp_path / "night.py").write_text(APP, encoding="utf-8")
+    fleet.env |= {"PYTHONPATH": str(tmp_path), "ROTA_APP": "night:app", "ROTA_DRAIN_TIMEOUT": "4s"}
+    fleet.start("scheduler")
+    worker = fleet.start("worker")
+    known = "select count(*) from rota.handler where name = 'rota_command'"
+    fleet.until("the handler to be known", lambda: fleet.value(known))
+    command = "trap '' TERM; sleep 600 & trap ': > warned; exit' TERM; echo $! > new; mv new child; wait"
+    fleet.rota("submit", "rota_command", "--args", json.dumps({"command": command, "env": {"HOME": str(tmp_path)}}))
+    fleet.until("the child to start", (tmp_path / "child").exists)
+    worker.terminate()
+    worker.wait()
+    assert (tmp_path / "warned").exists()
+    fleet.until("the child to end", lambda: not alive(int((tmp_path / "child").read_text(encoding="utf-8"))))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import pwd
+import select
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
@@ -71,6 +72,25 @@ def test_a_command_for_another_user_is_not_run():
 def test_a_cancelled_command_is_stopped_together_with_its_child_processes():
     with pytest.raises(RuntimeError, match=r"SIGTERM of 'sleep 100 \| sleep 100'"):
         rota_command(context(cancelled=True), "sleep 100 | sleep 100")
+
+
+@pytest.mark.parametrize(
+    ("trap", "grace", "said"),
+    [("", 0.1, b""), ("sleep 0.5; echo tidy; exit", 5.0, b"tidy\n")],
+    ids=["ignores SIGTERM", "cleans up"],
+)
+def test_a_child_that_outlives_its_cancelled_shell_has_the_grace_time_to_end(tmp_path, monkeypatch, trap, grace, said):
+    class CancelledWhenReady(SimpleNamespace):
+        cancelled = property(lambda _: (tmp_path / "ready").exists())
+
+    monkeypatch.setattr("rota.commands.GRACE", grace)
+    os.mkfifo(tmp_path / "pipe")
+    command = f"(trap '{trap}' TERM; sh -c ': > ready; exec sleep 60'; true) > pipe & wait"
+    with os.fdopen(os.open(tmp_path / "pipe", os.O_RDONLY | os.O_NONBLOCK), "rb", 0) as pipe:
+        with pytest.raises(RuntimeError, match="SIGTERM"):
+            rota_command(CancelledWhenReady(**vars(context())), command, env={"HOME": str(tmp_path)})
+        assert (pipe.read(100) or b"") == said
+        assert select.select([pipe], [], [], 20)[0], "the child still has the pipe open"
 
 
 def test_a_command_does_not_wait_for_its_background_processes():
