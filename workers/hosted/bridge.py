@@ -212,7 +212,18 @@ class Bridge(Worker):
     async def _take_runs(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         self._pipeline = pipeline
         pipeline.slots.ahead = self._spec.ahead and all(h.hosted or h.repeatable for h in pipeline.handlers.values())
+        if self._orphans:
+            await tolerant(log, "cannot read the limits", self._kill_limited_orphans())
         await super()._take_runs(pipeline, stop)
+
+    async def _kill_limited_orphans(self) -> None:
+        """Kills the orphans that count against a `running` rule. Only the store knows the rules that operators have set."""
+        limits = await self._end_link.run(transaction(reads=True)(self._store.known_limits)())  # type: ignore[attr-defined]
+        for number, limit in itertools.product(self._orphans.values(), limits.values()):
+            run = (attempt := self._passed[number].attempt).run
+            covered = limit.covers(attempt.delivered.queue, run.handler, run.tenant)
+            if covered and limit.counts_running(limit.key_of(run.tenant, run.args, run.handler)):
+                self.send("kill", number)
 
     # Attempts.
 

@@ -352,6 +352,22 @@ def test_a_task_that_nobody_else_may_run_outlives_the_lease_of_its_worker(projec
 
 
 @pytest.mark.empty_vhost
+@pytest.mark.parametrize(("rule", "end"), [("--running=1", "dead"), ("--rate=100/s", "succeeded")])
+def test_a_task_is_killed_after_a_lost_lease_if_an_operator_has_limited_how_many_run(project, rule, end):
+    project.start("celery")
+    project.fleet.until("the bridge", project.bridges)
+    project.fleet.rota("limits", "set", f"queue:{project.celery.conf.task_default_queue}", rule)
+    running, (bridge,) = project.hanging(), project.bridges()
+    project.fleet.until("the note", lambda: project.fleet.value("select count(*) from rota.run_start"))
+    project.fleet.freeze(SimpleNamespace(pid=bridge, send_signal=partial(os.kill, bridge)))
+    os.kill(bridge, signal.SIGCONT)
+    if end == "succeeded":
+        project.fleet.until("the run to return", lambda: project.fleet.value(RUNNING_AGAIN))
+        (project.folder / running.id).touch()
+    project.ended(running)
+    assert (project.outcome(running), len(project.notes("began"))) == (end, 1)
+
+
 def test_the_staged_move_and_the_way_back_lose_no_task(store_url, rabbitmq, tmp_path, monkeypatch):
     """Follows "Move in stages" in docs/guides/celery.md. Each side has a task in flight when the senders leave it."""
     with project_on(store_url, "store", tmp_path, monkeypatch, rabbitmq) as project, shop.make(tmp_path) as new:
