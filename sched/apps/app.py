@@ -239,7 +239,7 @@ class App:
                 cancelled at its time limit. A sync handler has to check `ctx.cancelled` or `ctx.deadline`.
             isolate: "process" runs attempts in separate, reused processes. A process is killed at the time limit even if it hangs.
             limit: how many runs may be active or start at a time. Handlers can share a `Limit`.
-            on_dead: a handler of this app that takes a `DeadRun`. It gets one job for each run that fails for good.
+            on_dead: a handler of this app that takes a `DeadRun`. It gets one job when a run of this handler fails for good.
 
         Raises:
             UsageError: the app already has a handler of this name, or the function has a parameter that cannot be passed by name,
@@ -268,14 +268,14 @@ class App:
         return handler
 
     def on_dead(self, function: Callable[P, R]) -> Handler[..., R]:
-        """Registers the handler that gets one job for each dead run whose own handler has no `on_dead`, or is unknown.
+        """Registers the handler that gets one job when a run dies, if its own handler has no `on_dead` or is unknown.
 
             @app.on_dead
             def alert(dead: DeadRun) -> None:
                 log.error("%s is dead: %s", dead.run, dead.reason)
 
-        If this handler's own job dies, or a job that the handler submits, Rota does not call the handler for that dead
-        run.
+        If this handler's own job dies, or a job that the handler submits, Rota does not call the handler for that dead run,
+        unless the reported run has since succeeded or been deleted.
 
         Args:
             function: a function that takes a `DeadRun`, or such a handler of this app.
@@ -410,7 +410,7 @@ class App:
             when: the schedule, from `cron` or `every`.
             expect: the longest time that the schedule may be without a successful run, such as "26h".
             options: `queue`, `tenant`, `retry`, `timeout` and `expires`, as for `Client.submit`. The name takes the place
-                of `key` and `on_conflict`, which it refuses.
+                of `key` and `on_conflict`.
 
         Raises:
             UsageError: the app already has a schedule of this name, or an argument is invalid.

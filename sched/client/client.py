@@ -65,10 +65,10 @@ class Requests(ReadMethods, WriteMethods):
 class Client(Requests, Blocking):
     """A client for submitting and managing jobs. `Client.open` creates one.
 
-    Threads can share a client. They take turns on one connection, and open more, up to 32, while requests wait for locks or
-    keys. At most three connections wait for locks, and further requests try again from time to time. Simultaneous submits of small
-    one-off jobs can share a commit, but not with `order_key`, `needs`, "keep" or "replace". After a fork, the child process opens
-    its own connection. If a proxy or a restart has closed the connection, the next request opens a new one.
+    Threads can share a client. They take turns on one connection, and open more, up to 32, while requests are slow or wait for
+    locks. On Postgres, at most three connections wait for locks, and further requests try again from time to time. Simultaneous
+    submits of small one-off jobs can share a commit, but not with `order_key`, `needs`, "keep" or "replace". After a fork, the
+    child process opens its own connection. If a proxy or a restart has closed the connection, the next request opens a new one.
     """
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
@@ -112,7 +112,7 @@ class Client(Requests, Blocking):
 
 @_with_coroutines
 class AsyncClient(Requests, Awaited):
-    """The asyncio version of `Client`. It has the same methods, which have to be awaited. Read lists with `async for`.
+    """The asyncio version of `Client`. It has the same methods. Await its requests. Read lists with `async for`.
 
         async with AsyncClient.open("postgresql://app:secret@127.0.0.1/app") as client:
             await client.submit(send_invoice.call(invoice_id=7))

@@ -63,8 +63,8 @@ class ReadMethods(Base):
 
         Args:
             state: only jobs in this state. "waiting" selects the jobs that wait behind others of their order key.
-            limit: read only this many rows, in one request. They then come by due time, or with `order_key` in that key's order.
-            recent: search only the latest 20,000 rows or so, in one request. This takes a bounded time, however large the store is.
+            limit: read only this many rows. They then come by due time, or with `order_key` in that key's order.
+            recent: search only about 20,000 rows, usually the latest, to save time in a large store.
                 It is ignored with `job`. On Postgres, `jobs` also ignores it with `order_key`.
             queue, handler, tenant, order_key: only jobs with these values.
             job: only this job, by id, unique prefix of the id, name or key.
@@ -111,7 +111,7 @@ class ReadMethods(Base):
             history: list ended runs instead of live ones. Dead runs are not part of history.
             day: list the history of this day (UTC), such as "2026-11-30", as `rota export` does. The iterator raises NotFound if
                 Rota does not keep that day, or deletes it meanwhile.
-            limit: read only this many rows, in one request. The latest run then comes first.
+            limit: read only this many rows. The latest run then comes first, but sleeping runs come last.
             recent: as for `jobs`. With `until`, search the latest runs before that time. If the search has omitted
                 older history, `searched_since` of the iterator is the earliest time that it covered.
             error: only runs with this text in their reason or errors. Case does not matter.
@@ -137,7 +137,7 @@ class ReadMethods(Base):
         """Groups the latest 20,000 dead runs by queue, handler and cause, as `rota dead --causes` does.
 
         The cause of the latest death comes first. It takes the filters of `runs`, and returns at most `limit` causes. Without
-        `queue`, Postgres reads an equal share of the 20,000 from each queue.
+        `queue`, Postgres reads an equal share of the 20,000 from each queue, but at least 100.
         """
         from rota.sched.client import lists
 
@@ -153,7 +153,7 @@ class ReadMethods(Base):
         Args:
             target: the result of `submit`, or the id or key of the job.
             state: only members in this state, such as "dead".
-            deep: also list their members, level by level and each once. These are the jobs that `get(...).needs` counts.
+            deep: also list their members and children, at all depths and each once.
 
         Raises:
             NotFound: the job does not exist. The iterator raises this.

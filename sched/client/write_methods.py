@@ -59,17 +59,19 @@ class WriteMethods(Base):
             call: the handler and its arguments, from `handler.call(...)`.
             when: the time or schedule, from `at`, `after`, `cron` or `every`. Default: now.
             connection: stores the job in a transaction of yours. Pass an SQLAlchemy connection or session, or a connection of
-                psycopg, psycopg2 or sqlite3. The job exists once you commit. `AsyncClient` takes the asyncio versions, and asyncpg.
+                psycopg, psycopg2 or sqlite3. The job exists once you commit. `AsyncClient` takes the asyncio versions of
+                SQLAlchemy and psycopg, and asyncpg.
             key: an idempotency key. For 7 days, the same request with this key returns the same job, even a cancelled one, unless
-                `on_conflict` is "keep" or "replace".
+                `on_conflict` is "keep" or "replace". The key of a cancelled schedule raises Conflict.
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
                 same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job
                 and stores this one. If that job is running, it gets no further attempt, and this one waits for it.
             max_delay: with "replace", the job is due at most this long after the first submit that it has replaced. From then on, a
-                submit gives its arguments to the job that waits, and returns that job.
+                submit usually gives its arguments to the job that waits, and returns that job.
             signal: with "keep" or "replace", a name and a value, such as `("message", text)`. The job that has the key afterwards gets
                 this signal. If that job ends without taking it, Rota starts another for it. That does not apply if the job was
-                cancelled before it began, or was started for a signal and has taken none.
+                cancelled before it began. If it was started for a signal, and has run without taking any, the handler does not
+                run again by itself.
             signal_key: an idempotency key for the signal. For 7 days, a repeated submit sends nothing, and starts no job.
             meta: JSON values by name, such as a request id, which the run finds in `ctx.meta`. For jobs that run once.
             needs: the job's members, at most 100,000: new jobs as for `submit_many`, and stored jobs by reference, id or key. The job
@@ -93,8 +95,8 @@ class WriteMethods(Base):
             UsageError: an argument is invalid.
             Conflict: the key or name belongs to another request.
             Refused: a member is a schedule, or would close a cycle. It is NotFound if the member does not exist. Nothing is stored.
-            Unreachable: the store did not answer in time, or could not be reached in four tries. The message says whether the job
-                may have been stored. With a name, or a key without "keep" or "replace", you can safely submit it again.
+            Unreachable: the store did not answer in time, or could not be reached. If `unknown` is true, the job may have been
+                stored. With a name, or a key without "keep" or "replace", you can safely submit it again.
         """
         job, shared = requests.new_job(call, when, **options), self._commits.get() if self._commits else None
         first = shared.first_try(job) if shared and connection is None and shared.accepts(job) else None
@@ -151,7 +153,7 @@ class WriteMethods(Base):
                 selects only runs. Select the jobs behind an order key with `order_key`.
             limit: the most jobs and single runs to cancel.
             dry_run: change nothing, and return what would be done.
-            progress: a function that is called with the result of each batch of up to 500 matches. If it raises an exception, the
+            progress: a function that is called with the result of each batch. If it raises an exception, the
                 call stops.
             connection: cancels in a transaction of yours, as for `submit`. The cancel takes effect when you commit.
             which: further keywords are the filters of `runs`, except `cause`. `error` selects only runs.
@@ -236,8 +238,9 @@ class WriteMethods(Base):
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
-            members: also pause the jobs that it needs or has called, at all depths, even if other jobs need them, too. Members that are added later are
-                stored as paused. If the call is interrupted, the same call continues with the rest.
+            members: also pause the jobs that it needs or has called, at all depths, even if other jobs need them, too. If the job
+                waits for its `needs`, members that are added later are stored as paused. If the call is interrupted, the same
+                call continues with the rest.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
 
@@ -274,7 +277,7 @@ class WriteMethods(Base):
             reason: the reason for the record.
 
         Raises:
-            NotFound: the job does not exist or has already ended.
+            NotFound: the job does not exist or has no further tick.
             Refused: the job runs only once, or another run is alive and the overlap policy is not "allow".
         """
         from rota.sched.model.edits import Trigger
@@ -329,7 +332,7 @@ class WriteMethods(Base):
                 range. If it raises an exception, the backfill stops.
 
         Raises:
-            NotFound: the job does not exist or has ended.
+            NotFound: the job does not exist or has no further tick.
             Refused: the job runs only once, or the range has unknown ticks without `unknown` or `dry_run`. Then nothing has changed.
             UsageError: the range is invalid or has more than 100,000 ticks, or the store cannot backfill.
         """
@@ -436,13 +439,13 @@ class WriteMethods(Base):
         progress: Progress | None = None,
         **which: Unpack[Which],
     ) -> Plan[DeadResult]:
-        """Runs dead runs again: either the named runs, or all runs that match the filters. The oldest death comes first.
+        """Runs dead runs again: either the named runs, or all runs that match the filters. With filters, the oldest death comes first.
 
             client.redrive(handler="send_invoice", error="timeout", per_second=10)
 
         A redriven run gets all its attempts again. `expires` counts from the redrive, unless the run has stored a step or a wait,
-        after which it never expires. Rota commits after each batch of up to 500 runs. If the redrive is interrupted, the same call
-        continues with the rest.
+        after which it never expires. Rota commits after each batch of up to 500 runs. If a redrive with filters is interrupted,
+        the same call continues with the rest.
 
         Args:
             runs: the runs to redrive, as `JOB@TIME`. A job stands for all its dead runs, and is refused with more than 500.
@@ -450,7 +453,7 @@ class WriteMethods(Base):
             members_of: select the dead members of this job at all depths, instead of runs or filters.
             args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument.
             set_arg: new values for some arguments, by name. The others stay. (`arg` is a filter here.)
-            from_step: repeat this step, and those that began after it. Default: continue after the last step.
+            from_step: repeat this step, and those that began after it had ended. Default: continue after the last step.
             per_second: the rate at which the runs start. Default: all at once.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called after each batch, with the result of the batch and the total number of dead runs

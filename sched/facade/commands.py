@@ -6,8 +6,9 @@ Anyone who can submit jobs for this handler can run any command on its workers. 
 
     app.handler(queue="cron")(rota_command)
 
-The command runs with `sh -c` as the worker's user, in that user's home directory. It gets the same small environment as under
-cron, and none of the worker's variables. The run's result keeps the end of the output, with stdout and stderr combined.
+The command runs with `sh -c` as the worker's user, in that user's home directory. It gets a small environment as under cron,
+`ROTA_` variables that describe the run, and none of the worker's variables. The run's result keeps the end of the output, with
+stdout and stderr combined.
 
 On Linux, a running worker hides its environment from commands, because ROTA_STORE and ROTA_BROKER contain passwords.
 This does not protect against hostile commands. They can read and change the user's files, they can read the environment

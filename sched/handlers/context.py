@@ -57,7 +57,7 @@ class Context(Protocol):
 
     @property
     def is_catchup(self) -> bool:
-        """True if the schedule has fallen behind: a later tick was due as well, or this tick was later than its `grace`.
+        """True for a backfill, or if the schedule has fallen behind: a later tick was due as well, or this tick was later than its `grace`.
 
         The default grace is 60 seconds. The value is the same for every attempt and redrive, and always False for a job without a
         schedule.
@@ -82,8 +82,8 @@ class Context(Protocol):
         """True if this attempt uses up the `attempts` of the retry policy, or `retry_for` has passed.
 
         Even then the run is repeated if this attempt does not count: after a snooze, a lost worker, or an error that a
-        breaker covers. A run can also die earlier, for example from an exception that is not retried. To act exactly
-        once on each death, use `on_dead`.
+        breaker covers. A run can also die earlier, for example from an exception that is not retried. To act on a death, use
+        `on_dead`.
 
         In a step with its own retries, and while the handler handles a step's error, this refers to that step's attempts.
         """
@@ -160,7 +160,8 @@ class Context(Protocol):
         JSON. If the function raises and the handler goes on to another step or wait, later attempts get that error.
 
         Raises:
-            NoRetry: the run has used the name before, or the result cannot be stored. Catching it does not keep the run alive.
+            NoRetry: the name is in use by a step that has not failed, or the result cannot be stored. Catching it does not keep
+                the run alive.
             Superseded: the run was taken from this attempt.
         """
 
@@ -178,7 +179,8 @@ class Context(Protocol):
 
         Args:
             name: the name of this sleep among the steps of the run.
-            duration: seconds, a timedelta, or text such as "14d". It counts from the first call. A negative one counts as zero.
+            duration: seconds, a timedelta, or text such as "14d". It counts from the first call. A negative number or timedelta
+                counts as zero.
         """
 
     async def asleep(self, name: str, duration: Duration) -> None:
@@ -236,7 +238,7 @@ class Context(Protocol):
         Raises:
             ChildFailed: the child is dead, or was cancelled, discarded or has expired. CallTimedOut after the timeout.
             ResultLost: the child has succeeded, but its result was not stored.
-            NoRetry: the call is invalid, or would wait for itself. Catching it does not keep the run alive.
+            NoRetry: the call is invalid, or would wait for itself. The attempt ends even if you catch it.
         """
 
     async def acall(
@@ -262,7 +264,8 @@ class Context(Protocol):
             name: the name of this call among the steps of the run.
             calls: the items of `Client.submit_many`.
             return_exceptions: return each error in the place of its child's result.
-            options: as for `call`. They apply to each child whose `Submission` does not set them.
+            options: as for `call`. `timeout` limits the whole wait, and several children cannot share a `key`. The other options
+                apply to each child whose `Submission` does not set them.
         """
 
     async def acall_all(

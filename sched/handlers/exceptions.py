@@ -96,7 +96,7 @@ class RetryAfter(_Delay):
         if response.status_code == 429:
             raise RetryAfter(float(response.headers["Retry-After"]))
 
-    The attempt counts. If it was the last one, or the delay would end after `retry_for`, the run is dead.
+    Without `limit`, the attempt counts. If it was the last one, or the delay would end after `retry_for`, the run is dead.
 
     Args:
         seconds: the delay, in seconds, as a timedelta, or as text such as "5m".

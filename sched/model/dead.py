@@ -164,7 +164,7 @@ class DeadResult:
     """The result of a redrive or discard, or of one batch of it."""
 
     runs: list[RunKey] = field(default_factory=list)
-    """The runs that were redriven or discarded, the oldest death first."""
+    """The runs that were redriven or discarded. With filters, the oldest death comes first."""
     left: dict[RunKey, str] = field(default_factory=dict)
     """The matching runs that stay dead, each with the reason."""
     misfits: set[str] = field(default_factory=set)

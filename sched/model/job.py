@@ -257,7 +257,7 @@ class JobRef(_Typed):
     """A reference to a stored job, as `Client.submit` returns it.
 
     id: the job's id.
-    duplicate: the job already existed, under the same key or name.
+    duplicate: the submit has returned an existing job with the same key or name, without changing its arguments.
     cancelled: if the existing job was cancelled, a text that says who cancelled it, when and why. That job will not run.
     """
 

@@ -54,11 +54,11 @@ class Retry:
         cap: the longest delay after any failure.
         retry_for: a failure makes the run dead if its retry would be due more than this long after the run was due. A retry that
             waits for a worker can start later, which `expires` prevents. Default: no limit.
-        on: the exceptions to retry. Any other exception makes the run dead at once. Default: all.
+        on: the exceptions to retry. Any other error makes the run dead at once. Default: all.
         never: the exceptions that make the run dead at once, even if `on` includes them.
 
     A job can override the numbers with its own `retry`. `on` and `never` always come from the handler. They do not apply to
-    `RetryAfter`, to `Unreachable`, or to an error that a `Breaker` exempts from the attempts.
+    `RetryAfter` or `Unreachable`. A `Breaker` retries its errors even if `on` leaves them out.
     """
 
     attempts: int = 5

@@ -253,7 +253,7 @@ class Page(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class JobView:
-    """Everything about a job: its row until its last tick is claimed, its live runs, its dead runs, and its latest history.
+    """The details of a job: its row until its last tick is claimed, its live runs, its dead runs, and its latest history.
 
     needs: None unless the job waits for other jobs. It then has the number of its `members` at all depths, and their numbers by state
         in `states`. `direct` has both for the first level. `left` counts those that it waits for, and `blocking` the dead ones among
@@ -265,7 +265,7 @@ class JobView:
     signals: the latest 100 signals, with signal_name, value, bytes, key, sent_at, sent_by, and the wait that it was `taken_by`.
     order: None unless the job is in the line of an order key. It then has the `order_key`, the id of the `first` job of the line, the
         numbers of jobs `ahead` of it and `behind` it, and its `release_on_dead`. Numbers above 1,000 are estimates.
-    parents: the runs that have called the job, each with its job_id and scheduled_for, and the step_name of its call.
+    parents: up to 20 runs that have called the job, each with its job_id and scheduled_for, and the step_name of its call.
     """
 
     id: str
@@ -281,7 +281,7 @@ class JobView:
 
     @property
     def state(self) -> str:
-        """The state of its latest live run (held ones come last), or else scheduled, paused, dead, or the last outcome."""
+        """The state of a live run, or else scheduled, dead, or the last outcome. `paused` if the job waits for a resume."""
         if self.runs and all(map(waits_for_resume, self.runs)):
             return "paused"
         if self.runs:

@@ -234,8 +234,8 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> S
             "run_earliest" only the earliest, "run_all" all of them in order. "skip" runs none that is later than `grace`.
         catchup_limit: the most missed ticks that "run_all" runs. Default: 100. A number above 1,000 causes a warning, and
             counts as 1,000.
-        catchup_window: skips missed ticks that are older than this.
-        grace: the delay after which a tick counts as missed. By default a single late tick always runs. With "skip" or a
+        catchup_window: skips missed ticks that are older than this time plus the `jitter`.
+        grace: the delay after which a tick counts as missed. By default a single late tick is not missed. With "skip" or a
             `catchup_window`, the default is 60 seconds.
         overlap: what happens to a tick while another run of the job is alive. "allow" (default) runs both. "skip" drops the tick.
             "wait" claims it when that run has ended, and `misfire` decides which ticks run then. "cancel_other" cancels the other
@@ -248,7 +248,7 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> S
         dst_gap: when a tick runs whose local time a clock change skips: right after the change ("run_after", the default), later
             by the length of the change ("shift"), or not at all ("skip").
         dst_overlap: when a tick runs whose local time occurs twice: "first" (default), "last", "both" or "skip". Neither `dst_gap`
-            nor `dst_overlap` applies if the minute or hour is a wildcard.
+            nor `dst_overlap` applies if the minute or hour begins with `*`.
 
     Raises:
         UsageError: the expression or a policy is invalid, or the expression can never fire.

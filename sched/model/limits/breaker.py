@@ -29,15 +29,15 @@ class Breaker:
         Limit("stripe", running=20, breaker=Breaker(on=(ConnectionError,), pause="30s"))
 
     The breaker opens when enough of the last attempts of all workers have failed with one of these errors. Then no run starts, and
-    runs that wait for a worker go back to the store. After the pause, one run tries the service, then two, four and eight. If one of
-    them fails, the next pause is twice as long.
+    runs that wait for a worker go back to the store. After the pause, one run tries the service, then two, four and eight. If
+    their failures open the breaker again, the next pause is twice as long, up to `cap`.
 
     An error in `on` is the fault of the service, so it does not count as an attempt if it is among the run's first 20 errors. The
     run is then retried in spite of `retry_for`. But `NoRetry` and the handler's `never` still make it dead.
 
     Args:
         on: the exceptions that show that the service is down.
-        failures: the fraction of the last attempts that must have failed, from 0 to 1.
+        failures: the fraction of the last attempts that must have failed, above 0 and up to 1.
         of: the number of latest attempts to consider.
         within: the breaker forgets earlier attempts after this long without any attempt. After a pause, such a quiet
             period also closes the breaker.
