@@ -192,4 +192,4 @@ def _how_to_repeat(jobs: Sequence[NewJob]) -> str:
     if all((job.key and job.on_conflict == "refuse") or job.name for job in jobs):
         kind = "key" if jobs[0].key else "name"
         return f"submit it again with the same {kind} ({jobs[0].key or jobs[0].name!r}), which never stores a job twice"
-    return "check `rota jobs` and `rota runs` before you submit it again; a job with a key can always be submitted again safely"
+    return "check `rota jobs` and `rota runs` before you submit it again; a key without on_conflict makes a repetition safe"

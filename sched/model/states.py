@@ -1,7 +1,7 @@
 """The states of jobs, runs and members, and the transitions between them.
 
-A tick is in exactly one table at a time: in `job` (the future), in `run` (the present, in one of STATES), in `dead`, or
-in `history` (the past, with one of OUTCOMES). Tests compare the store's check constraint with STATES, and the diagram
+A tick moves through these tables: `job` (the future), `run` (the present, in one of STATES), `dead`, and
+`history` (the past, with one of OUTCOMES). Tests compare the store's check constraint with STATES, and the diagram
 in docs/explanation/protocol.md with TRANSITIONS.
 
 Each group of states, such as `is_idle`, is a function that matches on every state. So after you add a state, mypy

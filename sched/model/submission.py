@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from inspect import currentframe
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, Unpack
 
 from rota.sched.base.errors import UsageError
@@ -44,7 +45,10 @@ class _Option(Generic[T]):
         self._name = name
 
     def __get__(self, item: Submission | None, owner: type) -> T | None:
-        return None if item is None else item.options.get(self._name)  # type: ignore[return-value]
+        # `dataclasses.replace` passes each attribute to the constructor, where None would override an inherited tenant.
+        caller: Any = getattr(currentframe(), "f_back", None)
+        copies = caller.f_globals is replace.__globals__ and caller.f_code.co_name.endswith("replace")
+        return None if item is None else item.options.get(self._name, _NOT_GIVEN if copies else None)  # type: ignore[return-value]
 
     def __set__(self, item: Submission, value: T | None) -> None:
         changed: Any = {**item.options, self._name: value}  # a new dict, because `copy.copy` shares the old one
@@ -104,7 +108,7 @@ class Submission:
         self.call = call
         self.when = when
         values = zip(Options.__annotations__, (key, name, queue, tenant, retry, timeout, expires), strict=False)
-        chosen: Any = {option: value for option, value in values if value is not _NOT_GIVEN} | options
+        chosen: Any = {option: value for option, value in (*values, *options.items()) if value is not _NOT_GIVEN}
         if chosen.get("needs") is not None:  # a generator would be empty for a second submit
             chosen["needs"] = listed(chosen["needs"])
         self.options: Options = chosen

@@ -45,7 +45,9 @@ def next_batch(store: Statements, how: Backfill) -> Steps[tuple[Backfilled, Back
         yield from store.lock_job(job_id, None)
     job = next(iter((yield from store.rows("job", Filter(job=job_id)))), None)
     if job is None:
-        raise NotFound(f"job {short(job_id)} has ended, so the store has no schedule to backfill: submit new jobs")
+        raise NotFound(
+            f"job {short(job_id)} has no further ticks, so the store has no schedule to backfill: submit new jobs"
+        )
     schedule = _schedule(job_id, job)
     cursor = datetime.fromisoformat(job["scheduled_for"])
     start, end = rules.instants(how, schedule.tz)

@@ -64,6 +64,13 @@ def test_replace_changes_one_field_of_a_submission_and_keeps_the_others():
     assert item.options == {"key": "k", "tenant": "acme", "on_conflict": "keep"}
 
 
+def test_a_copy_of_a_submission_has_only_the_given_options():
+    item = Submission(send.call(), key="k")
+    assert dataclasses.replace(item, queue="mail").options == {"key": "k", "queue": "mail"}
+    assert dataclasses.replace(item, tenant=None).options == {"key": "k", "tenant": None}
+    assert dataclasses.asdict(item)["tenant"] is None
+
+
 def test_the_attributes_and_the_options_of_a_submission_change_together():
     item = Submission(send.call(), key="k")
     item.options["key"], item.tenant = "other", "acme"

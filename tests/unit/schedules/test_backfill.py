@@ -194,7 +194,7 @@ def test_invalid_arguments_are_refused(box, start, end, options, message):
 
 def test_only_a_schedule_that_has_not_ended_can_be_backfilled(box):
     miss(box, cron("0 2 * * *", max_runs=1))
-    with pytest.raises(NotFound, match="has ended"):
+    with pytest.raises(NotFound, match="has no further ticks"):
         reasons(box)
     with pytest.raises(Refused, match="runs once"):
         box.client.backfill(box.client.submit(report.call(), after("1h")).id, "2030-03-28", "2030-03-29")
