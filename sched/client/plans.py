@@ -71,7 +71,9 @@ def surely(
                 n += 1
             elif unknown:
                 doubt = copy(error)
-                doubt.args = (f"{error} It is unknown whether the request was carried out: {remedy}",)
+                doubt.args = (
+                    f"{str(error).removesuffix('.')}. It is unknown whether the request was carried out: {remedy}",
+                )
                 doubt.unknown, doubt.remedy = True, remedy
                 raise doubt from error
             else:
