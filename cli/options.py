@@ -172,7 +172,7 @@ OF_RUNS = {name: _filter_option(name, about) for name, about in RUN_FILTERS.item
 OF_LIVE_RUNS = {name: OF_RUNS[name] for name in LIVE_FILTERS}
 OF_JOBS = {name: OF_RUNS[name] for name in JOB_FILTERS}
 JSON = {"json": flag("--json", "Print JSON for scripts: one object, or one object per line.")}
-RATE = {"rate": text("Rate at which the runs start, such as 10/s. Default: all at once.", "N/s", callback=_rate)}
+RATE = {"rate": text("Rate at which the runs start, such as 10/s. Default: all are due now.", "N/s", callback=_rate)}
 ENCODING = {"encoding": text("The file's encoding, such as cp1252. Rota recognises UTF-8, UTF-16 and UTF-32.", "NAME")}
 DRY_RUN = {"dry_run": flag("--dry-run", "Change nothing, and print what would be done.")}
 REASON = {"reason": Annotated[text("The reason, for the record of the job or the pause.", "TEXT"), MAY_BE_EMPTY]}
@@ -192,17 +192,17 @@ DEFINITION = {
     "every": text("Run at this interval: 30s, 5m, 26h.", "D"),
     "misfire": text(f"Which missed ticks run after an outage: {misfires()}.", "POLICY"),
     "overlap": text("Action if an earlier run of the job has not ended: allow, skip, wait or cancel_other.", "POLICY"),
-    "max_runs": text("End the schedule after N runs.", "N"),
+    "max_runs": text("End the schedule after N runs, not counting triggers and backfills.", "N"),
     "jitter": text("Delay each tick by up to this time, to spread the load.", "D"),
-    "catchup_window": text("Skip missed ticks that are older than this.", "D"),
+    "catchup_window": text("Skip missed ticks that are older than this, plus the jitter.", "D"),
     "catchup_limit": text("With run_all, run at most this many missed ticks, up to 1000.", "N"),
     "grace": text("Delay after which a tick counts as missed.", "D"),
     "dst_gap": text("Action if a clock change skips the local time: run_after, shift or skip.", "POLICY"),
     "dst_overlap": text("Action if the local time occurs twice: first, last, both or skip.", "POLICY"),
-    "start": text("Do not run before this time (RFC 3339).", "T"),
+    "start": text("Run no tick that lies before this time (RFC 3339).", "T"),
     "end": text("Run no tick that lies after this time (RFC 3339).", "T"),
-    "exclude": repeated("Do not run on this date. Repeatable.", "DATE"),
-    "attempts": text("Maximum number of attempts. Default: the handler's.", "N"),
+    "exclude": repeated("With --cron, run no tick of this date. Repeatable.", "DATE"),
+    "attempts": text("Maximum number of attempts, counted anew after a step. Default: the handler's.", "N"),
     "retry_for": text("Plan no retry for later than this after the due time. The run is dead instead.", "D"),
     "timeout": text("Time limit of each attempt. Default: the handler's.", "D"),
     "expires": text(

@@ -113,8 +113,8 @@ Options override environment variables, which [settings](settings.md) lists.
 - Durations (`D`) and times (`T`) have [several forms](../explanation/time.md#durations-and-times-as-text), such as `90s` and
   `2026-12-01T09:00:00+01:00`.
 
-Output for people replaces control characters with visible ones such as `␛`, so that a job's name or error text cannot control your
-terminal. JSON output escapes them.
+Output for people replaces control characters, except newlines and tabs, with visible ones such as `␛`. So a job's name or error text
+cannot control your terminal. JSON output escapes them.
 """
 
 
@@ -211,7 +211,7 @@ def cli_page() -> Iterator[str]:
 # Settings.
 
 SETTINGS = """
-Rota reads its settings from environment variables. Most have an option of the same name, which overrides the variable:
+Rota reads its settings from environment variables. Many have an option of the same name, which overrides the variable:
 `rota scheduler --lease 30s` overrides `ROTA_LEASE`. `rota config` prints the effective settings, without passwords.
 Durations have [several forms](../explanation/time.md#durations-and-times-as-text).
 
@@ -221,7 +221,7 @@ An empty variable counts as not set, except where its default would delete somet
 - `rota parked drop` with `--all` or `--reason` refuses an empty `ROTA_NAMESPACE`.
 
 In URLs, escape special characters of user names and passwords: `@` is `%40`, `/` is `%2F`, `#` is `%23`, `%` is `%25`. Prefer
-variables to `--store` and `--broker`, because every user of a host can read the arguments of a running command.
+variables to `--store` and `--broker`, because other users of a host can usually read the arguments of a running command.
 """
 
 
@@ -547,7 +547,7 @@ def explain_page() -> Iterator[str]:
     yield "# Codes of `rota explain`"
     yield "Each reason of `rota explain --json` and `client.explain` has a `code`, a `text` and a `remedy`. Let scripts read only the code, because the words may change."
     yield table(("code", "meaning"), ((f"`{code}`", meaning) for code, meaning in CODES.items()))
-    yield "If a [problem of the system](status.md) can delay the job, the explanation names that, too:"
+    yield "The explanation can also name these [problems of the system](status.md):"
     yield table(("code", "meaning"), ((f"`{code}`", DEGRADED[code][0]) for code in TROUBLE))
 
 

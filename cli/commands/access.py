@@ -29,7 +29,8 @@ User = Annotated[str, typer.Argument(metavar="USER", help="The AMQP user. '*' st
 def list_(client: Client) -> None:
     """List the rights of AMQP users.
 
-    In addition, all users may change and redrive the jobs that they submitted, except those of `rota_command`.
+    In addition, all users may change and redrive the jobs that they submitted, except those of `rota_command`. An update of
+    the arguments or the queue also needs the right to submit.
     """
     rights = client.run(client.store.access())
     for right in rights:

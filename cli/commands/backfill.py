@@ -39,7 +39,7 @@ def backfill(
     """Run the ticks that a schedule has missed.
 
     The range includes both ends, and a date means that whole day in the schedule's time zone. Each run keeps the time
-    of its tick. After an interruption, run the same command again: it runs no tick twice.
+    of its tick. After an interruption, run the same command again: it skips ticks whose runs are live, dead or have succeeded.
     """
     verb, added, bar = "would be backfilled" if dry_run else "backfilled", 0, output.Progress("ticks")
 

@@ -61,7 +61,7 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
     options={
         "ids": several("ID", "Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
         **REASON,
-        "running": flag("--running", "Also stop running attempts."),
+        "running": flag("--running", "Also ask running attempts to stop."),
         "members": flag("--members", "Also cancel the jobs that the named jobs need or have called, at all depths."),
         **OF_LIVE_RUNS,
         "state": text(
@@ -139,7 +139,7 @@ def pause(client: Client, **which: Any) -> None:
 
     Nothing new starts until you resume them. That includes retries, and runs that a limit holds. Attempts that have begun continue,
     and so does a first attempt that the broker already has. In a paused queue, so does a retry that the broker already has. A
-    trigger or redrive ignores the pause of a job.
+    later trigger ignores the pause of a job. So does a later redrive, unless the run was backfilled.
     """
     _pause_or_resume("pause", client, **which)
 
@@ -148,7 +148,7 @@ def pause(client: Client, **which: Any) -> None:
 def resume(client: Client, **which: Any) -> None:
     """Resume jobs or a queue.
 
-    The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once start now. A batch that
+    The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once are due now. A batch that
     was paused with --members is resumed with them. To resume the children of a parent, give --members again.
     """
     _pause_or_resume("resume", client, **which)
@@ -239,7 +239,8 @@ def _pause_result(done: PauseResult) -> tuple[dict[str, Any], str]:
 def trigger(ids: list[str] | None, client: Client, reason: str | None) -> None:
     """Start an extra run of schedules now.
 
-    This also works while a schedule is paused. The schedules themselves do not change.
+    This also works while a schedule is paused. The schedules themselves do not change. While a schedule has a live run, Rota
+    refuses the trigger unless its overlap policy is allow.
     """
     if not ids:
         raise UsageError("give the ids or names of schedules")
@@ -272,7 +273,7 @@ def _start_of_extra_run(client: Client, key: RunKey) -> str:
 def retry(runs: list[str] | None, client: Client) -> None:
     """Start retrying or snoozed runs now.
 
-    This does not use up an extra attempt. They still wait for their limits, and for their queue if that is paused.
+    This does not use up an extra attempt. They still wait for their limits, and for the end of a pause.
     """
     if not runs:
         raise UsageError("give runs or their jobs: `rota runs --state retrying` lists them")

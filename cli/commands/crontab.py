@@ -61,7 +61,7 @@ def crontab(
     starts again if its worker dies or hands it back.
 
     Rota rejects lines that it cannot import, prints the reasons, and exits with code 1. You can import the same file again: only
-    new lines are added. Cancel the schedules of lines that you have changed or removed.
+    lines without a schedule are added. Cancel the schedules of lines that you have changed or removed.
     """
     from rota.cli.files.crontab import Remark, read_crontab  # noqa: PLC0415 - keeps `rota --help` fast
 

@@ -66,7 +66,7 @@ AGAIN = "ROTA_DEV_AGAIN"
         "store": text("The store. Default: ROTA_STORE, the SQLite file of App(store=...), or one in .rota.", "URL"),
         "broker": text("The broker. Default: ROTA_BROKER, or one inside this process.", "URL"),
         "namespace": BROKER["namespace"],
-        "concurrency": text("Maximum number of concurrent runs. Default: 16.", "N"),
+        "concurrency": text("Maximum number of concurrent runs. Default: 16, or Celery's own.", "N"),
         "log_level": text(
             "debug, info, warning or error. Default: ROTA_LOG_LEVEL, or info for your code and warning for Rota.",
             "LEVEL",
@@ -76,7 +76,7 @@ AGAIN = "ROTA_DEV_AGAIN"
 def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
     """Try an app on this host, without servers.
 
-    Runs a scheduler and a worker in one process, and shows the runs as they end. Restarts when the code changes.
+    Runs a scheduler and a worker, and shows the runs as they end. Restarts when the code changes.
     """
     need_unix("`rota dev`", "; tests can use rota.testing.Sandbox")
     queues = tuple(queue or ()) or None

@@ -31,7 +31,7 @@ Name = Annotated[
 
 @command("rota limits list", "rota limits list --json", group=group)
 def list_(client: Client) -> None:
-    """List all limits, with the runs that they hold."""
+    """List all limits, with the numbers of their active and held runs."""
     limits = client.run(client.store.limits())
     columns: output.Columns = {
         "LIMIT": "name",

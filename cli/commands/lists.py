@@ -48,7 +48,7 @@ def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) ->
         **OF_RUNS,
         **LIMIT,
         "state": text("Only runs in this state: waiting, running, retrying, sleeping or held, or an outcome.", "STATE"),
-        "history": flag("--history", "List ended runs instead of live ones."),
+        "history": flag("--history", "List ended runs, except dead ones, instead of live runs."),
     },
 )
 def runs(client: Client, limit: int | None, *, history: bool, **which: Any) -> None:
@@ -73,7 +73,7 @@ def runs(client: Client, limit: int | None, *, history: bool, **which: Any) -> N
 def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> None:
     """List dead runs, which have failed for good.
 
-    They stay in this list until you redrive or discard them.
+    Rota does not delete them with old history. Redrive or discard them.
     """
     found = (client.causes if causes else client.dead)(limit=limit or SHOWN + 1, **keywords(which))
     _print("cause" if causes else "dead", found, limit)

@@ -57,7 +57,7 @@ def list_(reason: str | None, limit: int | None, *, body: bool, **links: Any) ->
 def replay(**which: Any) -> None:
     """Publish parked messages to their original queues again.
 
-    If the cause is not fixed, they will be parked again.
+    If the cause is not fixed, the replay fails or they are parked again.
     """
     asyncio.run(_settle("replayed", **which))
 

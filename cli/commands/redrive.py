@@ -71,7 +71,7 @@ FEW_JOBS = 100
         "args": text("Replace all arguments of the runs with this JSON object.", "JSON", callback=json_args),
         "set_arg": NEW_ARG,
         "from_step": repeated(
-            "Repeat this step and those that began after it. Default: continue after the last step.", "NAME"
+            "Repeat this step and those that began after its end. Default: keep all finished steps.", "NAME"
         ),
     },
 )

@@ -33,7 +33,7 @@ MEMBER = {
 }
 QUEUES = {
     "queue": repeated(
-        "Serve only this queue. Repeatable. A weight, as in urgent:8, is its share of a busy worker. Default: all queues of the app.",
+        "Serve only this queue. Repeatable. A weight, as in urgent:8, is its share of a busy worker. Default: the app's queues. For Celery, those that its own worker would consume.",
         "QUEUE",
     )
 }
@@ -75,7 +75,7 @@ def migrate(store: str | None, *, sql: bool) -> None:
     options={
         **MEMBER,
         "batch": text("Claim at most this many jobs at once. Default: 500.", "N"),
-        "confirm_window": text("Maximum number of runs awaiting the broker's confirm. Default: 2000.", "N"),
+        "confirm_window": text("Stop claiming while this many runs await a confirm. Default: 2000.", "N"),
         "reconcile_after": text(
             "Check for a lost message if a run has not started after this time. Default: 120s.", "D"
         ),
@@ -105,7 +105,7 @@ def scheduler(**options: Any) -> None:
         "app": several("MODULE:app...", "The apps to run. Default: ROTA_APP."),
         **QUEUES,
         **MEMBER,
-        "concurrency": text("Maximum number of concurrent runs in each process. Default: 16.", "N"),
+        "concurrency": text("Maximum number of concurrent runs in each process. Default: 16, or Celery's own.", "N"),
         "processes": text("The number of processes. For Celery, it multiplies the concurrency. Default: 1.", "N"),
         "max_runs": text("Replace a process after this many runs. Default: never.", "N"),
         "max_memory": text("Replace a process that uses more memory, such as 500MB. Default: never.", "SIZE"),

@@ -28,8 +28,8 @@ Target = Annotated[
 def show(client: Client, job: Target) -> None:
     """Show a job with its runs.
 
-    This includes what it waits for, its next run, its live and dead runs, and its latest 20 ended runs, with their steps and signals.
-    JOB@TIME shows only that run.
+    This includes what it waits for, its next run, its live and dead runs, and its latest 20 ended runs, with the latest steps and
+    signals. JOB@TIME shows only that run.
     """
     view = client.get(job)
     handlers = client.run(client.store.handlers([run["handler"] for run in view.runs]))
@@ -43,7 +43,7 @@ def explain(client: Client, job: Target) -> None:
     """Explain why a job has not run.
 
     The reason that matters most comes first. Each comes with a command that helps, if there is one. If the job has run, this says
-    when, and what delayed it.
+    when, and what may have delayed it.
     """
     reasons = client.explain(job)
     if not output.scripted.get():
@@ -71,7 +71,7 @@ def members(
 ) -> None:
     """List the jobs that a job needs, or has called.
 
-    Each line shows a member's id, its state, and its result or the reason why it has none. `rota show` prints totals.
+    Each line shows a member's id, its state, and its result or reason, if it has one. `rota show` prints totals.
     """
     found = False
     for member in client.members(job, state=state, deep=deep):

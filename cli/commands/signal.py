@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     "rota signal nightly-refresh@2026-11-30T02:00:00Z continue",
     options={
         "value": argument("VALUE", """The value as JSON, such as true, 7 or '"text"'. Default: null."""),
-        "key": text("An idempotency key. The job gets only one signal with this key.", "KEY"),
+        "key": text("An idempotency key. Rota drops a repeat of a signal that the job has with this key.", "KEY"),
     },
 )
 def signal(

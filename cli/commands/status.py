@@ -48,7 +48,7 @@ def top(
     """Show the live status, schedules, runs, dead runs and queues.
 
     The last line lists the keys that open, pause, cancel or redrive the selected row. Filters narrow the lists of
-    schedules, runs and dead runs. With --json, it prints the status as a JSON line at each update.
+    schedules, runs and dead runs. With --json, it prints the status as a JSON line at each update. It does not connect to the broker.
     """
     need_unix("`rota top`", ", or use `rota status`")
     from rota.cli.top.terminal import follow, run_top  # noqa: PLC0415

@@ -91,7 +91,8 @@ NEEDS = {
             "An idempotency key, which prevents duplicates for 7 days. With --file, a name for the batch.", "KEY"
         ),
         "on_conflict": text(
-            "If another job has this key: refuse (the default), keep that job, or replace it.", "ACTION"
+            "If a job has this key: refuse a different one (the default), keep that job if it is live, or replace it.",
+            "ACTION",
         ),
         "max_delay": text(
             "With replace, be due at most this long after the first submit that the job has replaced.", "D"
@@ -112,7 +113,7 @@ NEEDS = {
 def submit(handler: str | None, store: str | None, wait: str | None, **definition: Any) -> None:
     """Submit a job and print its id.
 
-    The job runs now unless you give a time or schedule. At least one worker must have announced the handler.
+    By default, the job is due now. At least one worker must have announced the handler.
 
     With --wait, the command prints the result as JSON. It exits with code 1 if the run does not succeed in time, or its result is lost.
 
@@ -250,9 +251,9 @@ def _described(ref: JobRef) -> dict[str, Any]:
 def update(client: Client, job: str | None, name: str | None, queue: str | None, **definition: Any) -> None:
     """Change a stored job.
 
-    Everything that you do not name stays the same. The value `none` restores a default, as in `--jitter none`, except for --queue.
-    The new schedule starts with its next tick, and no tick runs twice. If you change the times of a paused schedule, Rota skips the
-    ticks that it has missed.
+    Everything that you do not name stays the same, but --every drops the options that only cron has. The value `none` restores the
+    default of a policy, as in `--jitter none`. The new schedule starts with its next tick, and no tick runs twice. If you change the
+    times of a paused schedule, Rota skips the ticks that it has missed.
     """
     target = job or name
     if target is None or (job and name):

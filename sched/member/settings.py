@@ -59,7 +59,7 @@ class Settings:
     broker_password: str = field(default="", repr=False)
     """Password for a broker URL that names only a user, such as `amqp://rota@mq/`. Needs no escaping. Postgres has `PGPASSWORD`."""
     namespace: str = ""
-    """Part of the names of all exchanges and queues. With different namespaces, several stores can share a vhost."""
+    """Part of the names of Rota's exchanges and queues in RabbitMQ. With different namespaces, several stores can share a vhost."""
     app: str = ""
     """The app that a worker runs, as `MODULE:ATTRIBUTE`, such as `billing:app`. Commas separate several apps."""
     lease: float = 15.0
@@ -67,9 +67,9 @@ class Settings:
     beat: float = 5.0
     """Time between two heartbeats. Must be less than half of the lease."""
     concurrency: int = 16
-    """Runs that each worker process executes at the same time."""
+    """Runs that each worker process executes at the same time. For Celery, the size of the pool, with Celery's default."""
     processes: int = 1
-    """Processes that `rota worker` starts."""
+    """Worker processes that `rota worker` runs. For Celery, it multiplies the concurrency instead."""
     max_runs: int = 0
     """A worker process or isolated process is replaced after it has started this many runs. 0 means never."""
     max_memory: int = 0
@@ -77,15 +77,15 @@ class Settings:
     max_args: int = ARGS_LIMIT
     """Size limit of a job's arguments, from `1MiB` to `16MiB`. Each process that submits reads it, also your own program."""
     queues: tuple[str, ...] = ()
-    """Queues that a worker serves, separated by commas, each with an optional weight: `urgent:8,bulk`. Default: those of its handlers."""
+    """Queues that a worker serves, separated by commas, each with an optional weight: `urgent:8,bulk`. Default: those of its app."""
     prefetch: int = 0
-    """Unacknowledged messages per queue that a worker may have. 0 adapts the number to the rate at which runs start."""
+    """Messages that a worker prefetches per queue. 0 adapts the number to the rate at which runs start."""
     drain_timeout: float = 30.0
     """Time that a scheduler or worker has to finish its work after SIGTERM. A worker uses up to 3 s of it to hand runs back."""
     reconcile_after: float = 120.0
-    """If a published run has waited this long, and its queue is empty or newer runs have started, it is published again."""
+    """Time after which a scheduler may publish a waiting run again, if its message seems lost. It doubles each time, up to ten times."""
     unknown_after: float = 3600.0
-    """A run becomes dead if, for this long, no worker has had its handler or accepted its arguments."""
+    """A run becomes dead if workers receive it for this long, but none has its handler or accepts its arguments."""
     ack_timeout: float = 1800.0
     """The `consumer_timeout` of your RabbitMQ. A worker republishes or requeues a message within a third of it."""
     batch: int = 500
@@ -93,7 +93,7 @@ class Settings:
     bundle: int = 0
     """Runs that a scheduler puts into one message, at most. 0 adapts the number to the backlog, and 1 turns bundles off."""
     confirm_window: int = 2000
-    """Runs that a scheduler may have published without a confirm from the broker, at most."""
+    """A scheduler stops claiming jobs while this many of its runs await the broker's confirm."""
     history_keep: float = 14 * 86_400.0
     """Ended runs are deleted this long after the end of their day (UTC). Dead runs stay."""
     log_level: str = "info"

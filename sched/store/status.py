@@ -38,7 +38,7 @@ DEGRADED = {
         "the store is out of connections, so runs wait for one",
         "run `rota doctor`, which compares the need with the limit",
     ),
-    "broker": ("a member cannot use the broker, so due jobs wait in the store", "run `rota doctor`"),
+    "broker": ("a member cannot use the broker, so jobs may wait", "run `rota doctor`"),
     "foreign_vhost": (
         "the broker's vhost belongs to another Rota store",
         "run `rota doctor` to see whose it is and what to do",

@@ -60,7 +60,7 @@ _SYMPTOMS = (
         **STORE,
         **BROKER,
         "fix_fence": flag(
-            "--fix-fence", "After a restore, advance dispatch numbers and fences past all that were used before."
+            "--fix-fence", "After a restore, advance dispatch numbers and fences far past the highest known one."
         ),
         "take_broker": flag("--take-broker", "Take over the vhost from a store that no longer exists."),
     },
