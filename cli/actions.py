@@ -113,7 +113,7 @@ ACTIONS: dict[str, Action] = {
     "redrive-from": Action(
         "redrive",
         "Redrive from here",
-        "This dead run repeats this step and those that began after it, including their writes. Their waits need new signals. Nothing is undone.",
+        "This dead run repeats this step and those that began after its end, including their writes. Their waits need new signals. Nothing is undone.",
         (),
         ["from-step"],
     ),

@@ -32,8 +32,8 @@ def options(
     debug: Annotated[bool, typer.Option("--debug", envvar="ROTA_DEBUG", help="Show tracebacks of errors.")] = False,
 ) -> None:
     """Defines the options that precede the command."""
-    if debug:
-        os.environ["ROTA_DEBUG"] = "1"
+    if debug or "ROTA_DEBUG" in os.environ:  # it may be 0
+        os.environ["ROTA_DEBUG"] = "1" if debug else ""
 
 
 def main() -> None:

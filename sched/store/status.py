@@ -130,7 +130,7 @@ class StatusView:
     history: how long a day is kept (`keep_s`), the `oldest` day, and the days that are `late`.
     causes: what a member has said about a code in `degraded`.
     broker: the broker that the latest member has used. Only a Postgres store knows it.
-    blocked_keys: the `count` of the order keys that dead jobs block, which stops at 1,001. `longest` has the 20 with the most jobs, each
+    blocked_keys: the `count` of the order keys that dead jobs block, which stops at 1,001. `longest` has up to 20 with long lines, each
     with its `order_key`, the `job_id` of the dead job, and the number of jobs `behind` it. Numbers above 1,000 are estimates.
     stuck_keys: the 20 order keys whose first job has been stuck longest, each with its `order_key`, that job's `job_id`, `why` it is
     stuck, for how long (`stuck_s`), and the number of jobs `behind` it.

@@ -30,6 +30,11 @@ def rota(*args, **options):
     return CliRunner().invoke(app, args, env={**ENV, **options.pop("env", {})}, **options)
 
 
+@pytest.mark.parametrize(("debug", "raises"), [("0", False), ("false", False), ("1", True)])
+def test_only_a_true_value_of_rota_debug_shows_a_traceback(debug, raises):
+    assert isinstance(rota("jobs", env={"ROTA_DEBUG": debug}).exception, SystemExit) != raises
+
+
 def test_help_imports_no_drivers_and_no_tables():
     code = "import sys; from rota.cli.main import app; print([m for m in ('sqlalchemy','psycopg','pika','rich.table') if m in sys.modules])"
     done = subprocess.run([sys.executable, "-P", "-c", code], capture_output=True, text=True, check=True)
