@@ -57,7 +57,7 @@ def charge(ctx: Context, order: int, cents: int) -> None:
         ctx.submit(send_invoice.call(order))
 
 
-# An invoice. While the mail service fails, Rota repeats it for a day, at longer and longer intervals.
+# An invoice. While the mail service fails, Rota repeats it for many hours, at longer and longer intervals.
 @app.handler(queue="mail", retry=Retry(attempts=30, base="2s", cap="1h", retry_for="1d"))
 def send_invoice(ctx: Context, order: int) -> None:
     post("/mail", {"order": order}, ctx.idempotency_key)

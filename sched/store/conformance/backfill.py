@@ -15,8 +15,11 @@ from rota.sched.model.backfill import Backfill
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.limits import SetLimit
 from rota.sched.model.policy import NO_POLICY, Policy, policy
+from rota.sched.model.steps import Wait
 from rota.sched.store.common.backfill import next_batch
-from rota.sched.store.optional import Backfilling, lacks
+from rota.sched.store.common.steps import decide
+from rota.sched.store.conformance.capabilities import _require
+from rota.sched.store.optional import Backfilling, KeptSteps, lacks
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
@@ -254,3 +257,19 @@ def test_a_backfilled_success_does_not_satisfy_expect_even_after_a_redrive(outag
     house.bed.pass_time(60)
     house.keep_house()
     assert house.future(outage.job.id)["overdue"]
+
+
+@pytest.mark.parametrize("way", ["sleep", "snooze", "retry", "release"])
+def test_a_run_that_has_begun_ends_before_the_next_one_begins(outage: _Outage, way: str) -> None:
+    outage.happen(overlap="skip")
+    outage.backfill()
+    (first,) = outage.begin()
+    if way == "sleep":
+        _require(outage.house, KeptSteps)
+        outage.house.run(decide(outage.store, first.key, first.fence, Wait("rest", 1, [], 60)))
+        outage.end(first, "snooze", sleeps='["rest"]', redispatch=True)
+    else:
+        outage.end(first, way, seconds=60, redispatch=True)
+    outage.house.bed.pass_time(61)
+    order = [*outage.one_by_one(), *outage.one_by_one()]
+    assert (len(order), order) == (4, sorted(order))

@@ -49,6 +49,8 @@ _ROWS = 200
 _BETWEEN = sa.select(_r.limits).where(_r.state == "held", _r.limits > sa.bindparam("low"))
 _BETWEEN = _BETWEEN.where(_r.limits < sa.bindparam("high")).order_by(_r.limits).limit(_ROWS)
 _PROBES = _HELD.order_by(None).order_by(sa.func.coalesce(_r.begun_at, ""), _r.due_at)
+_IN_TURN = _HELD.order_by(None).order_by(_r.begun_at.is_(None), _r.due_at)
+"""For runs that must not overlap. One that has begun goes on first, although a sleep has made it due later."""
 
 
 def occupied() -> Steps[list[Slot]]:
@@ -60,7 +62,7 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
     locked = {job_id for (job_id,) in (yield Query(jobs))} - {
         job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
     }
-    under_way = _r.state.in_(states_that(is_under_way))
+    under_way = _r.state.in_(states_that(is_under_way)) | ((_r.state == "waiting") & _r.begun_at.is_not(None))
     busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way, t.GOES_ON))
     taken = {job_id for (job_id,) in (yield Query(busy))}
     # The attempt of a replaced job may have ended before the replacement was committed.
@@ -121,7 +123,7 @@ def admit(store: Base, member: int, most: int) -> Steps[list[Run]]:
     at = yield from store.lock_turns()
     turns, runs = (yield from next_starts(store, at, most, dry=False)), []
     for group, number in turns.take.items():
-        first = _PROBES if group in turns.probes else _HELD
+        first = _IN_TURN if group.jobs else _PROBES if group in turns.probes else _HELD
         runs += [Run(*row) for row in (yield Query(first.where(_r.limits == group.limits).limit(number)))]
     passed = yield from gates_of(store, runs)
     yield from store.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)

@@ -312,6 +312,7 @@ def test_statistics_without_held_runs_do_not_slow_down_their_start(house, left):
         admission.AHEAD: {"limits": groups[0], "due_at": "infinity", "most": 2},
         admission.ADMIT: take,
         admission.PROBE: take,
+        admission.IN_TURN: take,
         limits.OUTDATED: take,
     }
     for sql, params in statements.items():

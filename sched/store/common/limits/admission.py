@@ -49,7 +49,7 @@ class Admitting(ChangingLimits, Protocol):
     def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
         """Locks jobs, so that no scheduler creates a further run of them meanwhile.
 
-        Returns the *free* ones, which have no run that is published or waits for a retry.
+        Returns the *free* ones, which have no run that is published, or that has begun and is not held.
         """
 
     def held_groups(self, most: int) -> Steps[list[HeldGroup]]:

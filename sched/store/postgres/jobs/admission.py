@@ -127,7 +127,7 @@ where x.id in (select id from locked) or not exists (select from rota.job j wher
 """
 BUSY_JOBS = f"""
 select distinct job_id::text from rota.run
-where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = 'waiting' and ready_at is null)
+where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = 'waiting' and (ready_at is null or begun_at is not null))
 union select x.id::text from unnest(%(ids)s::uuid[]) x(id)
 where (select goes_on and {RESULT_MAY_COME} from rota.history h where h.job_id = x.id order by ended_at desc limit 1)
 union select job_id::text from {GOING_ON} g where job_id = any(%(ids)s::uuid[])
@@ -169,6 +169,8 @@ returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left
 
 
 ADMIT, PROBE = _admit("r.due_at"), _admit("r.begun_at nulls first, r.due_at")
+IN_TURN = _admit("r.begun_at is null, r.due_at")
+"""For runs that must not overlap. One that has begun goes on first, although a sleep has made it due later."""
 
 
 def occupied() -> Steps[list[Slot]]:
@@ -208,8 +210,9 @@ def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
     me.held.bookmarks.scan_pause = BUSY_SCAN_PAUSE if time.monotonic() < me.load.backlog_until else SCAN_PAUSE
     turns = yield from look(store, me.held.bookmarks, {queue for _, queue in me.schedules}, now, most)
     rows = []
-    for statement, probing in ((ADMIT, False), (PROBE, True)):
-        if take := {group.limits: n for group, n in turns.take.items() if (group in turns.probes) == probing}:
+    ways = {group: IN_TURN if group.jobs else PROBE if group in turns.probes else ADMIT for group in turns.take}
+    for statement in (ADMIT, PROBE, IN_TURN):
+        if take := {group.limits: n for group, n in turns.take.items() if ways[group] is statement}:
             params = {"member": me.member, "groups": quoted(take), "numbers": array(take.values())}
             rows += yield Query(statement, params | {"paced": quoted(turns.paced)})
     given = {Dispatch(number, *run): limits for limits, number, *run, _ in rows if number}
