@@ -44,7 +44,7 @@ QUEUE_HEADER = "x-rota-queue"
 """The original queue of the message."""
 TIME_HEADER = "x-rota-parked-at"
 USER_HEADER = "x-rota-user"
-"""The AMQP user who sent the original message.
+"""The AMQP user who sent the original message. Empty if an untrusted user has named one.
 
 The copy cannot keep the original's `user_id`, because RabbitMQ requires `user_id` to match the publisher's login.
 """
@@ -106,8 +106,8 @@ def _copy(delivery: Delivery, reason: str, login: str) -> Outgoing:
         QUEUE_HEADER: (delivery.queue == DEAD and _died_in(old.headers)) or delivery.queue,
         TIME_HEADER: rfc3339(datetime.now(UTC)),
     }
-    if user := sender(old, login):
-        headers[USER_HEADER] = user
+    if (user := sender(old, login)) != "":
+        headers[USER_HEADER] = user or ""
     if len(delivery.body) > (kept := body_limit()):  # Rota would refuse a longer body anyway
         headers[SIZE_HEADER] = len(delivery.body)
     return _again(PARKED, "", delivery.body[:kept], old, headers)
@@ -221,6 +221,8 @@ async def replay(publisher: Publisher, message: Parked) -> None:
     copy = _again("", queue, got.body, got.properties, {})
     if queue == COMMAND_QUEUE:
         headers = (got.properties.headers or {}) if got.exchange == PARKED else {}
+        if headers.get(USER_HEADER) == "":  # without its sender, it would have other rights and other keys
+            raise Refused("another AMQP user than the schedulers' has replayed it: its sender has to publish it again")
         if user := _text(headers.get(USER_HEADER) or got.properties.user_id):
             copy.headers, copy.user_id = {USER_HEADER: user}, publisher.login
     if (copy.reply_to or "").startswith(DIRECT_REPLY):  # the client is no longer waiting

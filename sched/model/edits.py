@@ -1,6 +1,6 @@
 """Changes to stored jobs and queues: the requests, their results, and the updated definition of a job. Pure.
 
-A change names only the fields that it changes. Each change has an id, so it takes effect once even if it is sent again after a
+A change names only the fields that it changes. An update or trigger has an id, so it takes effect once even if it is sent again after a
 lost response. An `Update` can name the version of the job that it was written for. If the job has another version, the update is
 rejected.
 """

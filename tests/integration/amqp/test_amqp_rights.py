@@ -237,6 +237,15 @@ async def test_a_replayed_command_keeps_its_sender_and_the_sender_cannot_be_forg
         assert rows(store_url, "select 1 from rota.job where name = 'nightly'")
 
 
+async def test_a_command_whose_sender_is_in_doubt_is_not_replayed_as_anonymous(store_url, broker_url, admin, users):
+    async with scheduler(store_url, broker_url):
+        users("operator").publish(submit(), message_id="m1", reply=False, headers={"x-rota-user": "shop"})
+        await until_async(lambda: depth(admin, PARKED) == 1, "it to be parked")
+    env = {"ROTA_BROKER": broker_url, "ROTA_DEBUG": ""}
+    done = await asyncio.to_thread(CliRunner().invoke, app, ["parked", "replay", "--all"], env=env)
+    assert (done.exit_code, "its sender has to publish it again" in done.output) == (1, True)
+
+
 def depth(admin, queue):
     return admin.channel.queue_declare(queue, passive=True).method.message_count
 
