@@ -25,13 +25,15 @@ import subprocess
 import tempfile
 import threading
 import time
-from contextlib import suppress
+from contextlib import contextmanager, nullcontext, suppress
 from typing import IO, TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.member.lifecycle import LAST_ACTS
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from rota.sched.handlers.context import Context
 
 KEPT = 8_000
@@ -40,8 +42,10 @@ GRACE = 5.0
 """Seconds between SIGTERM and SIGKILL when a command has to stop."""
 _POLL = 0.2
 """Seconds between two checks of whether the command has to stop."""
-_GROUPS: set[int] = set()
-"""The process groups of the running commands."""
+_GUARDS: set[int] = set()
+"""The guards of the running commands."""
+_ANNOUNCE = ("/bin/sh", "-c", 'echo $$ >&2; exec "$@" 2>&1', "sh")
+"""Tells the guard the process group before the command begins. The worker itself could die too early for that."""
 
 
 def rota_command(
@@ -82,25 +86,23 @@ def rota_command(
     # With `isolate="process"`, this process leads a process group, so the command needs no group of its own. The worker
     # kills the whole group, and the kernel does so if the worker dies.
     isolated = mp.parent_process() is not None and os.getpgrp() == os.getpid()
-    with tempfile.TemporaryFile() as source:
+    with tempfile.TemporaryFile() as source, nullcontext() if isolated else _guard() as guard:
         source.write(stdin.encode())
         source.seek(0)
         process = subprocess.Popen(  # noqa: S603 - running the user's command is the purpose
-            [variables["SHELL"], "-c", command],
+            [*(_ANNOUNCE if guard else ()), variables["SHELL"], "-c", command],
             stdin=source,
             stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
+            stderr=guard or subprocess.STDOUT,
             cwd=variables["HOME"],
             env=variables,
             start_new_session=not isolated,
         )
-    assert process.stdout is not None
-    kept = bytearray()
-    reader = threading.Thread(target=_keep_end, args=(process.stdout, kept), daemon=True)
-    reader.start()
-    _GROUPS.add(process.pid)
-    status = process.wait() if isolated else _wait(ctx, process)
-    _GROUPS.discard(process.pid)
+        assert process.stdout is not None
+        kept = bytearray()
+        reader = threading.Thread(target=_keep_end, args=(process.stdout, kept), daemon=True)
+        reader.start()
+        status = process.wait() if isolated else _wait(ctx, process)
     reader.join(_POLL)  # a background process may keep the pipe open for a long time
     text = bytes(kept).decode(errors="replace")[-KEPT:].replace("\0", "\ufffd")
     if status != 0:
@@ -108,6 +110,19 @@ def rota_command(
         how = f"signal {names.get(-status, -status)}" if status < 0 else f"exit status {status}"
         raise RuntimeError(f"{how} of {command!r:.200}: {text[-1_700:]}")  # a stored message has at most 2,000
     return {"exit": 0, "output": text}
+
+
+@contextmanager
+def _guard() -> Iterator[IO[bytes] | None]:
+    """Yields the input of a shell that reads a process group, and kills it if the worker ends in this block, in whatever way."""
+    script = "trap '' TERM; read group && ! read end && kill -s KILL -- -$group 2>/dev/null"
+    with subprocess.Popen(["/bin/sh", "-c", script], stdin=subprocess.PIPE, env={}, start_new_session=True) as guard:  # noqa: S603
+        _GUARDS.add(guard.pid)
+        try:
+            yield guard.stdin
+        finally:
+            _GUARDS.discard(guard.pid)
+        guard.communicate(b"\n\n")
 
 
 def _wait(ctx: Context, process: subprocess.Popen[bytes]) -> int:
@@ -126,16 +141,13 @@ def _wait(ctx: Context, process: subprocess.Popen[bytes]) -> int:
     return process.wait()
 
 
-def _kill_remaining(_code: int) -> None:
-    """Kills the commands of a worker that exits without waiting for its threads, as at the end of a drain."""
-    if _GROUPS:
-        time.sleep(1)  # for `_wait` to send SIGTERM, and for the commands to react
-    for group in _GROUPS.copy():
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(group, signal.SIGKILL)
+def _give_time(_code: int) -> None:
+    """Lets `_wait` send SIGTERM, and the commands react, before a worker exits at the end of its drain."""
+    if _GUARDS:
+        time.sleep(1)
 
 
-LAST_ACTS.append(_kill_remaining)
+LAST_ACTS.append(_give_time)
 
 
 def _keep_end(stream: IO[bytes], kept: bytearray) -> None:

@@ -49,7 +49,8 @@ def test_commands_return_their_output_and_stop_when_they_are_cancelled(fleet, tm
 
 
 @pytest.mark.tier("rest")
-def test_a_child_that_ignores_sigterm_does_not_outlive_the_drain_of_its_worker(fleet, tmp_path):
+@pytest.mark.parametrize("drains", [True, False])
+def test_a_child_that_ignores_sigterm_does_not_outlive_its_worker(fleet, tmp_path, drains):
     (tmp_path / "night.py").write_text(APP, encoding="utf-8")
     fleet.env |= {"PYTHONPATH": str(tmp_path), "ROTA_APP": "night:app", "ROTA_DRAIN_TIMEOUT": "4s"}
     fleet.start("scheduler")
@@ -59,7 +60,7 @@ def test_a_child_that_ignores_sigterm_does_not_outlive_the_drain_of_its_worker(f
     command = "trap '' TERM; sleep 600 & trap ': > warned; exit' TERM; echo $! > new; mv new child; wait"
     fleet.rota("submit", "rota_command", "--args", json.dumps({"command": command, "env": {"HOME": str(tmp_path)}}))
     fleet.until("the child to start", (tmp_path / "child").exists)
-    worker.terminate()
+    worker.terminate() if drains else worker.kill()
     worker.wait()
-    assert (tmp_path / "warned").exists()
+    assert (tmp_path / "warned").exists() == drains
     fleet.until("the child to end", lambda: not alive(int((tmp_path / "child").read_text(encoding="utf-8"))))
