@@ -71,12 +71,6 @@ class Detours:
                 end = next((max(row.number, each.number) for each in own if each and each.ended_at), math.inf)
                 self._ends[note.detour] = max(end, self._ends.get(note.detour, 0))
 
-    def returned(self, *, retried: bool) -> NoRetry | None:
-        """The error for a handler that has returned. A retry of the code below a finished last detour may skip that detour."""
-        if retried and self._steps.number in self._ends.values():
-            self._reached = self._steps.number + 1
-        return self.left_out()
-
     def begin_step(self, call: Call, handled: BaseException | None) -> Work[None]:
         """Begins or continues a detour if `handled`, the error that the caller is handling, cannot be replayed."""
         failures = self._steps.failures

@@ -102,10 +102,11 @@ class Steps(StepState):
 
     def end(self, error: BaseException | None) -> FailedStep | None:
         """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
-        if self.attempt.halt is None and error is None:
-            strayed = self.threads.left_out() or self.strayed() or self.overtaken()
-            if strayed := strayed or self.detours.returned(retried=self._retried):
-                self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
+        returned = self.attempt.halt is None and error is None
+        if returned and (
+            strayed := self.threads.left_out() or self.strayed() or self.overtaken() or self.detours.left_out()
+        ):
+            self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
         self.stored, self.to_await = {}, []
         attempt, step = self.attempt, self.failures.blame(error)
         if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:

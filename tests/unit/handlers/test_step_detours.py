@@ -144,7 +144,7 @@ def test_an_error_that_comes_again_lets_the_detour_and_its_siblings_go_on(start,
 
 
 @pytest.mark.parametrize("way", ["raise after the block", "redrive"])
-@pytest.mark.parametrize("last", ["step", "transaction"])
+@pytest.mark.parametrize("last", ["step", "transaction", "follow", "result"])
 def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, last):
     connect, read, shipped = failing(None, OSError()), failing(KeyError()), []
 
@@ -162,6 +162,8 @@ def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, l
             raise ValueError
         if last == "step":
             return ctx.step("ship", shipped.append, 1)
+        if last != "transaction":
+            return ctx.follow(other(ctx)) and None if last == "follow" else "shipped"
         with ctx.transaction():
             return shipped.append(1)
 
@@ -173,20 +175,17 @@ def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, l
     assert reason(box, job).endswith("--from-step=refund")
 
 
-@pytest.mark.parametrize("then", ["sleep", "failed step", "error after the last step"])
+@pytest.mark.parametrize("then", ["sleep", "failed step"])
 def test_a_step_may_remove_the_cause_of_its_detour(start, then):
     rows, send = {}, failing(OSError())
 
     def flow(ctx: Context):
-        ctx.step("first", int)
         try:
             rows["ann"]
         except KeyError:
             ctx.step("create", rows.setdefault, "ann", 1)
-        if then == "error after the last step":
-            return send()
         ctx.sleep("rest", 60) if then == "sleep" else ctx.step("send", send)
-        return ctx.step("next", int)
+        ctx.step("next", int)
 
     box, job = start(flow)
     box.advance("1h")
