@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import id_range, key_or_run, short, split_run
-from rota.sched.client.explain.ended import dead, forgotten, past
+from rota.sched.client.explain.ended import dead, forgotten, needs_plain_redrive, past
 from rota.sched.client.explain.live import full_gates, of_run, stuck_before
 from rota.sched.client.explain.needs import of_member, of_waiter, with_dead_member
 from rota.sched.client.explain.order import of_blocker, of_turn, with_first
@@ -152,12 +152,30 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         running = yield store.find("run", Filter(state="running", limit=SEARCHED))
         reasons += islice(stuck_before(gates, running.rows), MOST)
     reasons = yield from _with_first_job(store, view, status, reasons)
+    if len(view.dead) == 1 and (parent := (yield from _dead_parent(store, view))):
+        more = f" Job {short(parent['job_id'])} has called it, and is dead, too. A redrive of that job runs both again."
+        own = dead(view.dead[0])
+        reasons = [dead(parent)._replace(text=own.text + more) if each == own else each for each in reasons]
     reasons += yield from _of_members(store, view, status)
     reasons += yield from _of_children(store, view, status)
     for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
         member = yield from _judged(store, (yield store.show(job_id, None, 1)))
         reasons = [with_dead_member(each, member) for each in reasons]
     return view, [each._replace(remedy=str(each.remedy)) for each in reasons]
+
+
+def _dead_parent(store: Store, view: JobView) -> Plan[Row | None]:
+    """The topmost dead run whose plain redrive includes this dead child. A redrive of the child alone would leave it dead."""
+    found = None
+    with suppress(NotFound):
+        while len(view.parents) == 1 and needs_plain_redrive(view.dead[0]):
+            (call,) = view.parents
+            view = yield from _judged(store, (yield from showing(store, call["job_id"], call["scheduled_for"], 1)))
+            waits = any(step["step_name"] == call["step_name"] and not step["ended_at"] for step in view.steps)
+            if not (waits and view.dead and needs_plain_redrive(view.dead[0])):
+                break
+            found = view.dead[0]
+    return found
 
 
 def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: list[Reason]) -> Plan[list[Reason]]:

@@ -47,6 +47,10 @@ def has_acted(run: Row) -> bool:
     return any(isinstance(error, dict) and "then" in error for error in (run.get("errors") or [])[-1:])
 
 
+def needs_plain_redrive(run: Row) -> bool:
+    return not (run.get("refusal") or final_step(run) or has_acted(run))
+
+
 def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
     if not run.get("refusal"):

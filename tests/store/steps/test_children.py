@@ -99,7 +99,8 @@ def test_a_redrive_of_the_parent_redrives_its_dead_children_at_all_depths(shop, 
     assert settle(shop)[-2:] == ["dead", "dead"]
     assert all(word in death(shop, job) for word in ("step 'middle': child ", "of handler day is dead", "KeyError: 2"))
     assert shop.client.explain(job)[0].remedy.startswith("rota redrive ")
-    assert len(children(shop, job, deep=True, state="dead")) == 2
+    remedies = [shop.client.explain(each)[0].remedy for each in children(shop, job, deep=True, state="dead")]
+    assert remedies == [shop.client.explain(job)[0].remedy] * 2
     shop.failing.clear()
     settle(shop, DAY)
     shop.client.redrive(job)
