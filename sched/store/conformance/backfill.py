@@ -13,6 +13,7 @@ from rota.sched.base.stored_words import Skip
 from rota.sched.model.attempts import End
 from rota.sched.model.backfill import Backfill
 from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.limits import SetLimit
 from rota.sched.model.policy import NO_POLICY, Policy, policy
 from rota.sched.model.steps import Wait
@@ -273,3 +274,20 @@ def test_a_run_that_has_begun_ends_before_the_next_one_begins(outage: _Outage, w
     outage.house.bed.pass_time(61)
     order = [*outage.one_by_one(), *outage.one_by_one()]
     assert (len(order), order) == (4, sorted(order))
+
+
+def test_a_redriven_run_waits_for_a_run_that_a_pause_holds_halfway(outage: _Outage) -> None:
+    outage.happen(overlap="skip")
+    house = outage.house
+    for end in ("dead", "retry"):
+        outage.tick()
+        outage.end(outage.begin()[0], end, reason="no luck", seconds=60, redispatch=True)
+    house.change("hourly", Pause("me@here"))
+    house.bed.pass_time(61)
+    assert outage.begin() == outage.begin() == []
+    assert house.run(house.store.redrive(DeadFilter(), Redrive("me@here"))).runs
+    assert outage.begin() == outage.begin() == []
+    house.change("hourly", Resume("me@here"))
+    (paused,) = outage.begin() or outage.begin()
+    outage.end(paused)
+    assert (paused.attempt, len(outage.one_by_one())) == (2, 1)

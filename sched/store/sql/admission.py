@@ -13,6 +13,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.model.limits.admission import AGAIN, HeldGroup, Slot, Turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_pending, is_under_way, states_that, takes_slot
+from rota.sched.store.common.limits.admission import free_of
 from rota.sched.store.common.limits.find_turns import look
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
@@ -62,16 +63,16 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
     locked = {job_id for (job_id,) in (yield Query(jobs))} - {
         job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
     }
-    under_way = _r.state.in_(states_that(is_under_way)) | ((_r.state == "waiting") & _r.begun_at.is_not(None))
-    busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way, t.GOES_ON))
-    taken = {job_id for (job_id,) in (yield Query(busy))}
+    under_way = _r.state.in_(states_that(is_under_way)) | (_r.ended_at.is_(None) & _r.begun_at.is_not(None))
+    of_jobs = sa.select(_r.job_id, sa.case((_r.state == "held", _r.limits))).where(_r.job_id.in_(ids))
+    busy = yield Query(of_jobs.where(sa.or_(_PUBLISHED, under_way, t.GOES_ON)))
     # The attempt of a replaced job may have ended before the replacement was committed.
-    if replaced := (yield from replacements(taken)):
+    if replaced := (yield from replacements({job for job, _ in busy})):
         runs = yield from store.lock_free_runs(_r.job_id.in_(replaced), _r.state.in_(states_that(is_pending)))
         yield from store.write((yield from without_stopped(runs, (yield from store.now()))).values())
     # These schedules are about to get their next regular run, which goes before the runs that a backfill has added.
     firing = {job.id for job in (yield Query(FREE_SCHEDULES.where(t.job.c.id.in_(ids))))}
-    return {*ids} - locked - taken - firing
+    return free_of({*ids} - locked - firing, busy)
 
 
 def ahead(limits: str, due_at: str, most: int) -> Steps[int]:

@@ -49,7 +49,8 @@ class Admitting(ChangingLimits, Protocol):
     def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
         """Locks jobs, so that no scheduler creates a further run of them meanwhile.
 
-        Returns the *free* ones, which have no run that is published, or that has begun and is not held.
+        Returns the *free* ones, which have no run that is published or has begun. If such a run is held, only that
+        run may go on, so the result has its gates in place of its job.
         """
 
     def held_groups(self, most: int) -> Steps[list[HeldGroup]]:
@@ -82,6 +83,12 @@ def limits_of(
     return found
 
 
+def free_of(jobs: set[str], busy: Sequence[Any]) -> set[str]:
+    """The result of `free_jobs`. `busy` has the job of each run that is published or has begun, with its gates if it is held."""
+    idle = jobs - {job for job, gates in busy if gates is None}
+    return (idle - {job for job, _ in busy}) | {gates for job, gates in busy if job in idle and JOB + job in gates}
+
+
 def may_start(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
     """Leaves out the groups whose gates predate a change of limits, or whose runs would overlap a run of their job.
 
@@ -90,7 +97,7 @@ def may_start(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldG
     groups = yield from without_outdated(store, groups)
     jobs = sorted({job for group in groups for job in group.jobs})
     free = (yield from store.free_jobs(jobs)) if jobs else set()
-    return [group for group in groups if free.issuperset(group.jobs)]
+    return [group for group in groups if free.issuperset(group.jobs) or group.limits in free]
 
 
 def next_turns(

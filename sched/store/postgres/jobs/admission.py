@@ -19,6 +19,7 @@ from rota.sched.model.attempts import Dispatch
 from rota.sched.model.limits import JOB
 from rota.sched.model.limits.admission import HeldGroup, Slot
 from rota.sched.model.states import is_under_way, takes_slot
+from rota.sched.store.common.limits.admission import free_of
 from rota.sched.store.common.limits.find_turns import BUSY_SCAN_PAUSE, SCAN_PAUSE, look
 from rota.sched.store.postgres.fragments import (
     ALONE,
@@ -126,11 +127,11 @@ select x.id::text from unnest(%(ids)s::uuid[]) x(id)
 where x.id in (select id from locked) or not exists (select from rota.job j where j.id = x.id)
 """
 BUSY_JOBS = f"""
-select distinct job_id::text from rota.run
-where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = 'waiting' and (ready_at is null or begun_at is not null))
-union select x.id::text from unnest(%(ids)s::uuid[]) x(id)
+select job_id::text, case when state = 'held' then limits end from rota.run
+where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or begun_at is not null or state = 'waiting' and ready_at is null)
+union select x.id::text, null from unnest(%(ids)s::uuid[]) x(id)
 where (select goes_on and {RESULT_MAY_COME} from rota.history h where h.job_id = x.id order by ended_at desc limit 1)
-union select job_id::text from {GOING_ON} g where job_id = any(%(ids)s::uuid[])
+union select job_id::text, null from {GOING_ON} g where job_id = any(%(ids)s::uuid[])
 """
 
 
@@ -199,9 +200,9 @@ def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
 
 def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
     free = {job for (job,) in (yield Query(LOCK_JOBS, {"ids": ids}))}
-    busy = {job for (job,) in (yield Query(BUSY_JOBS, {"ids": ids}))}
-    yield from drop_stopped(busy)  # a replaced job's attempt may have ended before the replace committed
-    return free - busy
+    busy = yield Query(BUSY_JOBS, {"ids": ids})
+    yield from drop_stopped({job for job, _ in busy})  # an attempt may have ended before its job's replace committed
+    return free_of(free, busy)
 
 
 def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
