@@ -42,10 +42,8 @@ GRACE = 5.0
 """Seconds between SIGTERM and SIGKILL when a command has to stop."""
 _POLL = 0.2
 """Seconds between two checks of whether the command has to stop."""
-_GUARDS: set[int] = set()
-"""The guards of the running commands."""
-_ANNOUNCE = ("/bin/sh", "-c", 'echo $$ >&2; exec "$@" 2>&1', "sh")
-"""Tells the guard the process group before the command begins. The worker itself could die too early for that."""
+_GUARDS: set[IO[bytes]] = set()
+"""The inputs of the guards of the running commands."""
 
 
 def rota_command(
@@ -90,14 +88,16 @@ def rota_command(
         source.write(stdin.encode())
         source.seek(0)
         process = subprocess.Popen(  # noqa: S603 - running the user's command is the purpose
-            [*(_ANNOUNCE if guard else ()), variables["SHELL"], "-c", command],
+            [variables["SHELL"], "-c", command],
             stdin=source,
             stdout=subprocess.PIPE,
-            stderr=guard or subprocess.STDOUT,
+            stderr=subprocess.STDOUT,
             cwd=variables["HOME"],
             env=variables,
             start_new_session=not isolated,
         )
+        if guard:
+            guard.write(b"%d\n" % process.pid)
         assert process.stdout is not None
         kept = bytearray()
         reader = threading.Thread(target=_keep_end, args=(process.stdout, kept), daemon=True)
@@ -113,16 +113,24 @@ def rota_command(
 
 
 @contextmanager
-def _guard() -> Iterator[IO[bytes] | None]:
+def _guard() -> Iterator[IO[bytes]]:
     """Yields the input of a shell that reads a process group, and kills it if the worker ends in this block, in whatever way."""
     script = "trap '' TERM; read group && ! read end && kill -s KILL -- -$group 2>/dev/null"
-    with subprocess.Popen(["/bin/sh", "-c", script], stdin=subprocess.PIPE, env={}, start_new_session=True) as guard:  # noqa: S603
-        _GUARDS.add(guard.pid)
+    words = ["/bin/sh", "-c", script]
+    with subprocess.Popen(words, bufsize=0, stdin=subprocess.PIPE, env={}, start_new_session=True) as guard:  # noqa: S603
+        assert guard.stdin is not None
+        _GUARDS.add(guard.stdin)
         try:
             yield guard.stdin
         finally:
-            _GUARDS.discard(guard.pid)
-        guard.communicate(b"\n\n")
+            _GUARDS.discard(guard.stdin)
+        guard.communicate(b"\n")
+
+
+def _leave_guards() -> None:
+    """Keeps another handler's fork from holding the input of a guard open."""
+    while _GUARDS:
+        _GUARDS.pop().close()
 
 
 def _wait(ctx: Context, process: subprocess.Popen[bytes]) -> int:
@@ -148,6 +156,8 @@ def _give_time(_code: int) -> None:
 
 
 LAST_ACTS.append(_give_time)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_leave_guards)
 
 
 def _keep_end(stream: IO[bytes], kept: bytearray) -> None:

@@ -93,6 +93,10 @@ def test_a_child_that_outlives_its_cancelled_shell_has_the_grace_time_to_end(tmp
         assert select.select([pipe], [], [], 20)[0], "the child still has the pipe open"
 
 
+def test_a_variable_reaches_bash_although_sh_would_drop_its_name():
+    assert rota_command(context(), "printenv a.b", env={"SHELL": "/bin/bash", "a.b": "1"})["output"] == "1\n"
+
+
 def test_a_command_does_not_wait_for_its_background_processes():
     done = rota_command(context(), "echo now; sleep 2 & ")
     assert done["output"] == "now\n"
