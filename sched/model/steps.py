@@ -83,6 +83,10 @@ class Step(NamedTuple):
         return self.step_name[0] == " " and self.call_of is None
 
     @property
+    def is_note(self) -> bool:
+        return self.step_name.startswith(" 0 ")
+
+    @property
     def seen_at(self) -> int:
         """Its turn, or its number if it has none."""
         return self.number if self.turn is None else self.turn

@@ -16,7 +16,7 @@ from contextvars import Context as Variables
 from contextvars import ContextVar, copy_context
 from inspect import CORO_CREATED, getcoroutinestate
 from types import CoroutineType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from rota.sched.base import tracing
 from rota.sched.base.arguments import quoted
@@ -124,12 +124,15 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
         if lazy_results.awaitable(value):
             return _WAIT.get()(attempt, _continue_in_loop(attempt, value))
         lazy_results.refuse(attempt.handler.name, value)
-    if attempt.steps:
+    if attempt.steps or attempt.policy.outcomes:
         _refuse_forgotten_steps(attempt)
     return value
 
 
 def _refuse_forgotten_steps(attempt: Attempt) -> None:
+    if not attempt.steps:
+        cast("Any", CURRENT.get())._check_detours()  # noqa: SLF001 - it is no part of `Context`
+        return
     for name, coroutine in attempt.steps.to_await:
         if getcoroutinestate(coroutine) == CORO_CREATED:
             raise NoRetry(
@@ -158,7 +161,7 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
     finally:
         branches.close()
     _keep_forks_in(depth)
-    if attempt.steps:
+    if attempt.steps or attempt.policy.outcomes:
         _refuse_forgotten_steps(attempt)
     if branches.calls:
         await branches.finish()

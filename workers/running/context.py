@@ -355,6 +355,8 @@ class RunContext:
 
     def _check_detours(self) -> None:
         """Comes before an effect that no step can follow, so a resume has to be past its detours (`step_detours.py`)."""
+        if self._own_steps is None and self._whole.policy.outcomes and not self._whole.over:
+            self._steps.read_now()  # the resume has skipped all its steps
         if (steps := self._own_steps) and self._attempt.step is None and (error := steps.detours.left_out()):
             raise steps.refuse(error)
 

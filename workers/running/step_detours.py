@@ -65,7 +65,7 @@ class Detours:
 
     def replay(self, stored: Mapping[str, Step]) -> None:
         for row in sorted(stored.values(), key=lambda row: row.number):
-            if (name := row.call_of) and row.step_name == call_name(name, 0):
+            if (name := row.call_of) and row.is_note:
                 note = self._owed[name] = _Note(*json.loads(str(row.result)))
                 own = (stored.get(call_name(name, note.occurrence)), stored.get(name))
                 end = next((max(row.number, each.number) for each in own if each and each.ended_at), math.inf)

@@ -288,6 +288,12 @@ class Steps(StepState):
             self.after_hand_over = call.name
             log.warning("run %s begins %s", self.attempt.run.key, _LATE.format(call.name))
 
+    def read_now(self) -> None:
+        try:
+            run_now(self._read(Call(OUTSIDE, None)))
+        except RotaError as error:
+            raise self.refuse(error) from None
+
     def _read(self, call: Call) -> Work[dict[str, Step]]:
         if self.stored is None:
             rows: list[Step] = yield from self.ask(call, stored_steps(self.store, self.attempt.run.key))

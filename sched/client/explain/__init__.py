@@ -153,7 +153,7 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         reasons += islice(stuck_before(gates, running.rows), MOST)
     reasons = yield from _with_first_job(store, view, status, reasons)
     if len(view.dead) == 1 and (parent := (yield from _dead_parent(store, view))):
-        more = f" Job {short(parent['job_id'])} has called it, and is dead, too. A redrive of that job runs both again."
+        more = f" Job {short(parent['job_id'])} needs it, and is dead, too. A redrive of that job includes it."
         own = dead(view.dead[0])
         reasons = [dead(parent)._replace(text=own.text + more) if each == own else each for each in reasons]
     reasons += yield from _of_members(store, view, status)

@@ -145,13 +145,15 @@ def test_an_error_that_comes_again_lets_the_detour_and_its_siblings_go_on(start,
 
 @pytest.mark.parametrize("way", ["raise after the block", "redrive"])
 @pytest.mark.parametrize("last", ["step", "transaction", "follow", "result"])
-def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, last):
+@pytest.mark.parametrize("charges", [False, True])
+def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, last, charges):
     connect, read, shipped = failing(None, OSError()), failing(KeyError()), []
 
     def flow(ctx: Context):
         refunded = False
         connect()
-        ctx.step("charge", int)
+        if charges:
+            ctx.step("charge", int)
         try:
             read()
         except KeyError:
@@ -173,6 +175,8 @@ def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, l
     box.advance("1h")
     assert (outcomes(box)[-2:], shipped) == (["retry", "dead"], [])
     assert reason(box, job).endswith("--from-step=refund")
+    box.client.redrive(job)
+    assert box.client.get(job).runs[0]["policy"]["outcomes"], "workers of 0.5 have to leave this run alone"
 
 
 @pytest.mark.parametrize("then", ["sleep", "failed step"])
