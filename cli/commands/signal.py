@@ -52,4 +52,6 @@ def signal_value(value: str | None) -> Any:
     except (ValueError, RecursionError) as error:
         as_text = json.dumps(value if len(value) <= 40 else "text", ensure_ascii=False)
         remedy = f"write true, 7, or text in double quotes: {as_text}, which is {word(as_text)} in a shell"
+        if literal := {"true": "true", "false": "false", "none": "null", "no": "false"}.get(value.lower()):
+            remedy = f"write {literal}"  # a handler would take the text "False" as a yes
         raise UsageError(f"the value is {value!r:.200}, not JSON: {error}; {remedy}") from None

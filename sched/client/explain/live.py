@@ -167,7 +167,7 @@ def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Reason
             found.append(Reason("waits_for_children", text, f"rota members {short(run['job_id'])}"))
         elif signals := wait["signals"]:
             text = f"{run_text(run)} waits for signal {' or '.join(map(repr, signals))}, {until}."
-            text += " To send a value other than null, add it to the command as JSON, such as true."
+            text += " The command sends null, which the handler may take as a no. To say yes, add true, or other JSON."
             found.append(Reason("waits_for_signal", text, f"rota signal {run_id(run)} {argument(signals[0])}"))
         elif wait["error"]:
             text = f"Step {wait['step_name']!r} of {run_text(run, 'the')} has failed with {wait['error']}, and backs off {until}."

@@ -73,7 +73,11 @@ def test_the_remedy_of_explain_works_when_pasted(shop, said, name, more, value):
 
 def test_the_command_takes_json_and_a_key(shop, said, capsys):
     job = shop.submit(waits)
-    for value, message in (("yes", """which is '"yes"' in a shell"""), ("NaN", "the value of signal 'go'")):
+    for value, message in (
+        ("yes", """which is '"yes"' in a shell"""),
+        ("False", "write false"),
+        ("NaN", "the value of signal 'go'"),
+    ):
         with pytest.raises(SystemExit, match="2"):
             said("signal", job.id, "go", value)
         assert message in capsys.readouterr().err
