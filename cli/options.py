@@ -202,7 +202,7 @@ DEFINITION = {
     "start": text("Run no tick that lies before this time (RFC 3339).", "T"),
     "end": text("Run no tick that lies after this time (RFC 3339).", "T"),
     "exclude": repeated("With --cron, run no tick of this date. Repeatable.", "DATE"),
-    "attempts": text("Maximum number of attempts, counted anew after a step. Default: the handler's.", "N"),
+    "attempts": text("Maximum number of attempts, counted again after a step. Default: the handler's.", "N"),
     "retry_for": text("Plan no retry for later than this after the due time. The run is dead instead.", "D"),
     "timeout": text("Time limit of each attempt. Default: the handler's.", "D"),
     "expires": text(
