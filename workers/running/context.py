@@ -280,8 +280,7 @@ class RunContext:
 
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         check_flags(raw=raw)
-        if checkpoint is ...:
-            self._check_detours()
+        self._check_detours()
         return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
 
     def result(self, value: Any) -> None:

@@ -144,7 +144,7 @@ def test_an_error_that_comes_again_lets_the_detour_and_its_siblings_go_on(start,
 
 
 @pytest.mark.parametrize("way", ["raise after the block", "redrive"])
-@pytest.mark.parametrize("last", ["step", "transaction", "follow", "result"])
+@pytest.mark.parametrize("last", ["step", "transaction", "portion", "follow", "result"])
 @pytest.mark.parametrize("charges", [False, True])
 def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, last, charges):
     connect, read, shipped = failing(None, OSError()), failing(KeyError()), []
@@ -164,9 +164,9 @@ def test_the_retry_of_another_error_does_not_ship_a_refunded_order(start, way, l
             raise ValueError
         if last == "step":
             return ctx.step("ship", shipped.append, 1)
-        if last != "transaction":
+        if last in {"follow", "result"}:
             return ctx.follow(other(ctx)) and None if last == "follow" else "shipped"
-        with ctx.transaction():
+        with ctx.transaction(checkpoint=1) if last == "portion" else ctx.transaction():
             return shipped.append(1)
 
     box, job = start(flow)
