@@ -96,7 +96,7 @@ def rota_command(
             env=variables,
             start_new_session=not isolated,
         )
-        if guard:
+        if guard:  # a worker that dies just before this leaves the command running
             guard.write(b"%d\n" % process.pid)
         assert process.stdout is not None
         kept = bytearray()

@@ -60,6 +60,10 @@ def task_of(row: Mapping[str, Any]) -> Task:
     return Task(str(headers.get("task") or ""), str(headers.get("id") or ""))
 
 
+def is_in_group(row: Mapping[str, Any]) -> bool:
+    return bool(_headers(_object(row.get("args"))).get("group"))
+
+
 def handler_text(row: Mapping[str, Any]) -> str:
     """Returns the handler's name for display, or Celery's name for a task. An `on_dead` job for a task shows both."""
     handler, name = str(row["handler"]), task_of(row).name

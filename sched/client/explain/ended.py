@@ -14,6 +14,7 @@ from rota.sched.base.stored_words import Skip
 from rota.sched.client.explain.reasons import Reason, command, job_name, run_id, run_text, span_text, time_text
 from rota.sched.client.show import is_tick_of
 from rota.sched.model.backfill import pause_at, times_since
+from rota.sched.model.celery_tasks import is_in_group
 from rota.sched.model.dead import TOOK_EFFECT
 from rota.sched.model.declared_schedules import stored_schedule
 
@@ -54,6 +55,8 @@ def needs_plain_redrive(run: Row) -> bool:
 def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
     if not run.get("refusal"):
+        if is_in_group(run):
+            text += " If its group is the header of a chord, a redrive does not run the body: send the chord again."
         option = f" --from-step={word(step)}" if (step := final_step(run)) else ""
         remedy = f"rota show {run_id(run)}" if has_acted(run) else command("redrive", f"{run_id(run)}{option}")
         return Reason("dead", text, remedy)

@@ -905,6 +905,13 @@ def test_a_sender_finds_its_app_where_that_is_not_the_current_one(celery, start,
 # Canvas
 
 
+def test_explain_says_that_a_redrive_does_not_finish_a_chord(celery, start):
+    box = start()
+    tasks = chord([celery.add.s(1, "a"), celery.add.s(1, 2)])(celery.note.s()).parent[0], celery.add.delay(1, "a")
+    box.run_due()
+    assert ["send the chord again" in box.client.explain(each.id)[0].text for each in tasks] == [True, False]
+
+
 def test_chains_groups_chords_and_replacements(celery, start):
     @celery.task(shared=False)
     def total(numbers):

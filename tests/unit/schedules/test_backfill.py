@@ -6,11 +6,13 @@ import asyncio
 from contextlib import closing
 from datetime import UTC, date, datetime, timedelta
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from rota import App, Context, NotFound, Refused, Unreachable, UsageError, after, cron, every
 from rota.sched.client import backfill as plan
 from rota.sched.model.planning import Beside
+from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.common import backfill as steps
 from rota.sched.store.conformance.testbed import House
 from rota.testing import Sandbox
@@ -218,3 +220,12 @@ def test_a_backfill_under_skip_gets_turns_and_only_slow_runs_cause_skips(length)
         assert waiting < 10
     assert turns >= 5
     assert bool(skips) == (length > 1)
+
+
+def test_the_view_of_a_long_backfill_needs_no_query_for_each_held_run(box, monkeypatch):
+    box.client.submit(report.call(), cron("0 * * * *", overlap="skip"), name="hourly")
+    box.client.backfill("hourly", "2030-03-01", "2030-03-10", unknown=True)
+    SimulatedScheduler(box.client).claim()
+    monkeypatch.setattr(box.client.store, "ahead", ahead := Mock(wraps=box.client.store.ahead))
+    places = sorted(run["waits"]["ahead"] for run in box.client.get("hourly").runs if run["state"] == "held")
+    assert (len(places) > 200, places, ahead.call_count) == (True, list(range(len(places))), 100)

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 COUNTED = 10_000
 """The runs ahead of a held run are counted up to this number."""
+_EXACT = 100
+"""A backfill can give a job many thousands of held runs. After this many, each count adds only the job's own runs."""
 _ALL = 2**31 - 1
 
 
@@ -136,10 +138,12 @@ def add_waits(store: Admitting, runs: Iterable[Row]) -> Steps[None]:
     """Like `add_causes` for the held runs among these, and also counts the runs that are `ahead` of each."""
     held = [run for run in runs if run["state"] == "held"]
     yield from add_causes(store, held)
-    for run in held:
-        run["waits"]["ahead"] = yield from store.ahead(
-            json.dumps(run["limits"], ensure_ascii=False), run["due_at"], COUNTED
-        )
+    latest: dict[str, int] = {}
+    for n, run in enumerate(sorted(held, key=lambda run: run["due_at"])):
+        gates = json.dumps(run["limits"], ensure_ascii=False)
+        asks = n < _EXACT or gates not in latest
+        latest[gates] = (yield from store.ahead(gates, run["due_at"], COUNTED)) if asks else latest[gates] + 1
+        run["waits"]["ahead"] = min(latest[gates], COUNTED)
 
 
 def add_causes(store: Admitting, held: list[Row]) -> Steps[None]:
