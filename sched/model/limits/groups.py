@@ -22,11 +22,13 @@ class HeldGroup(NamedTuple):
     limits: the queue and the gates, as the function `gates` returns them.
     held: the number of these runs. The store may stop counting early, so there can be more.
     since: when the first of them was due.
+    begun: they must not overlap, and one of them has begun, and so goes first. Finding it takes a sort of all.
     """
 
     limits: str
     held: int
     since: str
+    begun: bool = False
 
     @property
     def queue(self) -> str:

@@ -124,7 +124,7 @@ def admit(store: Base, member: int, most: int) -> Steps[list[Run]]:
     at = yield from store.lock_turns()
     turns, runs = (yield from next_starts(store, at, most, dry=False)), []
     for group, number in turns.take.items():
-        first = _IN_TURN if group.jobs else _PROBES if group in turns.probes else _HELD
+        first = _IN_TURN if group.begun else _PROBES if group in turns.probes else _HELD
         runs += [Run(*row) for row in (yield Query(first.where(_r.limits == group.limits).limit(number)))]
     passed = yield from gates_of(store, runs)
     yield from store.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)

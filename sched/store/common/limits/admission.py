@@ -99,7 +99,8 @@ def may_start(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldG
     groups = yield from without_outdated(store, groups)
     jobs = sorted({job for group in groups for job in group.jobs})
     free = (yield from store.free_jobs(jobs)) if jobs else set()
-    return [group for group in groups if free.issuperset(group.jobs) or group.limits in free]
+    begun = [group._replace(begun=True) for group in groups if group.limits in free]
+    return begun + [group for group in groups if free.issuperset(group.jobs)]
 
 
 def next_turns(

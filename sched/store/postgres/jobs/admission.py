@@ -211,7 +211,7 @@ def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
     me.held.bookmarks.scan_pause = BUSY_SCAN_PAUSE if time.monotonic() < me.load.backlog_until else SCAN_PAUSE
     turns = yield from look(store, me.held.bookmarks, {queue for _, queue in me.schedules}, now, most)
     rows = []
-    ways = {group: IN_TURN if group.jobs else PROBE if group in turns.probes else ADMIT for group in turns.take}
+    ways = {group: IN_TURN if group.begun else PROBE if group in turns.probes else ADMIT for group in turns.take}
     for statement in (ADMIT, PROBE, IN_TURN):
         if take := {group.limits: n for group, n in turns.take.items() if ways[group] is statement}:
             params = {"member": me.member, "groups": quoted(take), "numbers": array(take.values())}
