@@ -232,8 +232,8 @@ class Context(Protocol):
             when: the time of the child. Default: now.
             return_exceptions: return the error instead of raising it.
             options: those of `Client.submit`, except `signal` and `max_delay`. But `timeout` limits the wait for the child. Rota
-                then cancels the child, unless it existed before the call, or another job waits for it. To limit each attempt of the
-                child instead, pass `Submission(call, timeout=...)`.
+                then cancels the child, unless it existed before the call, or another job waits for it. The call still waits for the end of
+                an attempt that it has cancelled. To limit each attempt of the child, pass `Submission(call, timeout=...)`.
 
         Raises:
             ChildFailed: the child is dead, or was cancelled, discarded or has expired. CallTimedOut after the timeout.

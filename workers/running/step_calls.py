@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import NotFound, Refused, ResultLost, Superseded, UsageError
-from rota.sched.handlers.exceptions import CallTimedOut, ChildFailed, NoRetry, UnknownArgument
+from rota.sched.handlers.exceptions import CallTimedOut, ChildFailed, NoRetry, Snooze, Suspend, UnknownArgument
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, Outcome, fingerprints, outcomes_of, places
 from rota.sched.model.edits import Cancel
@@ -228,12 +228,13 @@ def _stop(steps: Steps, call: Call, call_id: str) -> Work[None]:
         return over
 
     parts = transaction(reads=True)(parts_of)(store, call_id, 2**30)
-    while (
-        ids := [each for each in (yield from steps.ask(call, parts)) if each not in ended]
-    ) and time.monotonic() < limit:
+    while ids := [each for each in (yield from steps.ask(call, parts)) if each not in ended]:
         for n in range(0, len(ids), TOGETHER):
             ended.update((yield from steps.keep(call, cancel(ids[n : n + TOGETHER]))))
         if not ended.issuperset(ids):
+            if time.monotonic() >= limit:  # free the slot, and look again later
+                steps.refuse(Snooze(branches.PATIENCE))
+                raise Suspend
             yield (asyncio.sleep if call.awaited else time.sleep)(POLL_SECONDS[0])
 
 

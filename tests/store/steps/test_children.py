@@ -7,6 +7,7 @@ from datetime import date
 import pytest
 from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
 from rota.cli.commands.changes import _of_members
+from rota.sched.model.attempts import End
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.values import NewMember
 from rota.workers.running import step_calls
@@ -166,6 +167,27 @@ def test_a_caller_can_get_all_outcomes(shop, day):
     settle(shop, 2)
     assert shop.client.wait(job, 0) == [[1, "dead", "cancelled", "succeeded"], True]
     assert not list(shop.client.dead())
+
+
+@on_two
+@pytest.mark.parametrize(("end", "result"), [("succeeded", "shipped"), ("cancelled", "refunded")])
+def test_a_timeout_does_not_refund_an_order_that_a_child_is_still_shipping(shop, day, monkeypatch, end, result):
+    def flow(ctx: Context):
+        try:
+            ctx.call("ship", day.call(1), after(30), timeout=60)
+        except CallTimedOut:
+            return "refunded"
+        return "shipped"
+
+    monkeypatch.setattr("rota.workers.running.branches.PATIENCE", 0.2)
+    job, house = shop.submit(flow), shop.house
+    settle(shop)
+    house.bed.pass_time(31)
+    (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    assert shop.run(31)[0] == "snooze"
+    assert not house.run(house.store.settle([End(slow.key, slow.fence, end, result='"2026-01-01"')]))
+    settle(shop, 2)
+    assert shop.client.wait(job, 0) == result
 
 
 @on_every_store
