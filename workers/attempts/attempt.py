@@ -139,6 +139,7 @@ class Attempt:
     in_doubt: the answer to the commit of a checkpoint or step was lost. Only the next attempt can know where to continue.
     unknown_after: a worker whose handler does not accept the run's arguments leaves the run to newer workers. After
         this many seconds of that, the run is dead.
+    had_block: the handler has opened a transaction block outside its steps.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
@@ -174,6 +175,7 @@ class Attempt:
     in_doubt: bool = False
     provisional: Callable[[], str] | None = None
     log: LogBuffer | ReadLog | None = None
+    had_block: bool = False
     acted: bool = False
     halt: Halt | None = None
     steps: Any = None

@@ -164,6 +164,10 @@ class HandlerTransaction:
     def _open(self) -> Work[Any]:
         """Begins the transaction, and returns the connection for the handler."""
         attempt = self._attempt
+        if attempt.step is None:
+            attempt.had_block = True
+            if attempt.steps:
+                attempt.steps.detours.before_block()
         if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
             attempt.steps.note_effect(stores=True)
         with TURN:
@@ -234,6 +238,8 @@ class HandlerTransaction:
         yield self._prepare(to_end=True)
         self._takes_calls = False
         yield from self._write_pending()
+        if attempt.step is None and attempt.steps:
+            attempt.steps.detours.before_effect()
         if attempt.step is not None and self._checkpoint is None:
             settle = store.settle([end := attempt.step_end])
         elif attempt.step is not None:

@@ -280,7 +280,7 @@ class RunContext:
 
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         check_flags(raw=raw)
-        self._check_detours()
+        self._read_notes()
         return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
 
     def result(self, value: Any) -> None:
@@ -354,10 +354,13 @@ class RunContext:
 
     def _check_detours(self) -> None:
         """Comes before an effect that no step can follow, so a resume has to be past its detours (`step_detours.py`)."""
+        self._read_notes()
+        if self._own_steps and self._attempt.step is None:
+            self._own_steps.detours.before_effect()
+
+    def _read_notes(self) -> None:
         if self._own_steps is None and self._whole.policy.outcomes and not self._whole.over:
             self._steps.read_now()  # the resume has skipped all its steps
-        if (steps := self._own_steps) and self._attempt.step is None and (error := steps.detours.left_out()):
-            raise steps.refuse(error)
 
     def _note_effect(self, *, in_transaction: bool = False) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""

@@ -40,6 +40,7 @@ class _Note(NamedTuple):
     detour: the name of the detour's first call.
     occurrence, after_turn: as in `Call`.
     in_thread: another thread than the handler's own has made the call.
+    after_block: as `Attempt.had_block`.
     """
 
     detour: str
@@ -47,6 +48,7 @@ class _Note(NamedTuple):
     occurrence: int
     after_turn: int
     in_thread: bool
+    after_block: bool = False
 
 
 class Detours:
@@ -117,7 +119,8 @@ class Detours:
             seen.add(id(error))
             error = error.__context__
         if begun := self._begun.get(id(error)):
-            note = _Note(begun[0], summary_of(begun[1]), call.occurrence, steps.seen, self._in_thread(call))
+            place = call.occurrence, steps.seen, self._in_thread(call), steps.attempt.had_block
+            note = _Note(begun[0], summary_of(begun[1]), *place)
             row = Step(name, steps.new_number(call), "", None, json.dumps(note), call_of=call.name)
             yield from steps.keep(call, steps.keeping([row._replace(after_turn=steps.seen)]))
 
@@ -142,6 +145,15 @@ class Detours:
                 raise error
             yield (asyncio.sleep if call.awaited else time.sleep)(branches.LOOK_SECONDS)
             steps.refuse_if_late(call)
+
+    def before_block(self) -> None:
+        """A block whose own error may have begun a detour has to run again, so only its commit is checked."""
+        if not any(note.after_block for note in self._owed.values()):
+            self.before_effect()
+
+    def before_effect(self) -> None:
+        if error := self.left_out():
+            raise self._steps.refuse(error)
 
     def _in_thread(self, call: Call) -> bool:
         tasks = self._steps.tasks_of(call)

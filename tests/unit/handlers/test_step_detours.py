@@ -197,6 +197,23 @@ def test_a_step_may_remove_the_cause_of_its_detour(start, then):
     assert [each["step_name"] for each in box.client.get(job).steps].count("create") == 1
 
 
+@pytest.mark.parametrize("how", [{}, {"checkpoint": 1}])
+@pytest.mark.parametrize(("errors", "end"), [(2, "succeeded"), (1, "dead")])
+def test_a_failed_transaction_may_fail_again_after_its_undoing_but_not_commit(start, how, errors, end):
+    ship, committed = failing(*[ValueError()] * errors), []
+
+    def flow(ctx: Context):
+        try:
+            with ctx.transaction(**how):
+                ship()
+            committed.append(1)
+        except ValueError:
+            ctx.call("refund", other(ctx))
+
+    box, _ = start(flow)
+    assert (outcomes(box), committed) == (["sleep", end], [])
+
+
 def test_a_loop_may_sleep_until_an_error_is_gone(start):
     read = failing(KeyError())
 
