@@ -58,7 +58,7 @@ def step_text(step: Row, most: int = 200) -> str:  # noqa: PLR0911 - one for eac
     if step["error"]:
         times = f" {count_text(step['attempts'], 'time')}" if step["attempts"] else ""
         acted = "; its handler has acted on that, so each resume raises it again" if step["ended_at"] else ""
-        failed = f"failed{times}, with {step['error'][:most]}{acted}"
+        failed = f"failed{times}, with {step['error'][:most]}{'…' * (len(step['error']) > most)}{acted}"
         return "was cancelled by its handler" if step["error"] == CANCELLED else failed
     if children := step.get("children"):
         states = by_state(children["states"])

@@ -64,7 +64,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     behind = view.order is not None and "turn" in map(waits_for, (job or {}, *view.runs))
     found = [
         reason
-        for run in view.runs[:MOST]
+        for run in sorted(view.runs, key=lambda run: run["state"] == "held")[:MOST]  # held ones may wait for the others
         if waits_for(run) != "turn"
         for reason in of_run(run, job, status, view.steps)
     ]

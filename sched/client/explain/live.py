@@ -182,7 +182,7 @@ def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Reason
 def _retrying(run: Row, status: StatusView) -> list[Reason]:
     due, error = (run["retry_at"] or "") <= status.now, _last_error(run)
     why = f"failed with {error['type']}: {error['message']}" if error.get("type") else "did not finish"
-    what = f"Step {error['step']!r}" if error.get("step") else f"Attempt {run['attempt']}"
+    what = f"Step {error['step']!r}" if error.get("step") else f"Attempt {run['attempt'] or 1}"
     text = f"{what} of {run_text(run, 'the')} {why}."
     if error.get("interruption"):
         text = f"{run_text(run)} waits, because {error['message']}."

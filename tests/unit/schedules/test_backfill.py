@@ -229,3 +229,4 @@ def test_the_view_of_a_long_backfill_needs_no_query_for_each_held_run(box, monke
     monkeypatch.setattr(box.client.store, "ahead", ahead := Mock(wraps=box.client.store.ahead))
     places = sorted(run["waits"]["ahead"] for run in box.client.get("hourly").runs if run["state"] == "held")
     assert (len(places) > 200, places, ahead.call_count) == (True, list(range(len(places))), 100)
+    assert box.client.explain("hourly")[0].code == "waits_for_worker"
