@@ -220,8 +220,11 @@ class HandlerTransaction:
                         yield self._in_sync(lambda _: self._endings.__exit__(*details))
             committed = error is None
         except BaseException as raised:
-            rejected = any(kind.__name__ == "DatabaseError" for kind in type(raised).__mro__)  # of any library
+            kinds = {kind.__name__ for kind in type(raised).__mro__}  # of any library
+            rejected = "DatabaseError" in kinds
             attempt.in_doubt = not last and error is None and not rejected
+            if rejected and "OperationalError" not in kinds and attempt.step is not None and attempt.commit == "sent":
+                attempt.commit = "none"  # a deferred constraint has failed, for example
             raise
         finally:
             if not committed:

@@ -726,3 +726,21 @@ def test_a_block_that_a_thread_leaves_after_the_cancel_of_its_step_rolls_back(sh
 
     shop.submit(pays)
     assert (shop.run(), shop.place.charges()) == (["succeeded"], [1])
+
+
+@on(POSTGRES)
+def test_a_constraint_that_fails_at_the_commit_is_an_error_of_the_step(shop):
+    def book(ctx):
+        with ctx.transaction(raw=True) as connection:
+            connection.execute("create temp table seat (n int unique deferrable initially deferred)")
+            connection.execute("insert into seat values (1), (1)")
+
+    def flow(ctx: Context):
+        try:
+            return ctx.step("book", book, ctx)
+        except Exception as error:  # noqa: BLE001
+            return ctx.step("refund", str, error)
+
+    job = shop.submit(flow)
+    assert shop.run() == ["succeeded"]
+    assert "seat_n_key" in shop.client.wait(job, 0)
