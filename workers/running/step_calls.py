@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import time
 from collections.abc import Iterable
 from dataclasses import replace
@@ -28,8 +29,7 @@ from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_jobs
 from rota.sched.model.steps import RUN_LIMIT, Wait
 from rota.sched.model.submission import Submission
-from rota.sched.store.common.children import Calls, decide_call, keeping_children
-from rota.sched.store.common.needs.graph import parts_of
+from rota.sched.store.common.children import Calls, decide_call, keeping_children, to_stop
 from rota.sched.store.common.older_members import OlderMembers
 from rota.sched.store.transaction import transaction
 from rota.workers.attempts.attempt import FailedStep
@@ -217,7 +217,7 @@ def _stop(steps: Steps, call: Call, call_id: str) -> Work[None]:
     """Cancels the jobs that exist only for a call. Waits for those that are running, because they may yet succeed."""
     store: Any = steps.store
     change = Cancel(f"job {steps.attempt.run.key.job_id}", f"its call {call.name!r} has timed out", running=True)
-    ended, limit = set[str](), time.monotonic() + branches.PATIENCE
+    ended, limit = set[str](), time.monotonic() + min(branches.PATIENCE, (steps.attempt.timeout or math.inf) / 4)
 
     @transaction()
     def cancel(ids: Sequence[str]) -> Statements[list[str]]:
@@ -227,7 +227,7 @@ def _stop(steps: Steps, call: Call, call_id: str) -> Work[None]:
             over += [] if done.asked or done.running else [job_id]
         return over
 
-    parts = transaction(reads=True)(parts_of)(store, call_id, 2**30)
+    parts = to_stop(store, call_id)
     while ids := [each for each in (yield from steps.ask(call, parts)) if each not in ended]:
         for n in range(0, len(ids), TOGETHER):
             ended.update((yield from steps.keep(call, cancel(ids[n : n + TOGETHER]))))

@@ -18,7 +18,7 @@ from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
 from rota.sched.model.waits import deadline_of, wait_end
-from rota.sched.store.common.needs.graph import above, drop_children
+from rota.sched.store.common.needs.graph import above, drop_children, parts_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, summary
 from rota.sched.store.common.older_members import CHILDREN, refuse_older
 from rota.sched.store.common.order import keeping_order
@@ -169,9 +169,9 @@ def _outcomes(store: Calling, call_id: str, calls: Calls, *, late: bool) -> Step
     while True:
         rows = yield from store.member_rows(after, RESULT_PAGE, results=True)
         for place, job_id, state, reason, result in rows:
-            if state in OPEN and not calls.stopped:
-                return None
             outcome = TIMED_OUT if state in OPEN or (late and state == "cancelled") else state
+            if outcome == TIMED_OUT and not calls.stopped:
+                return None
             text = outcome_text(job_id, outcome, reason or (NEVER_CAME if result == NO_RESULT else None), result)
             found.append((place, state == "succeeded", text))
             if (size := size + len(text)) > calls.room:
@@ -182,6 +182,18 @@ def _outcomes(store: Calling, call_id: str, calls: Calls, *, late: bool) -> Step
         if len(rows) < RESULT_PAGE:
             return found
         after = (call_id, rows[-1][0], rows[-1][1])
+
+
+@transaction(reads=True)
+def to_stop(store: Any, call_id: str) -> Steps[list[str]]:
+    """The jobs that exist only for a call and have not ended, also those below its cancelled children."""
+    found, calls = [], [call_id]
+    for each in calls:
+        found += yield from parts_of(store, each, 2**30)
+        _, ids = (yield from store.member_states(each, MOST_CHILDREN)).get("cancelled", (0, []))
+        if ids and (own := [e.member for e in (yield from store.edges_to(ids)) if e.own and e.waiter == each]):
+            calls += [call.id for call in (yield from store.calls_of(own)) if call.open]
+    return found
 
 
 @transaction(reads=True)

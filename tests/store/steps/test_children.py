@@ -170,11 +170,16 @@ def test_a_caller_can_get_all_outcomes(shop, day):
 
 
 @on_two
-@pytest.mark.parametrize(("end", "result"), [("succeeded", "shipped"), ("cancelled", "refunded")])
-def test_a_timeout_does_not_refund_an_order_that_a_child_is_still_shipping(shop, day, monkeypatch, end, result):
+@pytest.mark.parametrize(("deep", "end"), [(False, "succeeded"), (False, "cancelled"), (True, "cancelled")])
+def test_a_timeout_does_not_refund_an_order_that_a_child_is_still_shipping(shop, day, monkeypatch, deep, end):
+    def middle(ctx: Context):
+        ctx.call("ship", day.call(1), after(30))
+
+    inner = child(shop, middle)
+
     def flow(ctx: Context):
         try:
-            ctx.call("ship", day.call(1), after(30), timeout=60)
+            ctx.call_all("ship", [inner.call() if deep else (day.call(1), after(30))], timeout=60)
         except CallTimedOut:
             return "refunded"
         return "shipped"
@@ -184,10 +189,10 @@ def test_a_timeout_does_not_refund_an_order_that_a_child_is_still_shipping(shop,
     settle(shop)
     house.bed.pass_time(31)
     (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
-    assert shop.run(31)[0] == "snooze"
+    assert shop.run(31) == shop.run(2) == ["snooze"]
     assert not house.run(house.store.settle([End(slow.key, slow.fence, end, result='"2026-01-01"')]))
     settle(shop, 2)
-    assert shop.client.wait(job, 0) == result
+    assert shop.client.wait(job, 0) == ("shipped" if end == "succeeded" else "refunded")
 
 
 @on_every_store
