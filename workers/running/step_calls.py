@@ -6,9 +6,7 @@ a redrive of the parent can wait for the same children again.
 
 from __future__ import annotations
 
-import asyncio
 import json
-import math
 import time
 from collections.abc import Iterable
 from dataclasses import replace
@@ -18,8 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import NotFound, Refused, ResultLost, Superseded, UsageError
-from rota.sched.handlers.exceptions import CallTimedOut, ChildFailed, NoRetry, Snooze, Suspend, UnknownArgument
+from rota.sched.handlers.exceptions import CallTimedOut, ChildFailed, NoRetry, UnknownArgument
 from rota.sched.handlers.signature import check_args
+from rota.sched.model.attempts import entry
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, Outcome, fingerprints, outcomes_of, places
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call as HandlerCall
@@ -32,10 +31,9 @@ from rota.sched.model.submission import Submission
 from rota.sched.store.common.children import Calls, decide_call, keeping_children, to_stop
 from rota.sched.store.common.older_members import OlderMembers
 from rota.sched.store.transaction import transaction
-from rota.workers.attempts.attempt import FailedStep
+from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import DETAILS, call_again, summary_of
 from rota.workers.commits.transaction import TURN
-from rota.workers.running import branches
 from rota.workers.running.step_waits import POLL_SECONDS, deadline, length_of
 
 if TYPE_CHECKING:
@@ -50,6 +48,8 @@ if TYPE_CHECKING:
     from rota.workers.running.steps import Steps
 
 _OF_CHILD = Policy(child=True)
+STOP_SECONDS = 4.0
+"""After its timeout, a call checks this often whether its children have stopped."""
 TOGETHER = 100
 """The most children that one transaction cancels."""
 
@@ -217,7 +217,7 @@ def _stop(steps: Steps, call: Call, call_id: str) -> Work[None]:
     """Cancels the jobs that exist only for a call. Waits for those that are running, because they may yet succeed."""
     store: Any = steps.store
     change = Cancel(f"job {steps.attempt.run.key.job_id}", f"its call {call.name!r} has timed out", running=True)
-    ended, limit = set[str](), time.monotonic() + min(branches.PATIENCE, (steps.attempt.timeout or math.inf) / 4)
+    ended, attempt = set[str](), steps.attempt
 
     @transaction()
     def cancel(ids: Sequence[str]) -> Statements[list[str]]:
@@ -231,11 +231,10 @@ def _stop(steps: Steps, call: Call, call_id: str) -> Work[None]:
     while ids := [each for each in (yield from steps.ask(call, parts)) if each not in ended]:
         for n in range(0, len(ids), TOGETHER):
             ended.update((yield from steps.keep(call, cancel(ids[n : n + TOGETHER]))))
-        if not ended.issuperset(ids):
-            if time.monotonic() >= limit:  # free the slot, and look again later
-                steps.refuse(Snooze(branches.PATIENCE))
-                raise Suspend
-            yield (asyncio.sleep if call.awaited else time.sleep)(POLL_SECONDS[0])
+        if left := min({*ids} - ended, default=None):  # a sleep would end at once, because its timeout has passed
+            why = f"its call {call.name!r} has timed out, and job {left} has not stopped yet"
+            end = attempt.end("snooze", error=entry(attempt.run.attempt, "Snooze", why), seconds=STOP_SECONDS)
+            yield from steps.parking.park(call, Halt(end), STOP_SECONDS, steps.tasks_of(call))
 
 
 def _result(name: str, own: Submission | None, outcome: Outcome, *, final: bool = False) -> Any:

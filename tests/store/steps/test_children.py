@@ -171,7 +171,7 @@ def test_a_caller_can_get_all_outcomes(shop, day):
 
 @on_two
 @pytest.mark.parametrize(("deep", "end"), [(False, "succeeded"), (False, "cancelled"), (True, "cancelled")])
-def test_a_timeout_does_not_refund_an_order_that_a_child_is_still_shipping(shop, day, monkeypatch, deep, end):
+def test_a_timeout_does_not_refund_an_order_that_a_child_is_still_shipping(shop, day, deep, end):
     def middle(ctx: Context):
         ctx.call("ship", day.call(1), after(30))
 
@@ -184,14 +184,14 @@ def test_a_timeout_does_not_refund_an_order_that_a_child_is_still_shipping(shop,
             return "refunded"
         return "shipped"
 
-    monkeypatch.setattr("rota.workers.running.branches.PATIENCE", 0.2)
     job, house = shop.submit(flow), shop.house
     settle(shop)
     house.bed.pass_time(31)
     (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
-    assert shop.run(31) == shop.run(2) == ["snooze"]
+    assert shop.run(31) == shop.run(5) == ["snooze"]
+    assert any(f"job {slow.key.job_id} has not stopped" in each.text for each in shop.client.explain(job))
     assert not house.run(house.store.settle([End(slow.key, slow.fence, end, result='"2026-01-01"')]))
-    settle(shop, 2)
+    settle(shop, 5)
     assert shop.client.wait(job, 0) == ("shipped" if end == "succeeded" else "refunded")
 
 
