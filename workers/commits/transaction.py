@@ -223,7 +223,10 @@ class HandlerTransaction:
             kinds = {kind.__name__ for kind in type(raised).__mro__}  # of any library
             rejected = "DatabaseError" in kinds
             attempt.in_doubt = not last and error is None and not rejected
-            if rejected and "OperationalError" not in kinds and attempt.step is not None and attempt.commit == "sent":
+            # An OperationalError may be a lost answer, unless Postgres has sent a code that rules that out.
+            code = getattr(raised, "sqlstate", None) or getattr(raised.__cause__, "sqlstate", None) or "08"
+            surely = "OperationalError" not in kinds or not code.startswith(("08", "57", "58", "40003"))
+            if rejected and surely and attempt.step is not None and attempt.commit == "sent":
                 attempt.commit = "none"  # a deferred constraint has failed, for example
             raise
         finally:

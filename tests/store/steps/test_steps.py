@@ -729,11 +729,16 @@ def test_a_block_that_a_thread_leaves_after_the_cancel_of_its_step_rolls_back(sh
 
 
 @on(POSTGRES)
-def test_a_constraint_that_fails_at_the_commit_is_an_error_of_the_step(shop):
+@pytest.mark.parametrize("code", ["23505", "55000", "40001"])
+def test_a_constraint_that_fails_at_the_commit_is_an_error_of_the_step(shop, code):
     def book(ctx):
         with ctx.transaction(raw=True) as connection:
-            connection.execute("create temp table seat (n int unique deferrable initially deferred)")
-            connection.execute("insert into seat values (1), (1)")
+            body = f"$$ begin raise 'sold out' using errcode = '{code}'; end $$"
+            connection.execute("create temp table seat (n int)")
+            connection.execute(f"create function pg_temp.no() returns trigger language plpgsql as {body}")
+            when = "after insert on seat initially deferred for each row"
+            connection.execute(f"create constraint trigger no {when} execute function pg_temp.no()")
+            connection.execute("insert into seat values (1)")
 
     def flow(ctx: Context):
         try:
@@ -743,4 +748,4 @@ def test_a_constraint_that_fails_at_the_commit_is_an_error_of_the_step(shop):
 
     job = shop.submit(flow)
     assert shop.run() == ["succeeded"]
-    assert "seat_n_key" in shop.client.wait(job, 0)
+    assert "sold out" in shop.client.wait(job, 0)
