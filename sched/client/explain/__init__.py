@@ -75,7 +75,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     found = sorted(_once([*found, *stopped]), key=_urgency)
     if any(each.code == "due" for each in stopped) or any(_needs_others(run, status) for run in view.runs):
         found += trouble(status)
-    found += [dead(run) for run in view.dead[:MOST]]
+    found += [dead(run, view.steps) for run in view.dead[:MOST]]
     if view.order and view.dead:
         found.append(of_blocker(view, found[-1]))
     found += past(view, status, job or schedule)

@@ -19,7 +19,7 @@ from rota.sched.model.dead import TOOK_EFFECT
 from rota.sched.model.declared_schedules import stored_schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import JobView, Row
@@ -52,13 +52,16 @@ def needs_plain_redrive(run: Row) -> bool:
     return not (run.get("refusal") or final_step(run) or has_acted(run))
 
 
-def dead(run: Row) -> Reason:
+def dead(run: Row, steps: Sequence[Row] = ()) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
     if not run.get("refusal"):
         if is_in_group(run):
             text += " If its group is the header of a chord, a redrive does not run the body: send the chord again."
         option = f" --from-step={word(step)}" if (step := final_step(run)) else ""
-        remedy = f"rota show {run_id(run)}" if has_acted(run) else command("redrive", f"{run_id(run)}{option}")
+        # A redrive from a call also repeats its children that have succeeded.
+        calls = (each["children"] for each in steps if each["step_name"] == step and "children" in each)
+        risky = has_acted(run) or any(each["states"].get("succeeded") for each in calls)
+        remedy = f"rota show {run_id(run)}" if risky else command("redrive", f"{run_id(run)}{option}")
         return Reason("dead", text, remedy)
     if run.get("replaced_by"):
         text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."

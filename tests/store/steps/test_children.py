@@ -236,6 +236,18 @@ def test_a_child_that_has_succeeded_does_not_time_out(shop, day, when, monkeypat
 
 
 @on_two
+def test_explain_offers_no_redrive_that_repeats_a_succeeded_child(shop, day):
+    def flow(ctx: Context):
+        ctx.call_all("undo", [day.call(1), (day.call(2), after(60))])
+
+    job = shop.submit(flow)
+    settle(shop)
+    shop.client.cancel(children(shop, job)[1])
+    assert settle(shop) == ["dead"]
+    assert shop.client.explain(job)[0].remedy.startswith("rota show ")
+
+
+@on_two
 def test_a_cancelled_child_needs_a_redrive_from_its_step(shop, day):
     def flow(ctx: Context):
         return ctx.call("ship", day.call(1), after(60)).day
