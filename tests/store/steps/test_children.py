@@ -248,6 +248,14 @@ def test_explain_offers_no_redrive_that_repeats_a_succeeded_child(shop, day):
 
 
 @on_two
+def test_explain_offers_no_redrive_of_a_call_that_may_have_timed_out_halfway(shop, day):
+    job = shop.submit(lambda ctx: ctx.call("ship", day.call(1), after(600), timeout=60), handler={"name": "flow"})
+    settle(shop)
+    assert settle(shop, 61) == ["dead"]
+    assert shop.client.explain(job)[0].remedy.startswith("rota show ")
+
+
+@on_two
 def test_a_cancelled_child_needs_a_redrive_from_its_step(shop, day):
     def flow(ctx: Context):
         return ctx.call("ship", day.call(1), after(60)).day
