@@ -225,7 +225,7 @@ class HandlerTransaction:
             attempt.in_doubt = not last and error is None and not rejected
             # An OperationalError may be a lost answer, unless Postgres has sent a code that rules that out.
             code = getattr(raised, "sqlstate", None) or getattr(raised.__cause__, "sqlstate", None) or "08"
-            surely = "OperationalError" not in kinds or not code.startswith(("08", "57", "58", "40003"))
+            surely = "OperationalError" not in kinds or not code.startswith(("08", "57P", "58", "40003"))
             if rejected and surely and attempt.step is not None and attempt.commit == "sent":
                 attempt.commit = "none"  # a deferred constraint has failed, for example
             raise

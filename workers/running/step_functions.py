@@ -246,8 +246,10 @@ class StepAttempt:
                 return True
             store = partial(self.pools.step_commits.store, self, self.step_end)
             new: bool = yield outlasting(_in_thread(store)) if self.awaited else store()
-        except BaseException:
+        except BaseException as error:
             self.whole.in_doubt |= self.in_doubt or self.commit == "sent"
+            if self.close_block and self.completed and isinstance(error, Exception):  # from Django's `on_commit`
+                self.steps.refuse(error)  # the step is stored, so the handler must not take it for failed
             raise
         return new
 

@@ -137,6 +137,14 @@ def test_the_writes_of_the_orm_commit_with_their_step(shop):
     ]
 
 
+def test_a_committed_step_is_not_undone_because_its_on_commit_fails(shop):
+    shop.start("scheduler")
+    shop.start("worker")
+    with Client.open(shop.store) as client:
+        result = client.wait(client.submit(Call("order_or_refund", {}, "shop")), BOUND)
+    assert shop.db.execute("select id from django_shop_order").fetchall() == [(result,)]
+
+
 def test_a_coroutine_that_a_sync_handler_returns_gets_a_fresh_connection(shop):
     shop.start("scheduler")
     shop.start("worker")

@@ -729,7 +729,7 @@ def test_a_block_that_a_thread_leaves_after_the_cancel_of_its_step_rolls_back(sh
 
 
 @on(POSTGRES)
-@pytest.mark.parametrize("code", ["23505", "55000", "40001"])
+@pytest.mark.parametrize("code", ["23505", "55000", "40001", "57014"])
 def test_a_constraint_that_fails_at_the_commit_is_an_error_of_the_step(shop, code):
     def book(ctx):
         with ctx.transaction(raw=True) as connection:

@@ -71,3 +71,17 @@ def orders_in_steps(ctx: Context) -> list[int]:
         ctx.step("failing", place_order, fails=True)
     ctx.sleep("rest", 0.2)
     return [first, ctx.step("second", place_order, fails=False)]
+
+
+@atomic
+def order_and_fail_to_tell() -> int:
+    transaction.on_commit(lambda: 1 / 0)
+    return Order.objects.create().id
+
+
+@app.handler
+def order_or_refund(ctx: Context) -> int | str:
+    try:
+        return ctx.step("order", order_and_fail_to_tell)
+    except ZeroDivisionError:
+        return ctx.step("refund", str, "refunded")
