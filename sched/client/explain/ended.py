@@ -58,10 +58,10 @@ def dead(run: Row, steps: Sequence[Row] = ()) -> Reason:
         if is_in_group(run):
             text += " If its group is the header of a chord, a redrive does not run the body: send the chord again."
         option = f" --from-step={word(step)}" if (step := final_step(run)) else ""
-        # A redrive from a call also repeats what its children have done, in full or until its timeout.
+        # A redrive from a call also repeats what its children have done, in full, or until a death or a timeout.
         calls = (each["children"] for each in steps if each["step_name"] == step and "children" in each)
         timed_out = step and run["errors"][-1].get("type") == "CallTimedOut"
-        risky = has_acted(run) or timed_out or any(each["states"].get("succeeded") for each in calls)
+        risky = has_acted(run) or timed_out or any(each["states"].keys() & {"succeeded", "discarded"} for each in calls)
         remedy = f"rota show {run_id(run)}" if risky else command("redrive", f"{run_id(run)}{option}")
         return Reason("dead", text, remedy)
     if run.get("replaced_by"):

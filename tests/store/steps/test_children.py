@@ -256,6 +256,29 @@ def test_explain_offers_no_redrive_of_a_call_that_may_have_timed_out_halfway(sho
 
 
 @on_two
+def test_explain_offers_no_redrive_that_repeats_a_child_which_has_failed_after_its_commit(shop):
+    def book(ctx: Context):
+        with ctx.transaction():
+            shop.charge(ctx, 1)
+        raise OSError
+
+    def flow(ctx: Context):
+        with suppress(caught):
+            ctx.call("book", inner.call())
+
+    inner, caught = child(shop, book), ()
+    job = shop.submit(flow)
+    settle(shop)
+    shop.client.discard(children(shop, job)[0])
+    shop.client.redrive(job)
+    settle(shop)
+    assert shop.client.explain(job)[0].remedy.startswith("rota show ")
+    caught = ChildFailed
+    shop.client.redrive(job)
+    assert (settle(shop), shop.calls) == (["succeeded"], [1])
+
+
+@on_two
 def test_a_cancelled_child_needs_a_redrive_from_its_step(shop, day):
     def flow(ctx: Context):
         return ctx.call("ship", day.call(1), after(60)).day
