@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
@@ -165,6 +166,8 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
     if ref.cancelled:
         output.complain(f"key {key!r} belongs to job {ref.id}, which will not run: {ref.cancelled}. Use another key")
         raise typer.Exit(1)
+    if ref.duplicate and key and sys.stderr.isatty():  # for a script, a repetition is routine
+        output.complain(f"key {key!r} belongs to that job already, so no new job was stored")
 
 
 def advise(when: object, prefix: str = "") -> None:

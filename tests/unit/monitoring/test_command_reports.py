@@ -90,3 +90,10 @@ def test_dev_reads_its_settings_from_the_environment(monkeypatch, level, drain, 
     env = {"ROTA_LOG_LEVEL": level, "ROTA_DRAIN_TIMEOUT": drain, "ROTA_STORE": "sqlite:///unused.db"}
     assert rota("dev", f"{__name__}:app", *options, env=env).exit_code == 0
     assert seen == expected
+
+
+@pytest.mark.usefixtures("box")
+@pytest.mark.parametrize("terminal", [True, False])
+def test_a_submit_in_a_terminal_says_that_its_key_was_used(monkeypatch, terminal):
+    monkeypatch.setattr("typer.testing._NamedTextIOWrapper.isatty", lambda _: terminal, raising=False)
+    assert ["no new job" in rota("submit", "refresh", "--key", "k").stderr for _ in range(2)] == [False, terminal]
