@@ -147,6 +147,7 @@ def _ended(run: Row, status: StatusView, *, final: bool) -> Reason:
     text = (
         f"{run_text(run)} began at {time_text(run['begun_at'])} and took {span_text(run['begun_at'], run['ended_at'])}."
     )
+    text += " That counts only its last attempt or resume." * bool(run.get("errors"))
     known = run["claimed_at"] and run["begun_at"]  # a row that someone has edited may lack them
     if not known or seconds_between(run["due_at"], run["begun_at"]) < LATE:
         return Reason("succeeded", f"{text}{end}")

@@ -194,6 +194,7 @@ def test_a_step_may_remove_the_cause_of_its_detour(start, then):
     box, job = start(flow)
     box.advance("1h")
     assert outcomes(box) == ["sleep" if then == "sleep" else "retry", "succeeded"]
+    assert "only its last attempt or resume" in box.client.explain(job)[0].text
     assert [each["step_name"] for each in box.client.get(job).steps].count("create") == 1
 
 

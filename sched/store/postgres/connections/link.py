@@ -66,7 +66,8 @@ _NO_PRIMARY = re.compile(r"session is read-only|server is in hot standby mode|Ho
 
 def translate(error: Exception, *, sent: bool = False) -> RotaError:  # noqa: PLR0911 - one for each kind
     """Converts a driver's error to one of Rota's, with a remedy. `sent`: the request was sent and may have been carried out."""
-    if isinstance(error, (errors.UndefinedTable, errors.InvalidSchemaName, errors.UndefinedColumn)):
+    ours = isinstance(error, errors.UndefinedFunction) and " rota." in _first_line(error)
+    if ours or isinstance(error, (errors.UndefinedTable, errors.InvalidSchemaName, errors.UndefinedColumn)):
         return NotMigrated(
             f"the store has no schema for this version of Rota ({_first_line(error)}): run `rota migrate`"
         )
