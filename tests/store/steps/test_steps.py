@@ -112,6 +112,7 @@ def test_a_run_takes_each_step_once_through_a_wait_and_a_sleep(shop):
     with pytest.raises(Refused, match="it is sleeping"):
         shop.client.retry(job)
     assert not shop.client.signal(job, "approved", {"by": "Łódź"}).duplicate
+    assert not list(shop.client.runs(awaits="approved"))
     assert (shop.run(), shop.run(13 * DAY), shop.run(DAY + 1)) == (["sleep"], [], ["succeeded"])
     assert shop.client.wait(job, 0) == [1, {"by": "Łódź"}, 3]
     assert shop.calls == shop.place.charges() == [1, 2, 3]
