@@ -166,7 +166,9 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
     if ref.cancelled:
         output.complain(f"key {key!r} belongs to job {ref.id}, which will not run: {ref.cancelled}. Use another key")
         raise typer.Exit(1)
-    if ref.duplicate and key and sys.stderr.isatty():  # for a script, a repetition is routine
+    if (
+        ref.duplicate and key and not single["on_conflict"] and sys.stderr.isatty()
+    ):  # for a script, a repetition is routine
         output.complain(f"key {key!r} belongs to that job already, so no new job was stored")
 
 

@@ -167,7 +167,9 @@ def test_only_a_signal_that_a_run_waits_for_wakes_it(house: House) -> None:
     assert [len(house.find("run", awaits=name)) for name in ("no", "n")] == [1, 0]
     flow.signal("other")
     assert not flow.begins(after=24 * _HOUR)
+    assert house.find("run", awaits="yes")
     flow.signal("no", {"by": "Łódź"})
+    assert not house.find("run", awaits="yes")
     assert flow.begins()
     assert (flow.wait("answer", "yes", "no"), flow.unread()) == (("no", {"by": "Łódź"}), ["other"])
 

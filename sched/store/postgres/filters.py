@@ -50,7 +50,7 @@ def conditions(
         "backfilled": "(backfill is not null) = %(backfilled)s",
         "awaits": "(job_id, scheduled_for) in (select job_id, scheduled_for from rota.step s where ended_at is null and %(awaits)s = any(signals) "
         "and not exists (select from rota.signal g where g.job_id = s.job_id and g.taken_by is null "
-        "and g.signal_name = %(awaits)s and coalesce(g.scheduled_for = s.scheduled_for, true)))",
+        "and g.signal_name = any(s.signals) and coalesce(g.scheduled_for = s.scheduled_for, true)))",
         "since": f"{at} >= %(since)s",
         "until": f"{at} <= %(until)s",
     }

@@ -222,7 +222,8 @@ def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:
     """
     text = str(t.json_text(name))
     named = sa.or_(*(sa.func.replace(_s.signals, before + text, "") != _s.signals for before in ("[", ", ")))
-    has_it = sa.exists().where(*_sent_to(_s), _g.taken_by.is_(None), _g.signal_name == name)  # type: ignore[arg-type]
+    ends_it = sa.func.replace(_s.signals, '"' + _g.signal_name + '"', "") != _s.signals  # unless JSON escapes its name
+    has_it = sa.exists().where(*_sent_to(_s), _g.taken_by.is_(None), ends_it | (_g.signal_name == name))  # type: ignore[arg-type]
     return sa.exists().where(
         _s.job_id == columns.job_id, _s.scheduled_for == columns.scheduled_for, _s.ended_at.is_(None), named, ~has_it
     )
