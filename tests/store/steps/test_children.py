@@ -10,7 +10,6 @@ from rota.cli.commands.changes import _of_members
 from rota.sched.model.attempts import End
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.values import NewMember
-from rota.workers.running import step_calls
 
 from tests.store.steps import test_steps
 from tests.store.steps.test_steps import DAY
@@ -219,19 +218,16 @@ def test_a_timeout_cancels_the_children_at_all_depths(shop, day):
 
 @on_two
 @pytest.mark.parametrize("when", ["before the timeout", "during its cancel"])
-def test_a_child_that_has_succeeded_does_not_time_out(shop, day, when, monkeypatch):
+def test_a_child_that_has_succeeded_does_not_time_out(shop, day, when):
     def flow(ctx: Context):
         return ctx.call("ship", day.call(1), timeout=60).day
 
     job = shop.submit(flow)
     assert shop.run() == ["sleep"]
-    running = shop.begin()
-
-    def finish(*_):
-        while running:
-            shop.worker.end(attempt := running.pop(), *shop.call(attempt))
-
-    monkeypatch.setattr(step_calls.time, "sleep", finish) if "cancel" in when else finish()
+    (attempt,) = shop.begin()
+    if "cancel" in when:
+        assert shop.run(61) == ["snooze"]
+    shop.worker.end(attempt, *shop.call(attempt))
     assert (shop.run(61), shop.client.wait(job, 0)) == (["succeeded"], 1)
 
 
