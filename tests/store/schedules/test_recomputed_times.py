@@ -231,7 +231,8 @@ def test_a_member_that_died_while_the_clock_was_ahead_is_declared_dead(year):
     house.sweep()
     year.clock.step(-DAY)
     assert house.sweep().dead_members == []
-    for _ in range(2):
-        year.clock.step(timedelta(seconds=10))
-        dead = house.sweep().dead_members
+    dead = []
+    for _ in range(4):  # a longer gap between sweeps would count as a stall of the store
+        year.clock.step(timedelta(seconds=5))
+        dead += house.sweep().dead_members
     assert dead == [worker]

@@ -38,6 +38,7 @@ OWN = {
     "_like",
     "_commits",
     "_link",
+    "_check_detours",
     "_note_effect",
     "_note_submit",
     "_pools",
