@@ -27,7 +27,7 @@ from rota.sched.store.transaction import run_now
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.transaction import TURN, refuse_if_over
-from rota.workers.running.branches import outlasting
+from rota.workers.running.branches import LOOK_SECONDS, outlasting
 from rota.workers.running.step_failures import StepStoppedError
 from rota.workers.running.step_state import IN_STEP, StepState
 from rota.workers.runtime.run_threads import SERVING
@@ -139,6 +139,8 @@ class StepAttempt:
         def close_and_free(error: BaseException | None) -> None:
             try:
                 close(error)
+            except StopIteration as stop:  # a future cannot carry it, and would never end
+                raise RuntimeError("an on_commit function has raised StopIteration") from stop
             finally:
                 if thread:
                     thread.reserved = None
@@ -190,9 +192,8 @@ class StepAttempt:
                 self._refuse(
                     f"step {self.step!r} has returned while a ctx.transaction() was still open: leave it first"
                 )
-            with TURN:
-                refuse_if_over(self, self.pools)  # type: ignore[arg-type]
-                self.steps.take_turn(self.call)
+            while not self._take_turn():
+                yield (asyncio.sleep if self.awaited else time.sleep)(LOOK_SECONDS / 5)
             self.step_end = self.steps.end_of(self.call, text, time.monotonic() - began)
         except BaseException as error:
             with TURN:
@@ -201,6 +202,13 @@ class StepAttempt:
                 yield self._close(error)
             raise
         return text if (yield from self._commit()) else ""
+
+    def _take_turn(self) -> bool:
+        with TURN:
+            refuse_if_over(self, self.pools)  # type: ignore[arg-type]
+            if not (self.call.order and self.call.order.timeouts.firing):
+                self.steps.take_turn(self.call)
+            return self.call.settling
 
     def _close(self, error: BaseException | None) -> Any:
         return outlasting(self.close_block(error)) if self.awaited else self.close_block(error)

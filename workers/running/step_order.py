@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import seconds_between
 from rota.workers.running import branches
 from rota.workers.running.branches import HOPS, LOOK_SECONDS
+from rota.workers.running.step_timeouts import Timeouts
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -101,14 +102,20 @@ class Call:
 class Order:
     """The order of one attempt.
 
+    calls: its calls in progress.
     fired: is called with the label of each timer that fires after the replay.
     arrange: sorts new calls that begin together.
     """
 
     def __init__(
-        self, tasks: Branches, fired: Callable[[str], object], arrange: Callable[[list[Call]], Awaitable[list[Call]]]
+        self,
+        tasks: Branches,
+        calls: set[Call],
+        fired: Callable[[str], object],
+        arrange: Callable[[list[Call]], Awaitable[list[Call]]],
     ) -> None:
         self._branches, self._fired, self._arrange = tasks, fired, arrange
+        self.timeouts = Timeouts(tasks, partial(_running_steps, calls))
         self._loop: Any = asyncio.get_running_loop()
         self._todo: OrderedDict[str, Step] | None = None
         """The stored outcomes and timers that are not replayed yet. None until they are read."""
@@ -172,6 +179,8 @@ class Order:
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
         try:
+            while self.timeouts.pending and not call.outcome:
+                await asyncio.wait([self.timeouts.pending])
             self._alone = call if not self._line and self._quiet() and self._is_next(call) else None
             if not self._alone:
                 turn = self._join_line(call)
@@ -356,6 +365,10 @@ class Order:
                 timer._callback = partial(self._on_timer, label)  # noqa: SLF001
 
     def _on_timer(self, label: Label, *args: Any) -> None:
+        due = partial(self._fire_or_hold, label, *args)
+        due() if _is_sleep(label) else self.timeouts.fire(due)
+
+    def _fire_or_hold(self, label: Label, *args: Any) -> None:
         if self._live or (self._todo is not None and not self._todo):
             self._let_fire(label, *args, new=True)
         elif self._branches.ended or (_is_sleep(label) and not self._outcome_is_due()):
@@ -472,6 +485,10 @@ def _after(row: Step) -> list[int] | None:
 
 def _is_sleep(label: Label) -> bool:
     return label[1] == _SLEEP
+
+
+def _running_steps(calls: set[Call]) -> dict[str, bool]:
+    return {call.name: call.settling for call in calls if call.order and call.signals is None and call.number}
 
 
 def _is_new_step(call: Call) -> bool:

@@ -119,7 +119,8 @@ class Parking:
             again = yield tasks.look_from_outside()
             if self._attempt.halt or changes != self._steps.changes or len(self._parked) < len(self._steps.calls):
                 return False
-            if tasks.ended or not (stopping or self._for_limit() or again == look):
+            timing_out = call.order and call.order.timeouts.pending
+            if tasks.ended or timing_out or not (stopping or self._for_limit() or again == look):
                 return False
             stopping = stopping and bool(look.working or look.timed or look.locked)
             most = self._nap() if look.locked and not self._in_sandbox else 0.0

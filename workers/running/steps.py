@@ -236,7 +236,8 @@ class Steps(StepState):
             self.changes += 1
         if tasks:
             if self._order is None:
-                self.branches, self._order = tasks, Order(tasks, partial(step_outcomes.fired, self), self._arranged)
+                self.branches = tasks
+                self._order = Order(tasks, self.calls, partial(step_outcomes.fired, self), self._arranged)
                 if self.stored is not None:
                     rows = in_turns(self.stored.values())
                     self._order.replay([row for row in rows if not self.seen or row.seen_at + row.is_timer > self.seen])

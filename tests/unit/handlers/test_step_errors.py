@@ -29,6 +29,7 @@ from rota import App, Cancel, Context, Limit, NoRetry, NoSignal, Retry, RetryAft
 from rota.sched.store.shared_links import SharedAsyncLink
 from rota.testing import Sandbox
 from rota.workers.commits.step_commits import StepCommits
+from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.steps import Steps
 
 from tests.unit.handlers import test_steps
@@ -953,6 +954,7 @@ def test_a_result_that_came_before_a_timeout_is_replayed_although_the_timeout_cu
         await ctx.asleep("rest", 60)
 
     monkeypatch.setattr(StepCommits, "store", slowly)
+    monkeypatch.setattr(Timeouts, "fire", lambda _, callback: callback())  # as once it has waited for LOCK_SECONDS
     box, _ = start(flow)
     box.advance("1h")
     assert seen == [seen[0]] * 2
@@ -1025,6 +1027,7 @@ def test_timeouts_that_fall_into_a_commit_are_replayed_as_the_handler_has_seen_t
         return "receipt"
 
     monkeypatch.setattr(StepCommits, "store", slowly)
+    monkeypatch.setattr(Timeouts, "fire", lambda _, callback: callback())  # as once it has waited for LOCK_SECONDS
     box, _ = start(flow)
     box.advance("1h")
     assert seen == [seen[0]] * 2

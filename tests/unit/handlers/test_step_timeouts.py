@@ -1,0 +1,107 @@
+"""A timeout of asyncio never makes a handler take a committed step for one that has timed out."""
+
+import asyncio
+import time
+from contextlib import suppress
+from contextvars import Context as Variables
+
+import anyio
+import pytest
+from rota import Context
+from rota.workers.commits.step_commits import StepCommits
+
+from tests.unit.handlers import test_steps
+from tests.unit.handlers.test_steps import other, outcomes
+from tests.waiting import BOUND, until
+
+start = test_steps.start
+
+
+@pytest.fixture
+def during_commit(monkeypatch):
+    """A list of functions that the commit of the step `ship` calls first."""
+    store, functions = StepCommits.store, []
+
+    def slowly(commits, attempt, end):
+        for function in functions * (end.reason == "ship"):
+            function(attempt)
+        return store(commits, attempt, end)
+
+    monkeypatch.setattr(StepCommits, "store", slowly)
+    return functions
+
+
+async def limited(way, seconds, work):
+    if way == "wait_for":
+        return await asyncio.wait_for(work, seconds)
+    if way == "anyio":
+        with anyio.fail_after(seconds):
+            return await work
+    async with asyncio.timeout(seconds):
+        return await work
+
+
+@pytest.mark.parametrize("way", ["timeout", "wait_for", "anyio"])
+@pytest.mark.parametrize("then", ["nothing", "a step", "a wait"])
+def test_a_timeout_lets_a_commit_end_and_then_stops_what_follows(start, during_commit, way, then):
+    seen = []
+
+    async def flow(ctx: Context):
+        seen.append(path := [])
+
+        async def ship():
+            ctx.follow(other(ctx))
+            return "shipped"
+
+        async def work():
+            path.append(await ctx.astep("ship", ship))
+            if then != "nothing":
+                await (ctx.astep("tell", path.append, "told") if then == "a step" else ctx.await_for("answer"))
+
+        await ctx.astep("charge", int)
+        try:
+            await limited(way, 0.3, work())
+        except TimeoutError:
+            path.append("late")
+        await ctx.asleep("rest", 60)
+
+    during_commit.append(lambda _: time.sleep(0.4))
+    box, _ = start(flow)
+    box.advance("1h")
+    shipped = any(run.handler == "other" for run in box.runs)  # a busy machine may not get that far in time
+    assert seen == [["shipped"] * shipped + ["late"] * (then != "nothing" or not shipped)] * 2
+    assert outcomes(box) == ["sleep", "succeeded"]
+
+
+def test_a_thread_commits_nothing_while_its_cancel_is_on_the_way(start):
+    async def flow(ctx: Context):
+        def ship():
+            ctx.follow(other(ctx))
+            until(timeout.expired)
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0.1) as timeout:
+                asyncio.get_running_loop().call_at(timeout.when() + 1e-9, time.sleep, 0.3, context=Variables())
+                await ctx.astep("ship", ship)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert [(run.handler, run.outcome) for run in box.runs] == [("flow", "succeeded")]
+
+
+def test_a_timeout_still_frees_a_commit_that_waits_for_another_step(start, during_commit, monkeypatch):
+    monkeypatch.setattr("rota.workers.running.step_timeouts.LOCK_SECONDS", 0.05)
+    freed = []
+
+    async def flow(ctx: Context):
+        async def hold():
+            with suppress(TimeoutError):
+                await limited("timeout", 0.3, ctx.astep("hold", asyncio.sleep, BOUND))
+            freed.append(1)
+
+        await ctx.astep("charge", int)
+        await asyncio.gather(ctx.astep("ship", asyncio.sleep, 0), hold())
+
+    during_commit.append(lambda _: until(lambda: freed))
+    box, _ = start(flow)
+    assert outcomes(box) == ["succeeded"]

@@ -1,0 +1,68 @@
+"""Keeps a handler's timeouts apart from the commits of its steps.
+
+Nothing can stop a commit. If a timeout cancelled a step during its commit, the handler would refund an order that the
+step has shipped. So a timeout waits until the handler has got such results, and no new call begins meanwhile. In turn,
+no commit begins between a timeout and the arrival of its cancel.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from contextvars import Context, copy_context
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rota.workers.commits.transaction import TURN
+from rota.workers.running.branches import LOOK_SECONDS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.workers.running.branches import Branches
+
+log = logging.getLogger("rota.workers.steps")
+
+LOCK_SECONDS = 5.0
+"""While another step runs, a timeout waits only this long. That step may hold a lock which the commit needs."""
+
+
+class Timeouts:
+    """The due timeouts of one attempt. `steps` says for each running step whether its commit has begun."""
+
+    def __init__(self, tasks: Branches, steps: Callable[[], dict[str, bool]]) -> None:
+        self._tasks, self._steps = tasks, steps
+        self._due: list[Callable[[], None]] = []
+        self.pending: asyncio.Task[None] | None = None
+        """Ends once all due timeouts have fired, and the handler has reacted to them."""
+        self.firing = False
+        """Whether a cancel may be on its way to a step. It becomes true only under TURN."""
+
+    def fire(self, callback: Callable[[], None]) -> None:
+        if self._due or not self._begin_firing():
+            self._due.append(partial(copy_context().run, callback))
+        else:
+            callback()
+        self.pending = self.pending or self._tasks.loop.create_task(self._fire_later(), context=Context())
+
+    def _begin_firing(self, *, late: bool = False) -> bool:
+        with TURN:
+            steps = self._steps()
+            commits = [name for name, begun in steps.items() if begun]
+            self.firing |= not commits or (late and len(commits) < len(steps))
+        if late and self.firing and commits:
+            log.warning("a timeout fires during the slow commit of step %r, whose writes may take effect", commits[0])
+        return self.firing
+
+    async def _fire_later(self) -> None:
+        limit = time.monotonic() + LOCK_SECONDS
+        try:
+            while not self._begin_firing(late=time.monotonic() > limit):  # noqa: ASYNC110 - threads begin commits, too
+                await asyncio.sleep(LOOK_SECONDS)
+            await self._tasks.settle()
+            while self._due:
+                self._tasks.loop.call_soon(self._due.pop(0))
+                await self._tasks.settle()
+        finally:
+            self.pending, self.firing = None, False
