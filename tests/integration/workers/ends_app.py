@@ -10,7 +10,7 @@ from contextlib import suppress
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
-from rota import App, Cancel, Context, Limit, NoRetry, Retry, Snooze
+from rota import App, Cancel, ChildFailed, Context, Limit, NoRetry, Retry, Snooze
 
 from tests.handlers.player import finish
 
@@ -100,6 +100,8 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
                 await blocking(POOL.submit(work, name, 1.5).result, 0.05)
             if way.endswith("raises"):
                 raise NoRetry("too slow")
+        case "leaves-a-call-until-told":
+            await blocking(POOL.submit(work, name).result, 0.05)
         case "waits-for-calls":
             await blocking(wait, [POOL.submit(work, name, 1.5)], 0.05)
         case "gathers" | "gathers-and-raises" if blocking is asyncio.to_thread:
@@ -175,3 +177,11 @@ def limited(ctx: Context, way: str, name: str) -> None:
 
 
 async_process = app.handler(retry=RETRY, name="async_process", isolate="process")(in_task)
+
+
+@app.handler
+def saga(ctx: Context, kind: str, way: str) -> None:
+    try:
+        ctx.call("work", HANDLERS[kind].call(way, way))
+    except ChildFailed:
+        note(f"after {way}")

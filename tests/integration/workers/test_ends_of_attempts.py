@@ -7,7 +7,7 @@ import pytest
 from rota import Client
 
 from tests.integration.conftest import fleet_on
-from tests.integration.workers.ends_app import HANDLERS, async_process, follows, limited
+from tests.integration.workers.ends_app import HANDLERS, async_process, follows, limited, saga
 from tests.waiting import BOUND
 
 WAYS = {
@@ -145,3 +145,12 @@ def test_an_isolated_process_keeps_its_loop_running_for_what_an_async_handler_ha
         jobs.until_noted(f"after {way}")
         notes = jobs.notes.read_text().splitlines()
         assert notes[: notes.index(f"after {way}")].count(way) == 51
+
+
+def test_a_parent_learns_of_a_failure_only_when_the_threads_of_its_child_have_stopped(jobs):
+    jobs.fleet.start("worker", "--concurrency", "2")
+    jobs.client.submit(saga.call(jobs.kind, way := "leaves-a-call-until-told"))
+    jobs.fleet.until("the end to be held back", lambda: jobs.fleet.value("select count(*) from rota.run_progress"))
+    jobs.notes.with_name(way).touch()
+    jobs.until_noted(f"after {way}")
+    assert jobs.notes.read_text().splitlines()[-1] == f"after {way}"
