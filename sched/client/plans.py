@@ -169,7 +169,7 @@ def submitting(
     """
     refs: list[JobRef] = []
     if note := getattr(type(run := CURRENT.get()), "_note_submit", None):
-        note(run)
+        note(run, connection)
     _note_effect(in_transaction=connection is not None)
     if connection is None:
         for batch in in_batches(jobs):

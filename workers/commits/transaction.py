@@ -187,6 +187,13 @@ class HandlerTransaction:
             raise
         self._takes_calls = True
         _INSIDE.set(self)
+        return self.connection
+
+    @property
+    def connection(self) -> Any:
+        """The connection as the handler gets it. None while the block opens or closes."""
+        if not self._takes_calls:
+            return None
         if not self._raw:
             return self._connection
         return (self._connection.sync_connection if self._async else self._connection).connection.driver_connection
@@ -220,20 +227,17 @@ class HandlerTransaction:
                         yield self._in_sync(lambda _: self._endings.__exit__(*details))
             committed = error is None
         except BaseException as raised:
-            kinds = {kind.__name__ for kind in type(raised).__mro__}  # of any library
-            rejected = "DatabaseError" in kinds
-            attempt.in_doubt = not last and error is None and not rejected
-            # An OperationalError may be a lost answer, unless Postgres has sent a code that rules that out.
-            code = getattr(raised, "sqlstate", None) or getattr(raised.__cause__, "sqlstate", None) or "08"
-            surely = "OperationalError" not in kinds or not code.startswith(("08", "57P", "58", "40003"))
-            if rejected and surely and attempt.step is not None and attempt.commit == "sent":
-                attempt.commit = "none"  # a deferred constraint has failed, for example
+            attempt.in_doubt = not last and error is None and not _is_refusal(raised)
+            if attempt.commit == "sent" and _is_refusal(raised):
+                attempt.commit = "none"
             raise
         finally:
             if not committed:
                 attempt.result, attempt.checkpoint, attempt.pending = self._before
             elif last:
                 attempt.commit, attempt.pending = "confirmed", NOTHING
+            else:
+                attempt.acted |= attempt.step is None
             attempt.block = None
 
     def _complete(self) -> Work[None]:
@@ -260,7 +264,7 @@ class HandlerTransaction:
             settle = store.settle([end := end._replace(goes_on=True, waits=True)])
         else:
             self._warn_of_portion()
-            attempt.checkpoint, attempt.acted = self._checkpoint, True
+            attempt.checkpoint = self._checkpoint
             settle = store.commit_checkpoint(end := attempt.end("checkpoint", result=self._checkpoint, waits=True))
         runs = [(end, attempt.pending)]
         if (yield from hand_over(store, runs, lambda _: self.drive(settle), self._execute, self.drive)):
@@ -327,6 +331,16 @@ class HandlerTransaction:
     def _in_sync(self, call: Callable[[Any], Any]) -> Any:
         """Calls a function with the synchronous side of the connection."""
         return self._connection.run_sync(call) if self._async else call(self._connection)
+
+
+def _is_refusal(error: BaseException) -> bool:
+    """Whether the error of a commit proves that nothing was committed, as that of a deferred constraint does."""
+    kinds = {kind.__name__ for kind in type(error).__mro__}  # of any library
+    # An OperationalError may be a lost answer, unless Postgres has sent a code that rules that out.
+    code = getattr(error, "sqlstate", None) or getattr(error.__cause__, "sqlstate", None) or "08"
+    return "DatabaseError" in kinds and not (
+        "OperationalError" in kinds and code.startswith(("08", "57P", "58", "40003"))
+    )
 
 
 def refuse_if_over(attempt: Attempt, pools: Pools) -> None:

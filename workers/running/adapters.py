@@ -24,6 +24,7 @@ class AdaptedRun:
     def __init__(self, ctx: Any) -> None:
         self.attempt: Attempt = ctx._attempt  # noqa: SLF001 - users must not see these on their `ctx`
         self.pools: Pools = ctx._pools  # noqa: SLF001
+        self.before_block: Callable[[], None] = ctx._read_notes  # noqa: SLF001
 
     def request(self, txn: Transaction[T]) -> T:
         """Runs a transaction of the store, separately from any transaction that the handler has open."""

@@ -324,7 +324,7 @@ class RunContext:
                 f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
                 "use ctx.follow, which stores it together with them, or submit it first"
             )
-        self._note_submit()
+        self._note_submit(block and block.connection)
         self._note_effect()
         self._note_successors(jobs)
         store = self._pools.store
@@ -342,15 +342,17 @@ class RunContext:
         if jobs and self._own_steps:
             self._own_steps.successors.update(job.id for job in jobs if job.on_conflict == "replace")
 
-    def _note_submit(self) -> None:
+    def _note_submit(self, connection: object) -> None:
         """Notes that the handler submits a job, through `ctx` or any `Client`.
 
         Each resume would repeat a submit that is outside the steps. So after such a submit, no step or wait may begin.
+        One on the connection of the open block counts only with that block's commit.
         """
         if self._attempt.halt:
             self._check_in_time()
-        self._check_detours()
-        self._whole.acted |= self._attempt.step is None
+        if connection is None or not (block := self._attempt.block) or connection is not block.connection:
+            self._check_detours()
+            self._whole.acted |= self._attempt.step is None
 
     def _check_detours(self) -> None:
         """Comes before an effect that no step can follow, so a resume has to be past its detours (`step_detours.py`)."""

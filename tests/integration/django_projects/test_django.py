@@ -10,7 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from rota import Client
+from rota import Client, RunFailed
 from rota.sched.model.job import Call
 
 from tests import forks
@@ -141,8 +141,17 @@ def test_a_committed_step_is_not_undone_because_its_on_commit_fails(shop):
     shop.start("scheduler")
     shop.start("worker")
     with Client.open(shop.store) as client:
-        result = client.wait(client.submit(Call("order_or_refund", {}, "shop")), BOUND)
-    assert shop.db.execute("select id from django_shop_order").fetchall() == [(result,)]
+        jobs = client.submit_many(Call(name, {}, "shop") for name in ("order_or_refund", "order_in_a_thread"))
+        results = sorted((client.wait(job, BOUND),) for job in jobs)
+    assert shop.db.execute("select id from django_shop_order order by id").fetchall() == results
+
+
+def test_atomic_commits_nothing_in_a_resume_that_has_skipped_the_undoing(shop):
+    shop.start("scheduler")
+    shop.start("worker")
+    with Client.open(shop.store) as client, pytest.raises(RunFailed, match="takes another path"):
+        client.wait(client.submit(Call("refund_or_order", {}, "shop")), BOUND)
+    assert shop.db.execute("select id from django_shop_order").fetchall() == []
 
 
 def test_a_coroutine_that_a_sync_handler_returns_gets_a_fresh_connection(shop):

@@ -731,9 +731,10 @@ def test_a_block_that_a_thread_leaves_after_the_cancel_of_its_step_rolls_back(sh
 
 @on(POSTGRES)
 @pytest.mark.parametrize("code", ["23505", "55000", "40001", "57014"])
-def test_a_constraint_that_fails_at_the_commit_is_an_error_of_the_step(shop, code):
+@pytest.mark.parametrize(("in_step", "how"), [(True, {}), (False, {"checkpoint": 1})])
+def test_a_handler_can_act_on_a_constraint_that_fails_at_the_commit(shop, code, in_step, how):
     def book(ctx):
-        with ctx.transaction(raw=True) as connection:
+        with ctx.transaction(raw=True, **how) as connection:
             body = f"$$ begin raise 'sold out' using errcode = '{code}'; end $$"
             connection.execute("create temp table seat (n int)")
             connection.execute(f"create function pg_temp.no() returns trigger language plpgsql as {body}")
@@ -743,7 +744,7 @@ def test_a_constraint_that_fails_at_the_commit_is_an_error_of_the_step(shop, cod
 
     def flow(ctx: Context):
         try:
-            return ctx.step("book", book, ctx)
+            return ctx.step("book", book, ctx) if in_step else book(ctx)
         except Exception as error:  # noqa: BLE001
             return ctx.step("refund", str, error)
 

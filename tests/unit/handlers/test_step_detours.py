@@ -357,3 +357,20 @@ def test_an_error_that_first_comes_at_a_resume_does_not_refund_a_shipped_order(s
     box.advance("1h")
     assert (outcomes(box)[:2], outcomes(box)[-1], refunds) == (["sleep", "retry"], end, [])
     assert end == "succeeded" or "already gone on to step 'ship'" in reason(box, job)
+
+
+@pytest.mark.parametrize("way", ["ctx", "call", "connection"])
+def test_a_submit_that_has_rolled_back_does_not_block_the_undoing(start, way):
+    def flow(ctx: Context):
+        try:
+            with ctx.transaction() as connection:
+                if way == "connection":
+                    ctx.app.client.submit(other(ctx), connection=connection)
+                else:
+                    ctx.submit(other(ctx)) if way == "ctx" else other(ctx).submit()
+                int("x")
+        except ValueError:
+            ctx.call("refund", other(ctx))
+
+    box, _ = start(flow)
+    assert [run.outcome for run in box.runs] == ["sleep", "succeeded", "succeeded"]

@@ -39,6 +39,7 @@ OWN = {
     "_commits",
     "_link",
     "_check_detours",
+    "_read_notes",
     "_note_effect",
     "_note_submit",
     "_pools",

@@ -156,6 +156,7 @@ class DjangoTransaction(HandlerTransaction):
 
     def __init__(self, ctx: RunContext, using: str | None, checkpoint: Any) -> None:
         run = AdaptedRun(ctx)
+        run.before_block()
         super().__init__(run.attempt, run.pools, checkpoint)
         if (alias := using or config.store_alias()) is None:
             raise UsageError(

@@ -85,3 +85,30 @@ def order_or_refund(ctx: Context) -> int | str:
         return ctx.step("order", order_and_fail_to_tell)
     except ZeroDivisionError:
         return ctx.step("refund", str, "refunded")
+
+
+@atomic
+def order_and_stop() -> int:
+    transaction.on_commit(iter(()).__next__)
+    return Order.objects.create().id
+
+
+@app.handler
+async def order_in_a_thread(ctx: Context) -> int:
+    return await ctx.astep("order", sync_to_async(order_and_stop))
+
+
+BLIPS = [KeyError("blip")]
+
+
+@app.handler
+def refund_or_order(ctx: Context) -> None:
+    try:
+        if BLIPS:
+            raise BLIPS.pop()
+    except KeyError:
+        ctx.step("refund", int)
+        ctx.sleep("rest", 0.1)
+    else:
+        with atomic():
+            Order.objects.create()
