@@ -15,6 +15,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_flags, quoted
+from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import NotFound, Refused, ResultLost, Superseded, UsageError
 from rota.sched.handlers.exceptions import CallTimedOut, ChildFailed, NoRetry, UnknownArgument
 from rota.sched.handlers.signature import check_args
@@ -28,7 +29,8 @@ from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_jobs
 from rota.sched.model.steps import RUN_LIMIT, Wait
 from rota.sched.model.submission import Submission
-from rota.sched.store.common.children import Calls, decide_call, keeping_children, to_stop
+from rota.sched.store.common.children import Calls, decide_call, keeping_children
+from rota.sched.store.common.needs.graph import left_of
 from rota.sched.store.common.older_members import OlderMembers
 from rota.sched.store.transaction import transaction
 from rota.workers.attempts.attempt import FailedStep, Halt
@@ -48,8 +50,8 @@ if TYPE_CHECKING:
     from rota.workers.running.steps import Steps
 
 _OF_CHILD = Policy(child=True)
-STOP_SECONDS = 4.0
-"""After its timeout, a call checks this often whether its children have stopped."""
+STOP_SECONDS, AWAIT_SECONDS = 4.0, 60.0
+"""A failed call checks this often whether its jobs have ended: those that it has cancelled, and at least those that run on."""
 TOGETHER = 100
 """The most children that one transaction cancels."""
 
@@ -187,8 +189,13 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
             own = children[order.index(place)] if place < len(order) else None
             yield from _raise(steps, call, _result(call.name, own, outcomes_of(f"[{text}]")[0]))
         steps.give_up_turn(call)
-        if done.late:
-            yield from _stop(steps, call, str(done.row.call_id))
+        if done.awaited:
+            age, rest = seconds_between(done.row.begun_at, done.now), seconds_between(done.now, str(done.row.until))
+            why = f"has a dead child, and job {done.awaited} below that has not ended yet"
+            yield from _snooze(steps, call, why, min(max(STOP_SECONDS, age / 4), AWAIT_SECONDS, rest))
+            continue
+        if done.stop:
+            yield from _stop(steps, call, str(done.row.call_id), "has timed out" if done.late else "has failed")
             calls = calls._replace(stopped=True)
             continue
         ends = ends or deadline(done.row)
@@ -213,11 +220,11 @@ def _raise(steps: Steps, call: Call, error: ChildFailed) -> Work[None]:
     yield from steps.raise_in_turn(call, error, FailedStep(call.name, attempts=1, last=True), steps.row_of(call))
 
 
-def _stop(steps: Steps, call: Call, call_id: str) -> Work[None]:
+def _stop(steps: Steps, call: Call, call_id: str, why: str) -> Work[None]:
     """Cancels the jobs that exist only for a call. Waits for those that are running, because they may yet succeed."""
     store: Any = steps.store
-    change = Cancel(f"job {steps.attempt.run.key.job_id}", f"its call {call.name!r} has timed out", running=True)
-    ended, attempt = set[str](), steps.attempt
+    change = Cancel(f"job {steps.attempt.run.key.job_id}", f"its call {call.name!r} {why}", running=True)
+    ended = set[str]()
 
     @transaction()
     def cancel(ids: Sequence[str]) -> Statements[list[str]]:
@@ -227,14 +234,19 @@ def _stop(steps: Steps, call: Call, call_id: str) -> Work[None]:
             over += [] if done.asked or done.running else [job_id]
         return over
 
-    parts = to_stop(store, call_id)
+    parts = transaction(reads=True)(left_of)(store, call_id)
     while ids := [each for each in (yield from steps.ask(call, parts)) if each not in ended]:
         for n in range(0, len(ids), TOGETHER):
             ended.update((yield from steps.keep(call, cancel(ids[n : n + TOGETHER]))))
-        if left := min({*ids} - ended, default=None):  # a sleep would end at once, because its timeout has passed
-            why = f"its call {call.name!r} has timed out, and job {left} has not stopped yet"
-            end = attempt.end("snooze", error=entry(attempt.run.attempt, "Snooze", why), seconds=STOP_SECONDS)
-            yield from steps.parking.park(call, Halt(end), STOP_SECONDS, steps.tasks_of(call))
+        if left := min({*ids} - ended, default=None):
+            yield from _snooze(steps, call, f"{why}, and job {left} has not stopped yet", STOP_SECONDS)
+
+
+def _snooze(steps: Steps, call: Call, why: str, seconds: float) -> Work[None]:
+    """Parks a call whose sleep would end at once, because its children have ended or its timeout has passed."""
+    note = entry(steps.attempt.run.attempt, "Snooze", f"its call {call.name!r} {why}")
+    end = steps.attempt.end("snooze", error=note, seconds=seconds)
+    yield from steps.parking.park(call, Halt(end), seconds, steps.tasks_of(call))
 
 
 def _result(name: str, own: Submission | None, outcome: Outcome, *, final: bool = False) -> Any:

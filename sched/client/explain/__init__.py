@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import id_range, key_or_run, short, split_run
-from rota.sched.client.explain.ended import dead, forgotten, needs_plain_redrive, past
+from rota.sched.client.explain.ended import PLAIN, dead, forgotten, past, redrive_of
 from rota.sched.client.explain.live import full_gates, of_run, stuck_before
 from rota.sched.client.explain.needs import of_member, of_waiter, with_dead_member
 from rota.sched.client.explain.order import of_blocker, of_turn, with_first
 from rota.sched.client.explain.reasons import Reason as Reason
-from rota.sched.client.explain.reasons import action_of, trouble
+from rota.sched.client.explain.reasons import action_of, command, run_id, trouble
+from rota.sched.client.explain.redrives import with_redrives
 from rota.sched.client.explain.upcoming import blocked, not_due
 from rota.sched.client.lists import full_id
 from rota.sched.client.plans import Plan, single
-from rota.sched.client.redrive import judging
 from rota.sched.client.show import naming, showing
 from rota.sched.model.celery_tasks import task_of
 from rota.sched.model.expect import overdue_text
@@ -75,7 +75,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     found = sorted(_once([*found, *stopped]), key=_urgency)
     if any(each.code == "due" for each in stopped) or any(_needs_others(run, status) for run in view.runs):
         found += trouble(status)
-    found += [dead(run, view.steps) for run in view.dead[:MOST]]
+    found += [dead(run) for run in view.dead[:MOST]]
     if view.order and view.dead:
         found.append(of_blocker(view, found[-1]))
     found += past(view, status, job or schedule)
@@ -152,10 +152,9 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         running = yield store.find("run", Filter(state="running", limit=SEARCHED))
         reasons += islice(stuck_before(gates, running.rows), MOST)
     reasons = yield from _with_first_job(store, view, status, reasons)
-    if len(view.dead) == 1 and (parent := (yield from _dead_parent(store, view))):
-        more = f" Job {short(parent['job_id'])} needs it, and is dead, too. A redrive of that job includes it."
-        own = dead(view.dead[0])
-        reasons = [dead(parent)._replace(text=own.text + more) if each == own else each for each in reasons]
+    if len(view.dead) == 1 and view.parents and redrive_of(view.dead[0]) is not None:
+        own, better = dead(view.dead[0]), (yield from _of_dead_child(store, view))
+        reasons = [better if each == own else each for each in reasons]
     reasons += yield from _of_members(store, view, status)
     reasons += yield from _of_children(store, view, status)
     for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
@@ -164,17 +163,32 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
     return view, [each._replace(remedy=str(each.remedy)) for each in reasons]
 
 
-def _dead_parent(store: Store, view: JobView) -> Plan[Row | None]:
-    """The topmost dead run whose plain redrive includes this dead child. A redrive of the child alone would leave it dead."""
-    found = None
-    with suppress(NotFound):
-        while len(view.parents) == 1 and needs_plain_redrive(view.dead[0]):
-            (call,) = view.parents
-            view = yield from _judged(store, (yield from showing(store, call["job_id"], call["scheduled_for"], 1)))
-            waits = any(step["step_name"] == call["step_name"] and not step["ended_at"] for step in view.steps)
-            if not (waits and view.dead and needs_plain_redrive(view.dead[0])):
-                break
-            found = view.dead[0]
+def _of_dead_child(store: Store, view: JobView) -> Plan[Reason]:
+    """Offers to redrive the topmost dead runs that include a dead child. A redrive of the child alone would leave them dead."""
+    own, todo, tops = dead(view.dead[0]), [view], {}
+    for each in todo:
+        parents = yield from _waiting_parents(store, each)
+        if each.parents and not parents:  # they may have undone its work
+            return own._replace(remedy=f"rota show {run_id(view.dead[0])}")
+        above = [one for one in parents if one.dead and redrive_of(one.dead[0]) == redrive_of(each.dead[0]) == PLAIN]
+        todo += [one for one in above if one not in todo]
+        if not above and each is not view:
+            tops[run_id(each.dead[0])] = short(each.id)
+    more = "".join(
+        f" Job {job} needs it, and is dead, too. A redrive of that job includes it." for job in tops.values()
+    )
+    return Reason(own.code, own.text + more, command("redrive", " ".join(tops))) if tops else own
+
+
+def _waiting_parents(store: Store, view: JobView) -> Plan[list[JobView]]:
+    """The parents that have not gone on without a job."""
+    found = []
+    for call in view.parents:
+        with suppress(NotFound):
+            parent = yield from showing(store, call["job_id"], call["scheduled_for"], 1)
+            ends = [step["ended_at"] for step in parent.steps if step["step_name"] == call["step_name"]]
+            if not (parent.history or (ends and all(ends))):
+                found.append((yield from _judged(store, parent)))
     return found
 
 
@@ -189,8 +203,9 @@ def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: li
 
 
 def _judged(store: Any, view: JobView) -> Plan[JobView]:
-    """Adds `refusal` (why a redrive would fail) to dead runs, and `replaced_by` to live and dead runs."""
-    view = replace(view, dead=(yield from judging(store, view.dead)))
+    """Adds `refusal` and `redrive` (`with_redrives`) to dead runs, and `replaced_by` to live and dead runs."""
+    if view.dead:
+        view = replace(view, dead=(yield transaction(reads=True)(with_redrives)(store, view.dead)))
     if not (view.runs or view.dead):
         return view
     by = {"replaced_by": (yield transaction(reads=True)(store.replacements)([view.id])).get(view.id)}

@@ -19,11 +19,13 @@ from rota.sched.model.dead import TOOK_EFFECT
 from rota.sched.model.declared_schedules import stored_schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import JobView, Row
 
+PLAIN = ""
+"""Stands for a redrive without `--from-step`."""
 LATE = 10.0
 """A run was late if it began more than this many seconds after its due time."""
 RECENT = 86_400.0
@@ -48,21 +50,18 @@ def has_acted(run: Row) -> bool:
     return any(isinstance(error, dict) and "then" in error for error in (run.get("errors") or [])[-1:])
 
 
-def needs_plain_redrive(run: Row) -> bool:
-    return not (run.get("refusal") or final_step(run) or has_acted(run))
+def redrive_of(run: Row) -> str | None:
+    """The step from which to redrive a dead run, or PLAIN. None unless a redrive is safe and can help (`redrives.py`)."""
+    return None if run.get("refusal") or has_acted(run) else run.get("redrive", final_step(run) or PLAIN)
 
 
-def dead(run: Row, steps: Sequence[Row] = ()) -> Reason:
+def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
     if not run.get("refusal"):
         if is_in_group(run):
             text += " If its group is the header of a chord, a redrive does not run the body: send the chord again."
-        option = f" --from-step={word(step)}" if (step := final_step(run)) else ""
-        # A redrive from a call also repeats what its children have done, in full, or until a death or a timeout.
-        calls = (each["children"] for each in steps if each["step_name"] == step and "children" in each)
-        timed_out = step and run["errors"][-1].get("type") == "CallTimedOut"
-        risky = has_acted(run) or timed_out or any(each["states"].keys() & {"succeeded", "discarded"} for each in calls)
-        remedy = f"rota show {run_id(run)}" if risky else command("redrive", f"{run_id(run)}{option}")
+        option = f" --from-step={word(step)}" if (step := redrive_of(run)) else ""
+        remedy = f"rota show {run_id(run)}" if step is None else command("redrive", f"{run_id(run)}{option}")
         return Reason("dead", text, remedy)
     if run.get("replaced_by"):
         text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."

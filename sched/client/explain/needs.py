@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import short
+from rota.sched.client.explain.ended import PLAIN, redrive_of
 from rota.sched.client.explain.ended import dead as of_dead
-from rota.sched.client.explain.ended import final_step, has_acted
 from rota.sched.client.explain.reasons import Reason, action_of, command
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ def of_member(view: JobView, member: str, reason: Reason) -> Reason:
 
 def with_dead_member(reason: Reason, member: JobView) -> Reason:
     """If a plain redrive cannot help a dead member, replaces the waiter's remedy with the member's own."""
-    refused = next((run for run in member.dead if run["refusal"] or final_step(run) or has_acted(run)), None)
+    refused = next((run for run in member.dead if redrive_of(run) != PLAIN), None)
     if reason.code != "dead_member" or refused is None or action_of(reason) != "redrive":
         return reason
     own = of_dead(refused)

@@ -15,10 +15,10 @@ from rota.sched.base.durations import rfc3339, seconds_between
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
-from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
+from rota.sched.model.children import MOST_CHILDREN, TIED, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
 from rota.sched.model.waits import deadline_of, wait_end
-from rota.sched.store.common.needs.graph import above, drop_children, parts_of
+from rota.sched.store.common.needs.graph import above, drop_children, left_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, summary
 from rota.sched.store.common.older_members import CHILDREN, refuse_older
 from rota.sched.store.common.order import keeping_order
@@ -31,7 +31,6 @@ from rota.sched.store.views import Filter
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from rota.sched.model.children import ChildCall
     from rota.sched.model.job import NewJob
     from rota.sched.model.steps import Step, Wait
     from rota.sched.store.transaction import Steps
@@ -52,7 +51,7 @@ class Calls(NamedTuple):
     jobs: the children. Not needed once the call is stored.
     every: the call returns failures, too.
     room: the bytes that the results may take.
-    stopped: the parent has stopped the children that had not ended by the timeout.
+    stopped: the parent has stopped the jobs that exist only for the call.
     """
 
     wait: Wait
@@ -68,12 +67,18 @@ class Called(NamedTuple):
 
     row: its result, if it has ended. Otherwise its own row.
     failure: the place and the `outcome_text` of the first child that has not succeeded, once all have ended.
-    late: its timeout has passed, and the parent has to stop the children.
+    late: its timeout has passed.
+    stop: it has failed for good, and the parent has to stop its jobs first.
+    awaited: a live job below a dead child. The parent has to wait for it, because a redrive of that child would need it.
+    now: the store's time, if a job is awaited.
     """
 
     row: Step
     failure: tuple[int, str] | None = None
     late: bool = False
+    stop: bool = False
+    awaited: str | None = None
+    now: str = ""
 
 
 def keeping_children(store: Any) -> Calling:
@@ -93,27 +98,46 @@ def decide_call(store: Calling, key: RunKey, fence: int, calls: Calls) -> Steps[
     if stored is None:
         if (yield from store.is_stopped(key)):  # the store ends the run as soon as it sleeps
             return Called(row)
-        row = row._replace(call_id=(yield from _start(store, key, calls.jobs)))
+        tied = any(job.key is not None or job.needs for job in calls.jobs)
+        row = row._replace(call_id=(yield from _start(store, key, calls.jobs)), checkpoint=TIED if tied else None)
     row, call_id, late = row._replace(signals=[]), str(row.call_id), wait.over or str(row.until) <= now
     found = None
     if late or not ((stored is None and calls.jobs) or (yield from store.still_open([call_id]))):
-        found = yield from _outcomes(store, call_id, calls, late=late)
+        found = yield from _outcomes(store, row, calls, late=late)
         if found is None and not late:  # a dead child was redriven
             yield from store.reopen([call_id])
-    failure = None if calls.every else next(((place, text) for place, fine, text in found or () if not fine), None)
-    if found is None or failure:
+    failed = [each for each in found or () if each[1] != "succeeded"]
+    if late and any(state == "cancelled" for _, state, _ in failed):  # a redrive restarts the timeout
+        row = row._replace(checkpoint=TIMED_OUT)
+    done = Called(row, late=late, stop=late) if found is None else None
+    if done := done or (yield from _failure(store, Called(row, late=late, now=now), calls, failed)):
         if row != stored:
             yield from store.write_wait(key, row, renews=False)
-        return Called(row, failure, late and found is None)
-    if not all(fine for _, fine, _ in found):
+        return done
+    if failed:
         yield from drop_children(store, call_id, key.job_id)
     yield from store.forget_steps(key, [row.step_name], give_back=False)
-    result = f"[{','.join(text for place, _, text in found if place != ADDED)}]"
+    result = f"[{','.join(text for place, _, text in found or () if place != ADDED)}]"
     row = row._replace(step_name=wait.name, call_of=None, error=None, attempts=None)
     yield from store.write_wait(
         key, row := row._replace(ended_at=now, turn=wait.turn, result=result), renews=wait.renews
     )
     return Called(row)
+
+
+def _failure(
+    store: Calling, call: Called, calls: Calls, failed: Sequence[tuple[int, str, str]]
+) -> Steps[Called | None]:
+    """Holds back the failures of children while a job below them can work. None if the call can return."""
+    left = (yield from left_of(store, str(call.row.call_id))) if failed and not calls.stopped else {}
+    live = {job for job, state in left.items() if state in OPEN}
+    if live and (call.late or calls.every or any(state != "dead" for _, state, _ in failed)):
+        return call._replace(stop=True)
+    if live:  # only a called job counts, because a member of a batch may wait for a dead job for ever
+        edges = {edge.waiter: edge.member for edge in (yield from store.edges_to(sorted(live)))}
+        for below in (yield from store.callers(sorted(edges))):
+            return call._replace(awaited=edges[below.id])
+    return call._replace(failure=failed[0][::2]) if failed and not calls.every else None
 
 
 def _start(store: Calling, parent: RunKey, jobs: Sequence[NewJob]) -> Steps[str]:
@@ -163,17 +187,18 @@ def _refuse_waiting_for_itself(
             )
 
 
-def _outcomes(store: Calling, call_id: str, calls: Calls, *, late: bool) -> Steps[list[tuple[int, bool, str]] | None]:
-    """The place, the success and the `outcome_text` of each child. None while one has not ended."""
+def _outcomes(store: Calling, row: Step, calls: Calls, *, late: bool) -> Steps[list[tuple[int, str, str]] | None]:
+    """The place, the state and the `outcome_text` of each child. None while one has not ended."""
+    call_id, timed_out = str(row.call_id), late or row.checkpoint == TIMED_OUT
     found, size, after = [], 0, (call_id, *START[1:])
     while True:
         rows = yield from store.member_rows(after, RESULT_PAGE, results=True)
         for place, job_id, state, reason, result in rows:
-            outcome = TIMED_OUT if state in OPEN or (late and state == "cancelled") else state
-            if outcome == TIMED_OUT and not calls.stopped:
+            if state in OPEN and not (late and calls.stopped):
                 return None
+            outcome = TIMED_OUT if state in OPEN or (timed_out and state == "cancelled") else state
             text = outcome_text(job_id, outcome, reason or (NEVER_CAME if result == NO_RESULT else None), result)
-            found.append((place, state == "succeeded", text))
+            found.append((place, state, text))
             if (size := size + len(text)) > calls.room:
                 raise Refused(
                     f"the results of its children exceed the {calls.room} bytes that are left for the run's steps: let the "
@@ -185,18 +210,6 @@ def _outcomes(store: Calling, call_id: str, calls: Calls, *, late: bool) -> Step
 
 
 @transaction(reads=True)
-def to_stop(store: Any, call_id: str) -> Steps[list[str]]:
-    """The jobs that exist only for a call and have not ended, also those below its cancelled children."""
-    found, calls = [], [call_id]
-    for each in calls:
-        found += yield from parts_of(store, each, 2**30)
-        _, ids = (yield from store.member_states(each, MOST_CHILDREN)).get("cancelled", (0, []))
-        if ids and (own := [e.member for e in (yield from store.edges_to(ids)) if e.own and e.waiter == each]):
-            calls += [call.id for call in (yield from store.calls_of(own)) if call.open]
-    return found
-
-
-@transaction(reads=True)
 def ends_of_calls(store: Any, ids: Sequence[str]) -> Steps[dict[str, str]]:
     """For each of these calls that is over, the time at which its last child has ended."""
     found = {}
@@ -204,9 +217,16 @@ def ends_of_calls(store: Any, ids: Sequence[str]) -> Steps[dict[str, str]]:
         states = yield from store.member_states(call_id, MOST_CHILDREN)
         children, times = [job_id for _, some in states.values() for job_id in some], []
         for kind, column in (("history", "ended_at"), ("dead", "died_at")):
-            for n in range(0, len(children), PAGE):
-                times += [row[column] for row in (yield from store.rows(kind, Filter(jobs=children[n : n + PAGE])))]
+            times += [row[column] for row in (yield from rows_of(store, kind, children))]
         found[call_id] = max(times, default="")
+    return found
+
+
+def rows_of(store: Any, kind: str, ids: Sequence[str]) -> Steps[list[Row]]:
+    """The dead or ended runs of any number of jobs."""
+    found = []
+    for n in range(0, len(ids), PAGE):
+        found += yield from store.rows(kind, Filter(jobs=ids[n : n + PAGE], limit=None))
     return found
 
 
@@ -227,7 +247,9 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
         for call in (yield from store.callers(sorted(own))) if own else ():
             which = Filter(jobs=[call.run.job_id], tick=call.run.scheduled_for, limit=1)
             dead = yield from store.rows("dead", which)
-            if (dead or (yield from store.rows("run", which))) and (yield from _is_awaited(store, call)):
+            waits = call.open and (dead or (yield from store.rows("run", which)))
+            rows = (yield from store.steps_of(call.run)) if waits else []
+            if any(row.call_id == call.id and is_awaited(row, rows) for row in rows):
                 above_these[call.run.job_id] |= own[call.id] if dead else set()
             else:
                 found |= dict.fromkeys(own[call.id], f"job {call.run.job_id} has gone on without it: discard it")
@@ -235,12 +257,9 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
     return found
 
 
-def _is_awaited(store: Any, call: ChildCall) -> Steps[bool]:
-    """Whether a parent may still want a call. It may not if it has meanwhile acted on another failure, as of the same `gather`."""
-    rows = (yield from store.steps_of(call.run)) if call.open else []
-    own = next((row for row in rows if row.call_id == call.id), None)
-    others = (row for row in rows if own and row.error and (row.ended_at or "") >= own.begun_at)
-    return own is not None and bool(own.error or not any(others))
+def is_awaited(call: Step, rows: Sequence[Step]) -> bool:
+    """Whether a parent may still want an open call. It may not if it has acted on another failure, as of the same `gather`."""
+    return bool(call.error) or not any(row.error and (row.ended_at or "") >= call.begun_at for row in rows)
 
 
 def reopen_calls(store: Any, runs: Collection[RunKey]) -> Steps[list[RunKey]]:
@@ -261,10 +280,7 @@ def _reopen(store: Any, parent: RunKey, call_id: str) -> Steps[list[RunKey]]:
             parent, row._replace(error=None, attempts=None, begun_at=now, until=until), renews=False
         )
     _, ids = (yield from store.member_states(call_id, 2**31 - 1)).get("dead", (0, []))
-    dead = []
-    for n in range(0, len(ids), PAGE):
-        dead += yield from store.rows("dead", Filter(jobs=ids[n : n + PAGE], limit=None))
-    return [RunKey(run["job_id"], run["scheduled_for"]) for run in dead]
+    return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", ids))]
 
 
 @transaction(reads=True)

@@ -178,7 +178,8 @@ def test_explain_offers_to_wait_again_only_if_the_handler_has_not_acted_on_the_t
 
 
 @pytest.mark.parametrize("way", ["no refund", "refund, then raise", "refund in except", "single call"])
-def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_failure(way):
+@pytest.mark.parametrize("begun", [False, True])
+def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_failure(way, begun):
     app = App("shop")
 
     @app.handler
@@ -189,8 +190,8 @@ def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_
     def order(ctx: Context) -> None:
         try:
             if way == "single call":
-                ctx.call("reserve", reserve.call())
-            _, error = ctx.call_all("reserve", [reserve.call()] * 2, return_exceptions=True)
+                ctx.call("reserve", reserve.call(), rota.after(60))
+            _, error = ctx.call_all("reserve", [(reserve.call(), rota.after(60))] * 2, return_exceptions=True)
             if way == "refund, then raise":
                 ctx.step("refund", int)
             raise error
@@ -202,9 +203,12 @@ def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_
 
     with Sandbox(app) as box:
         job = box.client.submit(order.call())
+        box.run_due()
+        for child in () if begun else box.client.members(job):
+            box.client.cancel(child.job_id)
         box.advance("1h")
         why, acted = box.client.explain(job)[0], way != "no refund"
-    assert why.remedy.startswith("rota show " if acted else "rota redrive ")
+    assert why.remedy.startswith("rota show " if acted or begun else "rota redrive ")
     assert ("submit a new job" in why.text, "to call new children" in why.text) == (acted, not acted)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -11,7 +10,7 @@ from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey
 from rota.sched.model.dead import PORTION, DeadFilter
 from rota.sched.model.edits import Cancel
-from rota.sched.model.needs import ADDED, OpenEdge
+from rota.sched.model.needs import ADDED, OPEN, OpenEdge
 from rota.sched.store.optional import Children
 from rota.sched.store.views import Filter
 
@@ -130,38 +129,56 @@ def abandoned(store: Edges, waiters: Collection[str], edges: Sequence[Edge]) -> 
 
 
 def parts_of(store: Edges, batch: str, most: int = MOST_REPLACED) -> Steps[list[str]]:
-    """The members and children at all depths that exist only for a job or call, and have not ended.
+    """The members and children at all depths that exist only for a job, and have not ended.
 
     Raises Refused if there are more than `most`.
     """
-    parts, level, calls = {batch}, [batch], set[str]()
+    parts, level, calls = {batch}, [batch], dict[str, str]()
     while level:
-        calls.update(own := [call.id for call in (yield from store.calls_of(level))])
+        calls.update(own := {call.id: call.run.job_id for call in (yield from store.calls_of(level))})
         parts.update(level := sorted({*(yield from store.own_members([*level, *own], most + 1))} - parts))
         if len(parts) > most + 1:
             raise Refused(
                 f"job {batch} has more than {most} members that have not ended, which are too many to replace: "
                 f"run `rota cancel {batch} --members` first"
             )
-    edges = yield from store.edges_to(sorted(parts - {batch}))
-    wanted = {edge.waiter for edge in edges} - parts - calls
-    wanted -= yield from store.cancelled_among(sorted(wanted))
-    while shared := {edge.member for edge in edges if edge.waiter in wanted} - wanted:
-        wanted |= shared
-    return sorted(parts - wanted - {batch})
+    return (yield from _unshared(store, batch, parts - {batch}, calls))
+
+
+def left_of(store: Any, call_id: str) -> Steps[dict[str, str]]:
+    """The live and dead jobs that exist only for a call, with their states. It looks below each job that has not succeeded."""
+    states, level, calls = dict[str, str](), {call_id}, dict[str, str]()
+    while level:
+        counted = yield from store.states_of_all(sorted(level), 2**30)
+        found = {job: state for state, (_, ids) in counted.items() if state != "succeeded" for job in ids}
+        edges = yield from store.edges_to(sorted(found.keys() - states.keys()))
+        states |= (own := {edge.member: found[edge.member] for edge in edges if edge.own and edge.waiter in level})
+        calls |= (theirs := {call.id: call.run.job_id for call in (yield from store.calls_of(sorted(own)))})
+        level = {*own, *theirs}
+    parts = yield from _unshared(store, call_id, {*states}, calls)
+    return {job: states[job] for job in parts if states[job] in {*OPEN, "dead"}}
+
+
+def _unshared(store: Edges, top: str, parts: set[str], calls: Mapping[str, str]) -> Steps[list[str]]:
+    """The parts of `top` that no other job waits for, directly or not. `calls` has the parent of each of their calls."""
+    pairs = [(calls.get(edge.waiter, edge.waiter), edge.member) for edge in (yield from store.edges_to(sorted(parts)))]
+    others = {waiter for waiter, _ in pairs} - parts - {top}
+    others -= yield from store.cancelled_among(sorted(others))
+    return sorted(parts.difference(reached(others, pairs)))
 
 
 def drop_children(store: Any, call_id: str, parent: str, *, cancel: bool = False) -> Steps[None]:
-    """Discards the dead jobs that exist only for a call whose parent has gone on without them. `cancel` also ends the others.
+    """Cancels or discards the jobs that exist only for a call whose parent has gone on without them.
 
-    A redrive of such a job would do work that its parent has given up, or has given to a new child.
+    Such a job would do work that its parent has given up, or has given to a new child in a redrive (`cancel`).
     """
-    parts, change = (yield from parts_of(store, call_id, 2**30)), Cancel(f"job {parent}", running=True)
-    for part in parts if cancel else ():
-        yield from store.cancel(part, None, replace(change, reason="a redrive repeats its call"))
+    parts = list((yield from left_of(store, call_id)))
+    why = "a redrive repeats its call" if cancel else "its call has failed"
     for n in range(0, len(parts), PORTION):
         runs = yield from store.rows("dead", Filter(jobs=parts[n : n + PORTION], limit=None))
         keys = [RunKey(run["job_id"], run["scheduled_for"]) for run in runs]
+        for part in sorted({*parts[n : n + PORTION]} - {key.job_id for key in keys}):
+            yield from store.cancel(part, None, Cancel(f"job {parent}", why, running=True))
         which = DeadFilter(keys=keys, limit=len(keys)) if keys else None
         while which:
             which = (yield from store.discard(which, f"its parent {parent} has gone on without it").steps()).rest

@@ -1,0 +1,217 @@
+"""What becomes of the jobs below a failed child, and which redrive `rota explain` offers for its parent."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+from rota import CallTimedOut, ChildFailed, Context, NoRetry, Retry, after
+from rota.sched.base.ids import short
+from rota.sched.model.attempts import End
+
+from tests.store.steps import test_children
+from tests.store.steps.test_children import DAY, child, children, on_two, settle
+from tests.store.stores import on_every_store
+
+shop, day = test_children.shop, test_children.day
+
+
+@pytest.fixture
+def middle(shop, day):
+    """A child that ships (1) after ten minutes. It dies before that if 2 is failing."""
+
+    async def middle(ctx: Context):
+        await asyncio.gather(ctx.acall("ship", day.call(1), after(600)), ctx.acall("label", day.call(2)))
+
+    return child(shop, middle)
+
+
+def saga(shop, call, **options):
+    def flow(ctx: Context):
+        with suppress(ChildFailed):
+            ctx.call("order", call, **options)
+        ctx.step("refund", shop.calls.append, "refund")
+
+    job = shop.submit(flow, expires="2m")
+    settle(shop)
+    return job
+
+
+def finish(shop):
+    for seconds in (61, 600, 61):
+        settle(shop, seconds)
+    return shop.calls
+
+
+def remedy(shop, job):
+    return next(each.remedy for each in shop.client.explain(job) if each.code == "dead")
+
+
+@on_every_store
+@pytest.mark.parametrize("way", ["cancelled", "discarded", "returned", "timed out", "dead"])
+def test_nothing_below_a_failed_child_ships_after_the_refund(shop, middle, way):
+    shop.failing = set() if way == "cancelled" else {2}
+    job = saga(shop, middle.call(), return_exceptions=way == "returned", timeout=30 if way == "timed out" else None)
+    if end := {"cancelled": shop.client.cancel, "discarded": shop.client.discard}.get(way):
+        end(children(shop, job)[0])
+    assert finish(shop) == ([2, 1, "refund"] if way == "dead" else [2, "refund"])
+    assert not list(shop.client.dead())
+
+
+@on_two
+def test_the_refund_waits_for_the_running_child_of_a_cancelled_child(shop, middle):
+    job, house = saga(shop, middle.call()), shop.house
+    house.bed.pass_time(601)
+    (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    shop.client.cancel(children(shop, job)[0])
+    assert settle(shop) == ["snooze"]
+    house.run(house.store.settle([End(slow.key, slow.fence, "cancelled")]))
+    assert settle(shop, 5) == ["succeeded"]
+
+
+@on_two
+@pytest.mark.parametrize("early", [False, True])
+def test_a_plain_redrive_finishes_a_child_that_has_died_before_its_own_child(shop, middle, early):
+    shop.failing = {2}
+    job = shop.submit(lambda ctx: ctx.call("order", middle.call()), handler={"name": "flow"})
+    settle(shop) if early else finish(shop)
+    shop.failing.clear()
+    assert shop.client.redrive(children(shop, job)[0] if early else job).runs
+    assert (sorted(finish(shop)), shop.client.get(job).state) == ([1, 2, 2], "succeeded")
+
+
+@on_two
+@pytest.mark.parametrize("older", [False, True])
+def test_the_children_of_a_shared_child_run_on(shop, day, middle, older):
+    if older:
+        shop.client.submit(middle.call(), key="k")
+    saga(shop, middle.call(), key="k", timeout=30)
+    if not older:
+        shop.client.submit(day.call(3), needs=["k"])
+    assert finish(shop)[:3] == [2, "refund", 1]
+
+
+@on_two
+def test_a_child_that_needs_a_dead_job_does_not_ship_after_the_refund(shop, day):
+    shop.failing = {2}
+    needed = shop.client.submit(day.call(2))
+    saga(shop, day.call(1), needs=[needed])
+    shop.failing.clear()
+    shop.client.redrive(needed)
+    assert finish(shop) == [2, "refund", 2]
+
+
+@on_every_store
+@pytest.mark.parametrize("way", ["timed_out", "cancelled"])
+@pytest.mark.parametrize("failing", [(), (1,)])
+def test_a_redrive_keeps_the_class_of_the_error(shop, day, way, failing):
+    def flow(ctx: Context):
+        try:
+            ctx.call_all("ship", [day.call(1), (day.call(2), after(600))], timeout=60)
+        except caught as error:
+            return [isinstance(error, CallTimedOut), error.outcome]
+
+    job, caught, shop.failing = shop.submit(flow), (), failing
+    settle(shop)
+    if way == "cancelled":
+        shop.client.cancel(children(shop, job)[1])
+    assert settle(shop) + settle(shop, 61) + settle(shop, DAY) == ["dead"]
+    caught, shop.failing = ChildFailed, ()
+    shop.client.redrive(job)
+    settle(shop)
+    assert shop.client.wait(job, 0) == [way == "timed_out", way]
+
+
+@on_two
+@pytest.mark.parametrize("way", ["plain", "wrapped", "group", "nested", "returned"])
+@pytest.mark.parametrize("end", ["unstarted", "keyed", "halfway", "discarded", "committed", "dead"])
+def test_explain_offers_only_a_redrive_that_is_safe_and_works(shop, way, end):  # noqa: C901 - one for each way
+    def ship(ctx: Context):
+        ctx.step("pack", shop.calls.append, "pack")
+        ctx.sleep("dry", 30)
+        if end == "committed":
+            with ctx.transaction():
+                shop.charge(ctx, 1)
+        assert mended
+
+    async def call(ctx: Context):
+        key = "k" if end == "keyed" else None
+        if error := await ctx.acall("ship", inner.call(), after(30), key=key, return_exceptions=way == "returned"):
+            raise error
+
+    async def flow(ctx: Context):
+        if way == "group":
+            async with asyncio.TaskGroup() as group:
+                group.create_task(call(ctx))
+            return
+        try:
+            await (ctx.acall("outer", outer.call()) if way == "nested" else call(ctx))
+        except wrapped as error:
+            raise NoRetry("no order") from error
+
+    inner, outer, mended = child(shop, ship), child(shop, call), False
+    wrapped = ChildFailed if way in {"wrapped", "returned"} else ()
+    job = shop.submit(flow, handler={"retry": Retry(attempts=1)})
+    for _ in range(rounds := {"unstarted": 1, "keyed": 1, "halfway": 2}.get(end, 3)):
+        settle(shop, 31)
+    last = children(shop, job, deep=True)[-1]
+    if rounds < 3:
+        shop.client.cancel(last)
+    elif end == "discarded" and way != "returned":
+        shop.client.discard(last)
+    settle(shop)
+    _, verb, _, *option = remedy(shop, job).split()
+    helps = (end == "dead" and way != "returned") or (end == "unstarted" and way != "nested")
+    assert verb == ("redrive" if helps else "show")
+    if mended := helps:
+        shop.client.redrive(job, from_step=option[0].removeprefix("--from-step=") if option else None)
+        assert (finish(shop), shop.client.get(job).state) == (["pack"], "succeeded")
+
+
+@on_two
+@pytest.mark.parametrize("undone", [False, True])
+def test_explain_follows_a_shared_child_to_both_dead_parents(shop, day, undone):
+    def flow(ctx: Context):
+        try:
+            ctx.call("ship", day.call(1), key="k")
+        except ChildFailed:
+            if undone:
+                ctx.step("refund", int)
+            raise
+
+    shop.failing = {1}
+    jobs = [shop.submit(flow, handler={"name": name}) for name in "ab"]
+    settle(shop)
+    (shared,) = children(shop, jobs[0])
+    if undone:
+        assert remedy(shop, shared).startswith("rota show ")
+        return
+    assert all(short(job.id) in shop.client.explain(shared)[0].text for job in jobs)
+    shop.failing.clear()
+    shop.client.redrive(*remedy(shop, shared).split()[2:])
+    assert (settle(shop).count("succeeded"), shop.calls) == (3, [1, 1])
+
+
+@on_two
+def test_explain_offers_a_plain_redrive_if_an_older_job_has_outlived_the_timeout(shop, day):
+    shop.client.submit(day.call(1), after(600), key="k")
+    options = {"key": "k", "on_conflict": "keep", "timeout": 30}
+    job = shop.submit(lambda ctx: ctx.call("ship", day.call(1), **options).day, handler={"name": "flow"})
+    settle(shop)
+    finish(shop)
+    _, verb, run = remedy(shop, job).split()
+    shop.client.redrive(run)
+    assert (verb, settle(shop)) == ("redrive", ["succeeded"])
+
+
+@on_two
+@pytest.mark.parametrize("way", ["pause", "redrive"])
+def test_explain_knows_that_a_child_had_begun_before_it_was_put_back(shop, day, middle, way):
+    shop.failing = {1}
+    call = middle.call() if way == "pause" else day.call(1)
+    job = shop.submit(lambda ctx: ctx.call("order", call), handler={"name": "flow"})
+    settle(shop)
+    getattr(shop.client, way)(own := children(shop, job)[0])
+    shop.client.pause(own)
+    shop.client.cancel(own)
+    settle(shop)
+    assert remedy(shop, job).startswith("rota show ")
