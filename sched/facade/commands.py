@@ -25,7 +25,7 @@ import subprocess
 import tempfile
 import threading
 import time
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from typing import IO, TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
@@ -44,6 +44,16 @@ _POLL = 0.2
 """Seconds between two checks of whether the command has to stop."""
 _GUARDS: set[IO[bytes]] = set()
 """The inputs of the guards of the running commands."""
+_SEND = r"""
+exec 2>/dev/null
+send() {
+  groups=$(cat /proc/[0-9]*/stat | sed -n "s/.*) . [0-9]* \([0-9]*\) $2 .*/\1/p" | sort -u)
+  missed=1
+  for group in ${groups:-$2}; do kill -s $1 -- -$group && missed=0; done
+  return $missed
+}
+"""
+"""Defines `send SIGNAL SESSION`, which signals all process groups of a session. Without /proc, it finds only the leader's."""
 
 
 def rota_command(
@@ -51,8 +61,9 @@ def rota_command(
 ) -> dict[str, int | str]:
     """Runs one shell command and returns `{"exit": 0, "output": "..."}`.
 
-    A cancel with `running`, the end of a worker's drain, or the handler's timeout stops the command: its process group gets
-    SIGTERM, and SIGKILL five seconds later or when the worker exits. With `isolate="process"`, the worker kills it at once.
+    A cancel with `running`, the end of a worker's drain, or the handler's timeout stops the command: its programs get
+    SIGTERM, and SIGKILL five seconds later or when the worker exits. With `isolate="process"`, the worker kills them at once.
+    A program survives if it starts its own session. On systems other than Linux, its own process group can be enough.
 
     Args:
         ctx: the context of the run.
@@ -81,26 +92,28 @@ def rota_command(
     }
     variables |= {"ROTA_JOB_ID": ctx.job_id, "ROTA_SCHEDULED_FOR": ctx.scheduled_for.isoformat()}
     variables |= {"ROTA_ATTEMPT": str(ctx.attempt), "ROTA_IDEMPOTENCY_KEY": ctx.idempotency_key, **(env or {})}
-    # With `isolate="process"`, this process leads a process group, so the command needs no group of its own. The worker
-    # kills the whole group, and the kernel does so if the worker dies.
+    # With `isolate="process"`, this process leads a session that the worker kills, so the command needs none of its own.
     isolated = mp.parent_process() is not None and os.getpgrp() == os.getpid()
-    with tempfile.TemporaryFile() as source, nullcontext() if isolated else _guard() as guard:
+    # The new process itself reports its session to the guard, so the command never runs unguarded.
+    start = f'echo {os.getpid() if isolated else "$$"}; exec >&2; exec /usr/bin/env -- "$@"'
+    dropped_by_sh = [
+        f"{name}={text}" for name, text in variables.items() if not (name.isascii() and name.isidentifier())
+    ]
+    with tempfile.TemporaryFile() as source, _guard() as guard:
         source.write(stdin.encode())
         source.seek(0)
         process = subprocess.Popen(  # noqa: S603 - running the user's command is the purpose
-            [variables["SHELL"], "-c", command],
+            ["/bin/sh", "-c", start, "sh", *dropped_by_sh, variables["SHELL"], "-c", command],
             stdin=source,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
+            stdout=guard,
+            stderr=subprocess.PIPE,
             cwd=variables["HOME"],
             env=variables,
             start_new_session=not isolated,
         )
-        if guard:  # a worker that dies just before this leaves the command running
-            guard.write(b"%d\n" % process.pid)
-        assert process.stdout is not None
+        assert process.stderr is not None
         kept = bytearray()
-        reader = threading.Thread(target=_keep_end, args=(process.stdout, kept), daemon=True)
+        reader = threading.Thread(target=_keep_end, args=(process.stderr, kept), daemon=True)
         reader.start()
         status = process.wait() if isolated else _wait(ctx, process)
     reader.join(_POLL)  # a background process may keep the pipe open for a long time
@@ -114,9 +127,9 @@ def rota_command(
 
 @contextmanager
 def _guard() -> Iterator[IO[bytes]]:
-    """Yields the input of a shell that reads a process group, and kills it if the worker ends in this block, in whatever way."""
-    script = "trap '' TERM; read group && ! read end && kill -s KILL -- -$group 2>/dev/null"
-    words = ["/bin/sh", "-c", script]
+    """Yields the input of a shell that reads a session, and kills it if the worker ends in this block, in whatever way."""
+    kill = "kill -s KILL -- -$id; send KILL $id; send KILL $id"  # a program may start a group during the first search
+    words = ["/bin/sh", "-c", f"trap '' TERM; {_SEND} if read id && [ $id ] && ! read end; then {kill}; fi"]
     with subprocess.Popen(words, bufsize=0, stdin=subprocess.PIPE, env={}, start_new_session=True) as guard:  # noqa: S603
         assert guard.stdin is not None
         _GUARDS.add(guard.stdin)
@@ -138,15 +151,18 @@ def _wait(ctx: Context, process: subprocess.Popen[bytes]) -> int:
     while not ctx.cancelled:
         with suppress(subprocess.TimeoutExpired):
             return process.wait(_POLL)
-    with suppress(ProcessLookupError, PermissionError):  # the whole group has ended. macOS may raise the latter
-        os.killpg(process.pid, signal.SIGTERM)
-        deadline = time.monotonic() + GRACE
-        while time.monotonic() < deadline:
-            time.sleep(_POLL / 10)
-            process.poll()  # until it is reaped, the shell stays in its group
-            os.killpg(process.pid, 0)
-        os.killpg(process.pid, signal.SIGKILL)
+    _send("TERM", process.pid)
+    deadline = time.monotonic() + GRACE
+    while time.monotonic() < deadline and (process.poll() is None or _send("0", process.pid)):
+        time.sleep(_POLL / 2)
+    _send("KILL", process.pid)
     return process.wait()
+
+
+def _send(name: str, session: int) -> bool:
+    """Sends a signal to the programs of a session. Returns whether it has reached any."""
+    words = ["/bin/sh", "-c", f"{_SEND} send {name} {session}"]
+    return subprocess.call(words, env={}, start_new_session=True) == 0  # noqa: S603
 
 
 def _give_time(_code: int) -> None:

@@ -58,7 +58,6 @@ def test_a_child_that_ignores_sigterm_does_not_outlive_its_worker(fleet, tmp_pat
     known = "select count(*) from rota.handler where name = 'rota_command'"
     fleet.until("the handler to be known", lambda: fleet.value(known))
     command = "trap '' TERM; sleep 600 & trap ': > warned; exit' TERM; echo $! > new; mv new child; wait"
-    command = f"head -c 2000000 /dev/zero; {command}"  # this blocks until the worker has told the guard, and reads
     fleet.rota("submit", "rota_command", "--args", json.dumps({"command": command, "env": {"HOME": str(tmp_path)}}))
     fleet.until("the child to start", (tmp_path / "child").exists)
     worker.terminate() if drains else worker.kill()
