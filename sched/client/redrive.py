@@ -214,6 +214,7 @@ def _walk(
     while rest is not None:
         portion = take(rest)
         batch: DeadResult = yield replace(portion, dry=True) if dry_run else portion
+        result.duplicate |= batch.duplicate and rest is which
         rest, result.total = batch.rest, result.total or batch.total
         result.runs += batch.runs
         result.left |= batch.left

@@ -216,11 +216,16 @@ def _job_id(body: dict[str, Any], delivery: Delivery, user: str) -> str:
             f"on_conflict={mode} needs a key in the body, and a message_id that is new for each submit: without that, a "
             "repeated message would run the job again"
         )
-    message = json.dumps([_scope(delivery, user), str(message_id), body], sort_keys=True)
-    digits = hashlib.sha256(message.encode()).hexdigest()
+    digits = _digest(body, delivery, user)
     # Ids that begin with the time stay close together in the store's indexes.
     start = message_id[:13] if re.match("[0-9a-f]{8}-[0-9a-f]{4}-7", str(message_id)) else digits[-12:]
     return str(uuid.UUID(f"{start}7{digits[:3]}8{digits[3:18]}"))
+
+
+def _digest(body: dict[str, Any], delivery: Delivery, user: str) -> str:
+    """Returns a hash that only the copies of a message share."""
+    message = json.dumps([_scope(delivery, user), str(delivery.properties.message_id), body], sort_keys=True)
+    return hashlib.sha256(message.encode()).hexdigest()
 
 
 def _scope(delivery: Delivery, user: str) -> str:
@@ -283,7 +288,10 @@ def _read_redrive(body: dict[str, Any], delivery: Delivery, user: str) -> Comman
     which = dead_filter(runs or [], everything=bool(everything), **fields)
     # New arguments also require the right to submit.
     which = replace(which, sender=Sender(user, ["redrive"] if args is None else ["redrive", "submit"]))
-    return partial(_redrive, body, which, how_to_redrive(_by(delivery, user), args, rate, from_step=step))
+    how = how_to_redrive(_by(delivery, user), args, rate, from_step=step)
+    if delivery.properties.message_id:
+        how = replace(how, id=_digest(body, delivery, user))
+    return partial(_redrive, body, which, how)
 
 
 def _redrive(body: Mapping[str, Any], which: DeadFilter, how: Redrive, store: Store) -> Plan[dict[str, Any]]:
@@ -394,6 +402,7 @@ def redriven(done: DeadResult) -> dict[str, Any]:
         "refused": refused[:REDRIVE_LIMIT],
         "left_alone": len(done.left) - len(refused),
         "more": done.more,
+        **({"duplicate": True} if done.duplicate else {}),
     }
 
 

@@ -1,8 +1,8 @@
 """Receives the commands that services publish to `rota.submit`, and carries them out.
 
 Successive submits of a batch are stored with one statement. But a job with `needs`, the jobs that it waits for, has a
-transaction of its own. A message is acknowledged only after the store's commit. If a submit, signal, update
-or trigger is delivered again, its idempotency key prevents a second effect.
+transaction of its own. A message is acknowledged only after the store's commit. If a submit, signal, update,
+redrive or trigger is delivered again, its idempotency key prevents a second effect.
 
 Jobs with the same *order key* run in the order of their submits. So a submit locks its order key until it commits, and
 a command may have to wait for a user's open transaction that has submitted a job with that key.

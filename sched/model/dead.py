@@ -153,6 +153,8 @@ class Redrive:
     """New values for some arguments, as JSON text. Only a store with the flag `redrives_arg` supports this."""
     from_step: str | None = None
     """The runs repeat this step and the later ones. A run that has no such step stays dead."""
+    id: str | None = None
+    """Redrives with the same id share one limit, and skip the runs that have died since the first of them began."""
 
     def args_after(self, old: str) -> str | None:
         """The new arguments of a run, as JSON text. None if they stay."""
@@ -179,6 +181,8 @@ class DeadResult:
     """The filter for the next batch. None after the last one."""
     dropped: set[str] = field(default_factory=set)
     """The names of the stored arguments that `args` has removed from redriven runs."""
+    duplicate: bool = False
+    """Whether Rota has seen this AMQP command before."""
 
     def __len__(self) -> int:
         return len(self.runs)

@@ -29,8 +29,9 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
 from rota.sched.store.common.order import after_redrive, is_ahead
+from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.store.common.steps import keeping_steps
-from rota.sched.store.optional import Needs, lacks
+from rota.sched.store.optional import Needs, StartSignals, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -95,7 +96,14 @@ class DeadStatements(Keys, Protocol):
 
 def redrive(store: DeadStatements, which: DeadFilter, how: Redrive, write: Write) -> Steps[DeadResult]:
     """Redrives one batch of dead runs with `write`."""
+    if receipt := (yield from lock_receipt(store, how.id)):
+        which = replace(which, until=datetime.fromisoformat(receipt[0]), limit=receipt[1])
+    elif how.id and not lacks(store, StartSignals):
+        now = yield from store.clock()
+        which = replace(which, until=min(which.until or now, now))
     batch, written = yield from _take(store, which, write, how)
+    batch.duplicate = bool(receipt)
+    yield from write_receipt(store, how.id, str(which.until), which.limit - len(written))
     if batch.rest is not None and written:
         pause = timedelta(seconds=1 / how.per_second if how.per_second else 0.0)
         batch.rest = replace(batch.rest, ready_from=max(written.values()) + pause)
@@ -274,6 +282,8 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
             continue
         if which.max_redrives is not None and row.redrives >= which.max_redrives:
             batch.left[key] = SPARED
+        elif which.until and row.died_at > which.until:
+            batch.left[key] = "it has died since this command first arrived: to redrive it, use a new message_id"
         elif row.job_id in replaced:
             batch.left[key] = f"job {replaced[row.job_id]} has replaced it, so it never runs again: discard it"
         elif row in misfits:

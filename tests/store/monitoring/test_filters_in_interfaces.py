@@ -230,7 +230,9 @@ def test_a_filter_selects_the_same_everywhere(place, client, name, tmp_path):
 
 def redrive_over_amqp(client, which):
     client.run(client.store.access(allow=[Right("ann", "redrive")]))
-    properties = SimpleNamespace(type="job.redrive", user_id="ann", app_id=None, reply_to=None, headers=None)
+    properties = SimpleNamespace(
+        type="job.redrive", user_id="ann", app_id=None, message_id="m1", reply_to=None, headers=None
+    )
     command = amqp.read(SimpleNamespace(properties=properties, body=json.dumps(which, default=rfc3339).encode()))
     return client._do(command(client.store))
 

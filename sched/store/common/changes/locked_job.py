@@ -35,6 +35,7 @@ from rota.sched.model.waits import due_waits_for
 from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.older_members import refuse_new_features
+from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.timing.edit import Amended, Place, amend
 from rota.sched.timing.plan import Advance
 from rota.sched.timing.recompute import zone_mark
@@ -116,14 +117,22 @@ class LockedJob:
 
     def carry_out(self, change: Change[Any]) -> Steps[Any]:
         if isinstance(change, Update):
-            return (yield from self._update(change))
+            done = yield from self._update(change)
+            yield from write_receipt(self.store, self._receipt(change), done.version, done.run, done.changed)
+            return done
         if isinstance(change, Trigger):
             return (yield from self._trigger(change))
         assert isinstance(change, Pause | Resume)
         return (yield from self._pause(change))
 
-    def _done(self, change: Change[Any], *did: str) -> dict[str, Any] | None:
-        """The record of this change, if it has already been carried out as one of the kinds `did`."""
+    def _receipt(self, change: Change[Any]) -> str | None:
+        """Only AMQP commands get receipts, because their copies can arrive after any number of other changes."""
+        return f"{type(change).__name__} {self.id} {change.id}" if change.sender else None
+
+    def _done(self, change: Change[Any], *did: str) -> Steps[dict[str, Any] | None]:
+        """The receipt or record of this change, if it has already been carried out as one of the kinds `did`."""
+        if receipt := (yield from lock_receipt(self.store, self._receipt(change))):
+            return dict(zip(("version", "run", "changed"), receipt, strict=True))
         return next((c for c in self.row.changes if c["id"] == change.id and c["did"] in did), None)
 
     def _record(self, change: Change[Any], did: str, **more: Any) -> Steps[None]:
@@ -150,13 +159,14 @@ class LockedJob:
 
     def _trigger(self, change: Trigger) -> Steps[Triggered]:
         """Adds an extra run, scheduled for now. Raises Refused if the overlap policy forbids it next to a live run."""
-        done = self._done(change, "triggered")
+        done = yield from self._done(change, "triggered")
         if done is not None:
             return Triggered(RunKey(self.id, done["run"]), self.place.paused)
         self._refuse_if_waiting()
         self._check_overlap(self.old.when)
         run = yield from self._run_now()
         yield from self._record(change, "triggered", version=self.row.version, run=run)
+        yield from write_receipt(self.store, self._receipt(change), self.row.version, run, True)
         yield from self.store.wake(self.id, at_once=True)
         return Triggered(RunKey(self.id, run), self.place.paused)
 
@@ -187,9 +197,9 @@ class LockedJob:
 
         First runs or skips the ticks that were due under the old definition.
         """
-        done = self._done(change, "changed", "triggered")
+        done = yield from self._done(change, "changed", "triggered")
         if done is not None:
-            return self._unchanged(done["version"], run=done.get("run"))
+            return self._unchanged(done["version"], changed=done.get("changed", True), run=done.get("run"))
         old, version = self.old, self.row.version
         new = edits.revised(self.id, old, change, self.row.now)
         if new.when != old.when or change.run_now:
@@ -292,5 +302,5 @@ class LockedJob:
             "zone_data": zone_data,
         }
 
-    def _unchanged(self, version: int, *, changed: bool = True, run: str | None = None) -> Edited:
+    def _unchanged(self, version: int, *, changed: bool, run: str | None = None) -> Edited:
         return Edited(self.id, version, changed, rfc3339(self.place.cursor), rfc3339(self.place.due), run=run)

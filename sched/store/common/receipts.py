@@ -1,0 +1,39 @@
+"""Remembers what an AMQP command has done, so that a copy of its message does not do it again.
+
+Like the receipt of a start signal, a command's receipt is a row among the idempotency keys, and expires as they do.
+A store without start signals keeps no receipts.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.ids import new_job_id
+from rota.sched.model.job import NewJob
+from rota.sched.store.optional import StartSignals, lacks
+from rota.sched.timing.schedule import Once
+
+if TYPE_CHECKING:
+    from rota.sched.store.transaction import Steps
+
+
+def lock_receipt(store: Any, command: str | None) -> Steps[list[Any] | None]:
+    """Locks the receipt of the command with this id. Returns its values, or None if it has none."""
+    if command is None or lacks(store, StartSignals):
+        return None
+    yield from store.reserve_keys([_row(command)])
+    known = yield from store.read_key(_row(command))
+    return json.loads(known[1]) if known else None
+
+
+def write_receipt(store: Any, command: str | None, *values: object) -> Steps[None]:
+    """Writes a locked receipt. The values take the place of a request's hash, so their JSON has to fit 64 characters."""
+    if command is not None and not lacks(store, StartSignals):
+        yield from store.write_key(_row(command, json.dumps(values).rjust(64)))
+
+
+def _row(command: str, request: str = "") -> NewJob:
+    key = hashlib.sha256(ascii(command).encode()).hexdigest()
+    return NewJob(new_job_id(), "", "", "", Once(), request, key=key, scope="receipts of commands")
