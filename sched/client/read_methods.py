@@ -116,7 +116,7 @@ class ReadMethods(Base):
                 older history, `searched_since` of the iterator is the earliest time that it covered.
             error: only runs with this text in their reason or errors. Case does not matter.
             backfilled: True selects only the runs of backfills, and False only the others.
-            awaits: only runs that wait for this signal, or were waiting for it when they ended.
+            awaits: only runs with a wait that this signal would end now. A dead or ended run is judged at its end.
             cause: only dead runs with this cause, as `rota dead --causes` prints it.
             since, until: only runs that a scheduler claimed in this period, or for ended runs, that ended in it. For a sleeping
                 run, the end of its wait counts.

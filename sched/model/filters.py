@@ -63,7 +63,7 @@ class Selection:
     error: text within the reason or the errors of a run. Case does not matter.
     cause: the cause of a dead run's death, as `rota.sched.model.dead.cause_of` returns it.
     backfilled: whether a backfill has made the run.
-    awaits: the name of a signal for which a run waits, or was waiting when it ended.
+    awaits: the name of a signal that would end a wait of the run now. A dead or ended run is judged at its end.
     since, until: bounds for the time when a job was created, or when a run was claimed, died or ended.
     """
 
@@ -87,7 +87,12 @@ class Selection:
     backfilled: Annotated[
         bool | None, About("", "Only the runs of backfills. --no-backfilled: only others.", "yes", "flag", "runs")
     ] = None
-    awaits: Annotated[str | None, About("SIGNAL", "Only runs that wait for this signal.", "approved", of="runs")] = None
+    awaits: Annotated[
+        str | None,
+        About(
+            "SIGNAL", "Only runs with a wait that this signal would end now, or when they ended.", "approved", of="runs"
+        ),
+    ] = None
     since: Annotated[
         datetime | None, About("T", "Only from this time on: RFC 3339, or an age such as 2h.", "2h", "time")
     ] = None

@@ -21,6 +21,16 @@ The note in the column `backfill` is included, so that `--error "backfilled by"`
 """
 ERRORS = f"concat(reason, ' ', {ERROR_TEXTS})"
 
+_UNREAD = """rota.signal g where g.job_id = s.job and coalesce(g.scheduled_for = s.tick, true) and g.taken_by is null
+  and g.signal_name = any(s.signals)"""
+_AWAITS = f"""exists (
+  select from (select job_id as job, scheduled_for as tick, number, signals, until from rota.step where ended_at is null) s
+  where s.job = job_id and s.tick = scheduled_for and %(awaits)s = any(s.signals) and s.until > {{end}}
+    and (select count(*) from {_UNREAD} and g.sent_at <= {{end}}) <= (
+      select count(*) from rota.step w where w.job_id = s.job and w.scheduled_for = s.tick and w.ended_at is null and w.number < s.number
+        and exists (select from {_UNREAD} and g.signal_name = any(w.signals) and g.sent_at <= w.until)))"""
+"""Whether a wait `s` still needs a signal at the time `end`. Each earlier wait `w` takes one of its unread signals."""
+
 
 def mentions(errors: str = ERRORS) -> str:
     """The condition of the filter `error`, which mirrors `rota.sched.model.dead.mentions`.
@@ -48,9 +58,7 @@ def conditions(
         "cause": HAS_CAUSE,
         "error": mentions(errors),
         "backfilled": "(backfill is not null) = %(backfilled)s",
-        "awaits": "(job_id, scheduled_for) in (select job_id, scheduled_for from rota.step s where ended_at is null and %(awaits)s = any(signals) "
-        "and not exists (select from rota.signal g where g.job_id = s.job_id and g.taken_by is null "
-        "and g.signal_name = any(s.signals) and coalesce(g.scheduled_for = s.scheduled_for, true)))",
+        "awaits": _AWAITS.format(end="statement_timestamp()" if at == "claimed_at" else at),
         "since": f"{at} >= %(since)s",
         "until": f"{at} <= %(until)s",
     }

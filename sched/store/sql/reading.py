@@ -69,7 +69,7 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     if which.day is not None:
         return (yield from _page(store, which.day, which.after or ""))
     if which.page is not None:
-        return (yield from _listed(kind, which))
+        return (yield from _listed(store, kind, which))
     older = []
     if which.recent and which.job is None and which.jobs is None and kind == "history":
         ends = _latest(kind, which).with_only_columns(t.run.c.ended_at)
@@ -85,14 +85,14 @@ def tenants(kind: RowKind, most: int) -> Steps[list[str]]:
     return [each for (each,) in rows]
 
 
-def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
+def rows(store: Base, kind: RowKind, which: Filter) -> Steps[list[Row]]:
     found = []
     for job in [which.job] if which.jobs is None else which.jobs:
-        found += (yield from _listed(kind, replace(which, job=job))).rows
+        found += (yield from _listed(store, kind, replace(which, job=job))).rows
     return found
 
 
-def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
+def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     jobs = kind in {"job", "schedule"}
     table: Any = t.job if jobs else t.run
     if which.recent and which.job is None:
@@ -130,7 +130,8 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
             where += [keys[0] <= marks[0], sa.tuple_(*keys) < tuple(marks)]
     more = [_late_result(c)] if kind == "history" else []
     columns = c if which.whole and limit else brief(c)  # without a limit, Python picks the row among many
-    rows: list[Any] = yield Query(sa.select(*columns, *more).where(*where).order_by(*order).limit(limit))
+    clock = {"now": (yield from store.now())} if which.awaits else None
+    rows: list[Any] = yield Query(sa.select(*columns, *more).where(*where).order_by(*order).limit(limit), clock)
     after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
     rows = (yield from passing(rows, which, job=jobs))[: which.limit]
     late = {row.id: each._asdict() for row, each in (yield from _overdue())} if jobs else {}

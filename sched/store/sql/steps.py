@@ -10,6 +10,7 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
 from rota.sched.model.children import ChildCall
+from rota.sched.model.filters import escaped
 from rota.sched.model.steps import EARLIER, KEPT_KEYS, MOST_SIGNALS, SHOWN, SHOWN_BYTES, Step
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, in_portions
@@ -215,18 +216,28 @@ def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps
         yield Query(sa.delete(t.step).where(t.of_run(t.step, key), _s.step_name.in_(some)))
 
 
-def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:
-    """The condition of the filter `awaits`, which searches the JSON list `signals` as text.
+def _names(signals: Any, name: Any) -> sa.ColumnElement[bool]:
+    """Whether a JSON list has a name, given as JSON. It must follow `[` or `, `, so it cannot be a part of another name."""
+    return sa.or_(*(sa.func.replace(signals, before + name, "") != signals for before in ("[", ", ")))
 
-    It matches the quoted name only after `[` or `, `, so it cannot match a part of another name.
+
+def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:
+    """The condition of the filter `awaits`. For live runs, the statement needs the parameter `now`.
+
+    A wait still needs a signal if the earlier waits of its run, which take one each, leave it no unread signal.
     """
-    text = str(t.json_text(name))
-    named = sa.or_(*(sa.func.replace(_s.signals, before + text, "") != _s.signals for before in ("[", ", ")))
-    ends_it = sa.func.replace(_s.signals, '"' + _g.signal_name + '"', "") != _s.signals  # unless JSON escapes its name
-    has_it = sa.exists().where(*_sent_to(_s), _g.taken_by.is_(None), ends_it | (_g.signal_name == name))  # type: ignore[arg-type]
-    return sa.exists().where(
-        _s.job_id == columns.job_id, _s.scheduled_for == columns.scheduled_for, _s.ended_at.is_(None), named, ~has_it
-    )
+    end = sa.func.coalesce(columns.ended_at, sa.bindparam("now", None, sa.String))
+    sent: Any = _g.signal_name
+    for each in dict.fromkeys('\\"\n\r\t' + name):  # SQLite cannot nest a call for every control character
+        if escaped(each) != each:
+            sent = sa.func.replace(sent, each, escaped(each), type_=sa.String)
+    sent, w, count = '"' + sent + '"', t.step.alias(), sa.select(sa.func.count())
+    unread = *_sent_to(columns), _g.taken_by.is_(None), _g.sent_at <= end, _names(_s.signals, sent)
+    takes = sa.exists().where(*unread, _names(w.c.signals, sent), _g.sent_at <= w.c.until).correlate_except(t.signal)
+    earlier = count.where(t.of_run(w, columns), w.c.ended_at.is_(None), w.c.number < _s.number, takes)
+    signals = count.where(*unread).correlate_except(t.signal).scalar_subquery()
+    is_open = t.of_run(t.step, columns), _s.ended_at.is_(None), _s.until > end, _names(_s.signals, t.json_text(name))
+    return sa.exists().where(*is_open, signals <= earlier.correlate_except(w).scalar_subquery())
 
 
 @transaction()

@@ -294,7 +294,7 @@ class SqlStore(Base):
 
     find = reading.find
     tenants = staticmethod(reading.tenants)
-    rows = staticmethod(reading.rows)
+    rows = reading.rows
     trends = reading.trends
     status = reading.status
     checkup = reading.checkup

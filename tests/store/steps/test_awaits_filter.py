@@ -1,0 +1,81 @@
+"""The filter `awaits` selects a run if that signal would end one of its waits."""
+
+import pytest
+from rota import Client
+from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.store.conformance.steps import _Flow
+
+from tests.store.stores import on_every_store
+
+pytestmark = on_every_store
+
+
+def asleep(place, *waits, seconds=None):
+    flow = _Flow(place.house)
+    for n, signals in enumerate(waits):
+        flow.wait(f"wait {n}", *signals, seconds=seconds, number=n)
+    flow.sleep(*(f"wait {n}" for n in range(len(waits))))
+    return flow
+
+
+def test_a_wait_that_has_timed_out_is_neither_listed_nor_cancelled(place):
+    flow = asleep(place, ["go"], seconds=3600)
+    with Client(place.store) as client:
+        client.pause(flow.id)
+        assert client.cancel(awaits="go", dry_run=True).targets
+        assert list(client.runs(awaits="go", recent=True))
+        flow.begins(after=3601)
+        assert not list(client.runs(awaits="go"))
+        assert not client.cancel(awaits="go").targets
+
+
+@pytest.mark.parametrize(
+    ("waits", "sent", "awaited"),
+    [
+        ("a a", "a", "a"),
+        ("a a", "aa", ""),
+        ("a b", "b", "a"),
+        ("ab ab", "ab", ""),
+        ("ab a", "b", "a"),
+        ("a ab", "b", "a"),
+    ],
+)
+def test_each_signal_ends_one_wait(place, waits, sent, awaited):
+    flow = asleep(place, *waits.split())
+    for name in sent:
+        flow.signal(name)
+    assert "".join(name for name in "ab" if place.house.find("run", awaits=name)) == awaited
+
+
+def test_a_wait_that_has_timed_out_leaves_a_later_signal_to_another(place):
+    flow = _Flow(place.house)
+    flow.wait("short", "go", seconds=60)
+    flow.wait("long", "go", number=2)
+    place.house.bed.pass_time(61)
+    flow.signal("go")
+    assert not place.house.find("run", awaits="go")
+
+
+@pytest.mark.parametrize("name", ['say "no', "a\\b", "a\r\n\tb", "Łódź 🙂"])
+def test_a_name_that_json_escapes_ends_its_wait(place, name):
+    flow = asleep(place, ["yes", name])
+    flow.signal("no")
+    flow.signal("YES")
+    assert place.house.find("run", awaits=name)
+    flow.signal(name)
+    assert not place.house.find("run", awaits="yes")
+
+
+@pytest.mark.parametrize(("end", "kind"), [("dead", "dead"), ("succeeded", "history")])
+def test_an_ended_run_is_judged_at_its_end(place, end, kind):
+    house, flow = place.house, _Flow(place.house)
+    flow.wait("short", "late", seconds=60)
+    flow.wait("long", "go", seconds=600, number=2)
+    house.bed.pass_time(61)
+    assert flow.end(end, "over")
+    house.bed.pass_time(601)
+    assert [len(house.find(kind, awaits=name)) for name in ("late", "go")] == [0, 1]
+    if kind == "dead":
+        flow.signal("go")
+        house.run(house.store.redrive(DeadFilter(awaits="go"), Redrive("ann")))
+        assert not house.find("dead")
