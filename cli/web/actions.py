@@ -122,7 +122,8 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
     noun = "job" if query["rows"] == "upcoming" else "run"
     fields["counted"] = f"{len(states):,} {noun}{'s' * (len(states) != 1)}"
     if len(states) <= NAMED:
-        rows = await of_jobs(desk.client, {LISTS[query["rows"]].kind: [_job(each) for each in states]})
+        ids = [_job(each) for each in states]
+        rows = await of_jobs(desk.client, {"run": ids, LISTS[query["rows"]].kind: ids})  # a job may only have its run
         fields |= await _named(desk, action, [row for each in states if (row := rows.get(_job(each)))])
     fields["states"] = by_state(dict(Counter(states.values()).most_common()))
     if more:

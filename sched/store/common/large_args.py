@@ -34,6 +34,8 @@ def whole(store: Any, kind: RowKind, row: Row) -> Steps[Row | None]:
         end = datetime.fromisoformat(row["ended_at"]) if "ended_at" in row else None  # a tick can end several times
         which = Filter(job=row["job_id"], tick=row["scheduled_for"], since=end, until=end, limit=1)
     found = yield from store.rows(kind, which)
+    if not found and (row.get("paused") or row.get("queue_paused")):  # the row may stand for a run
+        found = yield from store.rows("run", which)
     return row | {"args": found[0]["args"]} if found else None
 
 

@@ -36,11 +36,9 @@ def args_of(row: Any, *, job: bool = False) -> Steps[str]:
     """The whole arguments of a job's or a run's row."""
     if row.args != LEFT_OUT_JSON:
         return str(row.args)
-    j, r = t.job.c, t.run.c
-    if job:
-        found = yield Query(sa.select(j.args).where(j.id == row.id))
-    else:
-        found = yield Query(sa.select(r.args).where(r.job_id == row.job_id, r.scheduled_for == row.scheduled_for))
+    j, r, job_id = t.job.c, t.run.c, row.id if job else row.job_id
+    found = (yield Query(sa.select(j.args).where(j.id == job_id))) if job else []
+    found = found or (yield Query(sa.select(r.args).where(r.job_id == job_id, r.scheduled_for == row.scheduled_for)))
     return str(found[0][0]) if found else LEFT_OUT_JSON
 
 

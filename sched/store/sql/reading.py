@@ -18,6 +18,7 @@ from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import OUTCOMES, SLEEPING, STATES, is_idle, states_that
+from rota.sched.model.waits import FOREVER
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
@@ -35,7 +36,7 @@ from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, Page, Row, RowKind, causes
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
     from rota.sched.store.sql.base import Base
 
@@ -92,13 +93,41 @@ def rows(store: Base, kind: RowKind, which: Filter) -> Steps[list[Row]]:
     return found
 
 
-def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
-    jobs = kind in {"job", "schedule"}
-    table: Any = t.job if jobs else t.run
+def _table(kind: RowKind, which: Filter, paused_queues: Collection[str]) -> Any:
+    """The table that a list reads."""
+    table: Any = t.job if kind in {"job", "schedule"} else t.run
     if which.recent and which.job is None:
         table = _latest(kind, which).limit(RECENT).subquery()
-    c = table.c
+    if kind == "job" and which.state == "paused":
+        return sa.union_all(sa.select(table), _paused_runs(paused_queues)).subquery()
+    return table
+
+
+def _paused_runs(queues: Collection[str] = ()) -> sa.Select[Any]:
+    """A job's row for each job that has left its table, and whose run is paused or waits for one of these queues."""
+
+    def held_up(c: Any) -> Any:
+        in_store = c.ready_at.is_not(None) | (c.state == "held")
+        return c.ended_at.is_(None) & (c.paused_by.is_not(None) | (in_store & c.queue.in_(queues)))
+
+    r, later = t.run.c, t.run.alias().c
+    own = dict(r.items()) | {
+        "id": r.job_id,
+        "next_run_at": sa.func.coalesce(sa.func.nullif(r.retry_at, FOREVER), r.due_at),
+        "created_at": r.scheduled_for,
+        "paused": r.paused_by.is_not(None),
+        "held": sa.false(),
+        "version": sa.literal(1),
+    }
+    twin = sa.exists().where(later.job_id == r.job_id, later.scheduled_for > r.scheduled_for, held_up(later))
+    columns = (own.get(each.name, sa.null()).label(each.name) for each in t.job.c)
+    return sa.select(*columns).where(held_up(r), ~twin, ~sa.exists().where(t.job.c.id == r.job_id))
+
+
+def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+    jobs = kind in {"job", "schedule"}
     paused = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.paused)))}
+    c = _table(kind, which, paused).c
     at = c.created_at if jobs else c.claimed_at if kind == "run" else c.ended_at
     where = yield from chosen(c, at, which)
     where += [] if which.tick is None else [c.scheduled_for == which.tick]
@@ -230,13 +259,14 @@ def status(store: Base) -> Steps[StatusView]:
     days = yield from _days(store)
     ((keep,),) = yield Query(sa.select(t.store.c.keep_s))
     totals = [sum(column) for column in zip(*jobs.values(), strict=True)] or [0, 0, 0, 0]
+    ((claimed,),) = yield Query(_paused_runs().with_only_columns(sa.func.count(r.job_id)))
     begun = runs.get("running", (0, None))[1]
     going = {queue["name"] for queue in queues if not queue["paused"]}
     return summary(
         now=now,
         members=members,
         partitions={"owned": PARTITIONS * bool(schedulers), "unowned": PARTITIONS * (not schedulers)},
-        jobs={"scheduled": totals[0], "paused": totals[1], "due": totals[2], "estimated": False},
+        jobs={"scheduled": totals[0], "paused": totals[1] + claimed, "due": totals[2], "estimated": False},
         runs={state: runs.get(state, (0, None))[0] for state in (*STATES, *runs)},
         dead=sum(count for count, _ in dead.values()),
         queues=queues,

@@ -14,7 +14,9 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.attempts import NO_RESULT
+from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.model.states import SLEEPING, STATES
+from rota.sched.model.waits import FOREVER
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.order import blocked_lines, stuck_lines
@@ -23,6 +25,8 @@ from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, p
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     CANCELLED_FOR,
+    IS_HELD,
+    JOB_TO_RUN,
     NOT_HELD,
     RESULT_MAY_COME,
     SHOWN_STATE,
@@ -91,11 +95,27 @@ _JOBS = _List(
     paged=("id",),
     state="case when paused or queue in (select name from rota.queue where queue.paused) then 'paused' else 'scheduled' end",
 )
-_LINE = _JOBS._replace(
-    table="(select j.*, p.position from rota.order_place p join rota.job j on j.id = p.job_id where p.order_key = %(order_key)s) job",
-    order="position",
-)
-"""The jobs of one order key, in the order in which they run."""
+_LINE = "(select job.*, position from (select job_id, position from rota.order_place where order_key = %(order_key)s) p join {} on id = job_id) job"
+"""The jobs of one order key, with their positions in its line."""
+_HAS_NO_JOB = "(select true from rota.job j where j.id = run.job_id) is null"
+_WITH_PAUSED_RUNS = f"""(
+  select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, paused_by, paused_reason, paused_at,
+    held, version, name, schedule, runs_left, changes, needs from {{jobs}}
+  union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for, coalesce(nullif(retry_at, '{FOREVER}'), due_at),
+    scheduled_for, coalesce(run.paused_by, p.paused_by) is not null, coalesce(run.paused_by, p.paused_by),
+    coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
+    false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
+  from {{runs}} left join rota.paused_run p using (job_id, scheduled_for)
+  where case when coalesce(run.paused_by, p.paused_by) is not null
+    or ready_at is not null and queue in (select name from rota.queue where paused) then {_HAS_NO_JOB} end
+  order by job_id desc, scheduled_for desc)) job"""
+"""The table of jobs, and a row for each job that has left it and whose run a pause holds up."""
+STATUS_PAUSED = f"""
+select count(*)::int from (
+  select job_id from rota.paused_run p where (select true from rota.run where job_id = p.job_id and scheduled_for = p.scheduled_for)
+  union select job_id from rota.run r where {IS_HELD} and limits like '{PAUSED_PREFIX}%' and paused_by is not null) run
+where {_HAS_NO_JOB}
+"""
 LISTS = {
     "job": _JOBS,
     "schedule": _JOBS._replace(table="(select * from rota.job where schedule is not null) job"),
@@ -326,11 +346,20 @@ def _read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | Non
     return [dict(zip(columns, row, strict=True)) for row in rows]
 
 
-def list_rows(kind: RowKind, which: Filter, table: str | None = None) -> Steps[list[Row]]:
-    """Lists rows of `table`. Default: the whole table of this kind."""
-    of = _LINE if kind == "job" and which.order_key is not None and table is None else LISTS[kind]
+def _table(kind: RowKind, which: Filter, *, recent: bool = False) -> str:
+    """The table that a list reads, or its `recent` rows."""
+    table = latest(kind, which) if recent else LISTS[kind].table
+    if kind == "job" and which.state == "paused":
+        return _WITH_PAUSED_RUNS.format(jobs=table, runs=_table("run", Filter(), recent=recent))
+    return table
+
+
+def list_rows(kind: RowKind, which: Filter, *, recent: bool = False) -> Steps[list[Row]]:
+    of = LISTS[kind]._replace(table=_table(kind, which, recent=recent))
+    if kind == "job" and which.order_key is not None:
+        of = of._replace(table=_LINE.format(of.table), order="position")
     rest = f"{_tests(of, which)} order by {of.order} limit %(limit)s"
-    rows = f"select * from {table or of.table} where {rest}"
+    rows = f"select * from {of.table} where {rest}"
     if which.jobs is not None:
         mine = f"select * from {of.table} where {of.key} = one and {rest}"
         rows = f"select y.* from unnest(%(jobs)s::uuid[]) j(one), lateral ({mine}) y"
@@ -341,7 +370,7 @@ def list_rows(kind: RowKind, which: Filter, table: str | None = None) -> Steps[l
 def _recent(kind: RowKind, which: Filter) -> Steps[Page]:
     """Searches the latest rows."""
     if kind != "history":
-        return Page((yield from list_rows(kind, which, latest(kind, which))))
+        return Page((yield from list_rows(kind, which, recent=True)))
     since = yield from searched_since(which.until)
     if since is not None and (which.since is None or which.since < since):
         which = replace(which, since=since)
@@ -354,7 +383,9 @@ def _next_page(kind: RowKind, which: Filter, table: str = "", way: Literal["asc"
     tests, order = _tests(of, which), ", ".join(f"x.{name} {way}" for name in of.paged)
     if marks:
         tests += f" and ({', '.join(of.paged)}) {'<' if way == 'desc' else '>'} ({', '.join(f'%({name})s' for name in marks)})"
-    page = f"select * from (select * from {table or of.table} where {tests}) x order by {order} limit %(page)s"
+    page = (
+        f"select * from (select * from {table or _table(kind, which)} where {tests}) x order by {order} limit %(page)s"
+    )
     rows = yield from _read(_columns(kind), f"({page}) x order by {order}", _values(which) | marks)
     return Page(rows, " ".join(rows[-1][name] for name in of.paged) if len(rows) == which.page else None)
 
@@ -444,6 +475,7 @@ def _count_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[tuple[dict[str, int
     paused, held = (yield from _count("job", "paused")), (yield from _count("job", "held and not paused"))
     ((waiting,),) = yield Query(STATUS_SCHEDULED, {**walk.lanes(queues), "each": COUNTED + 1})
     scheduled = yield from _total("job", waiting + paused.n + held.n)
+    paused = paused._replace(n=paused.n + (yield Query(STATUS_PAUSED))[0][0])
     totals = {"scheduled": scheduled, "paused": paused, "due": (yield from _in_lanes(STATUS_DUE, walk, queues))}
     estimated = [f"jobs.{name}" for name, total in totals.items() if total.estimated]
     return {name: total.n for name, total in totals.items()}, estimated

@@ -1,0 +1,85 @@
+"""An operator finds every job that a pause holds up, also after a scheduler has claimed it."""
+
+import pytest
+from rota import App, Client, every
+from rota.sched.base.sizes import LARGE
+from rota.sched.store.conformance.steps import _Flow
+
+from tests.store.stores import on_every_store
+
+pytestmark = on_every_store
+
+
+@App("mail").handler
+def send(text: str = "", n: int = 0) -> None: ...
+
+
+@pytest.fixture
+def client(place):
+    with Client(place.store) as client:
+        yield client
+
+
+def paused(client, **which):
+    return [job["id"] for job in client.jobs(state="paused", **which)]
+
+
+def asleep(flow):
+    flow.wait("wait", "go")
+    flow.sleep("wait")
+    return flow
+
+
+@pytest.mark.parametrize("state", ["waiting", "running", "sleeping", "retrying", "held"])
+def test_a_paused_job_is_listed_and_counted_in_each_state_of_its_run(place, client, state):
+    flow = _Flow(place.house, begin=state != "waiting")
+    if state == "sleeping":
+        asleep(flow)
+    elif state in {"retrying", "held"}:
+        flow.end("retry", seconds=600.0, redispatch=True)
+    place.house.claim(flow.scheduler)
+    client.pause(flow.id, by="ops", reason="audit")
+    if state == "held":
+        assert not flow.begins(after=601)
+    assert [run["state"] for run in client.runs()] == [state]
+    (job,) = client.jobs(state="paused")
+    assert (job["paused"], job["paused_by"], job["paused_reason"], job["schedule"]) == (True, "ops", "audit", None)
+    assert paused(client, recent=True) == paused(client, limit=5) == paused(client, job=flow.id) == [flow.id]
+    assert paused(client, tenant="other") == list(client.schedules(state="paused")) == []
+    assert client.status().jobs["paused"] == 1
+    assert client.cancel(state="paused", dry_run=True, running=True).targets == (flow.id,)
+    client.resume(flow.id)
+    assert (paused(client), client.status().jobs["paused"]) == ([], 0)
+
+
+def test_a_paused_queue_holds_up_a_run_once_it_needs_a_scheduler(place, client):
+    flow = _Flow(place.house)
+    client.pause_queue(next(client.runs())["queue"])
+    assert paused(client) == []
+    asleep(flow)
+    assert [(job["paused"], job["queue_paused"]) for job in client.jobs(state="paused")] == [(False, True)]
+    assert client.status().jobs["paused"] == 0
+
+
+def test_claimed_jobs_keep_their_order_and_their_large_arguments(place, client):
+    args = {"text": "x" * 2 * LARGE, "n": 7}
+    ids = [client.submit(send.call(**args), order_key="k").id for _ in range(2)]
+    scheduler = place.house.join()
+    assert place.house.claim(scheduler) or place.house.claim(scheduler)
+    for each in ids:
+        client.pause(each)
+    assert paused(client, order_key="k", limit=5) == ids
+    assert [job["args"] == args for job in client.jobs(state="paused", arg={"n": 7})] == [True, True]
+
+
+@pytest.mark.parametrize("runs", [2, None], ids=["ended", "going"])
+def test_a_schedule_with_several_runs_is_one_job(place, client, runs):
+    job = client.submit(send.call(), every("1h", max_runs=runs), name="hourly").id
+    scheduler = place.house.join()
+    client.trigger(job)
+    for _ in range(2):
+        place.house.bed.pass_time(3601)
+        place.house.claim(scheduler)
+    client.pause(job)
+    assert (len(list(client.runs())) > 1, bool(list(client.jobs()))) == (True, runs is None)
+    assert (paused(client), client.status().jobs["paused"]) == ([job], 1)
