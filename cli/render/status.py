@@ -15,7 +15,7 @@ from rota.sched.base.ids import short
 from rota.sched.client.explain.reasons import why_paused
 from rota.sched.model import order
 from rota.sched.model.expect import overdue_text
-from rota.sched.model.order import STUCK, behind_text
+from rota.sched.model.order import behind_text, stuck_text
 from rota.sched.store.common.overdue import LISTED
 
 if TYPE_CHECKING:
@@ -125,7 +125,7 @@ def _troubles(view: StatusView, width: int) -> Iterable[Text]:
         text = f" for {duration(each['stuck_s'])}: {behind_text(each['behind'])}"
         color = "red" if each["why"] == "dead" else "yellow"
         yield Text(f"stuck   {cut(each['order_key'], width - 8 - len(text))}{text}", color)
-        yield Text(f"        job {short(each['job_id'])} {STUCK[each['why']]}", color)
+        yield Text(f"        job {short(each['job_id'])} {stuck_text(each)}", color)
     if (more := max(len(view.stuck_keys), view.blocked_keys["count"]) - SHOWN) > 0:
         plus = "+" * (len(view.stuck_keys) == order.LISTED)
         yield Text(f"        and {more}{plus} more order keys: see `rota status --json`", "yellow")

@@ -19,7 +19,7 @@ from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.limits.held import is_paused
-from rota.sched.model.order import STUCK, behind_text
+from rota.sched.model.order import behind_text, stuck_text
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.steps import SHOWN_BYTES
 from rota.sched.store.views import JOB_STATES, Filter
@@ -221,7 +221,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "state": state,
     "step_text": lambda step: steps.step_text(step, SHOWN_BYTES),
     "step_took": steps.step_took,
-    "stuck": STUCK.get,
+    "stuck": stuck_text,
     "target": target,
     "task": task_of,
     "took": took,

@@ -22,6 +22,8 @@ from rota.sched.model.steps import check_name
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rota.sched.timing.schedule import When
 
 GAP = 1_000_000
@@ -90,6 +92,7 @@ class Head(NamedTuple):
     since: the time of its death, or else of its latest begin. For a job without a run, the time of its submit.
         For a sleeping run, its scheduled time, because a loop of short sleeps would otherwise never look stuck.
     paused_at: when the job or its queue was paused. None if neither is.
+    queue: its queue. None if the job itself is paused.
     """
 
     order_key: str
@@ -100,6 +103,7 @@ class Head(NamedTuple):
     due_at: str
     since: str
     paused_at: str | None
+    queue: str | None = None
 
 
 def stuck(head: Head, now: str) -> tuple[str, float] | None:
@@ -118,6 +122,11 @@ def stuck(head: Head, now: str) -> tuple[str, float] | None:
         why, since = head.state if head.state in STUCK else "queued", head.due_at
     seconds = max(0.0, round(seconds_between(since, now), 3))
     return None if why in {"running", "retrying", "held", "queued"} and seconds < SLOW_SECONDS else (why, seconds)
+
+
+def stuck_text(key: Mapping[str, Any]) -> str:
+    """The words that describe the first job of an entry in `StatusView.stuck_keys`."""
+    return f"is in the paused queue {key['paused_queue']}" if "paused_queue" in key else STUCK[key["why"]]
 
 
 class Continuing(str):

@@ -133,7 +133,7 @@ class StatusView:
     blocked_keys: the `count` of the order keys that dead jobs block, which stops at 1,001. `longest` has up to 20 with long lines, each
     with its `order_key`, the `job_id` of the dead job, and the number of jobs `behind` it. Numbers above 1,000 are estimates.
     stuck_keys: the 20 order keys whose first job has been stuck longest, each with its `order_key`, that job's `job_id`, `why` it is
-    stuck, for how long (`stuck_s`), and the number of jobs `behind` it.
+    stuck, for how long (`stuck_s`), and the number of jobs `behind` it. If only its queue is paused, `paused_queue` names it.
     jobs_waiting: how many of the scheduled jobs wait behind other jobs of their order key, and are not paused themselves.
     """
 
@@ -220,7 +220,9 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     workers = [m["stats"] for m in members if m["state"] == "live" and m["kind"] == "worker"]
     wanted = depths if waiting is None else {*waiting, *due_s}
     depths = {name: _corrected(name, depth, workers, wanted=name in wanted) for name, depth in depths.items()}
-    unknown = {"ready": None, "consumers": None, "capped": False}
+    queues, unknown = list(queues), {"ready": None, "consumers": None, "capped": False}
+    for name in (queue["name"] for queue in queues if queue.get("paused")):  # schedulers do not watch these
+        depths.setdefault(name, _corrected(name, unknown | {"consumers": 0}, workers, wanted=True))
     late, newest = late_days(days), max(deaths, key=lambda run: str(run["died_at"]), default=None)
     names = ("queue", "job_id", "scheduled_for", "handler", "reason", "died_at")
     age = round(seconds_between(newest["died_at"], now), 3) if newest else 0.0

@@ -27,7 +27,7 @@ CODES = {
     "sleeping": "the run is in `ctx.sleep`",
     "waits_for_signal": "the run is in `ctx.wait_for`",
     "waits_for_children": "the run is in `ctx.call` or `ctx.call_all`",
-    "woken": "a wait has ended, and the run resumes next",
+    "woken": "a wait has ended, and the run resumes next, unless a pause holds it up",
     "more_runs": "the job has more live runs than the explanation covers",
     "succeeded": "the latest run in history has succeeded",
     "ran_late": "the latest run in history has succeeded, but its last attempt began at least 10 seconds after the run was due",

@@ -52,13 +52,18 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     steps: the stored steps of the job.
     """
     state: State | Literal["sleeping"] = run["state"]
+    stopped = _is_stopped(run, job, status)
     match state:
+        case "sleeping" if run["retry_at"] <= status.now:
+            then = "it continues after the resume" if stopped else "a scheduler publishes it next"
+            woken = Reason("woken", f"The wait of {run_text(run, 'the')} has ended, and {then}.")
+            found = [*_in_store(run, status, due=True), woken]
         case "sleeping":
-            found = [*_in_store(run, status, due=run["retry_at"] <= status.now), *_sleeping(run, status, steps)]
+            found = [*_in_store(run, status, due=False), *_sleeping(run, status, steps)]
         case "held":
             found = [*_in_store(run, status, due=True), *_refused(run), *_held(run)]
         case "retrying":
-            found = _retrying(run, status)
+            found = _retrying(run, status, stopped=stopped)
         case "running":
             found = [_running(run, status)]
         case "waiting":
@@ -72,6 +77,16 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
         text = f"{run_text(run)} had to start by {time_text(run['expires_at'])}. A scheduler will mark it expired."
         found.insert(0, Reason("too_late", text, f"rota show {short(run['job_id'])}"))
     return [*_paused(run, job), *found]
+
+
+def _is_stopped(run: Row, job: Row | None, status: StatusView) -> bool:
+    """Whether a pause stops a run's next attempt. That of a schedule spares later triggers and redrives (`Run.asked_at`)."""
+    if waits_for_resume(run) or (run["ready_at"] and queue_of(run["queue"], status).get("paused")):
+        return True
+    if not (job and job["paused_by"] and job["paused_at"]):
+        return False
+    asked_at = min(run["due_at"], run["lineage"][-1]["at"] if run["redrives"] else run["scheduled_for"])
+    return bool(asked_at < job["paused_at"] or run["backfill"])
 
 
 def _in_store(run: Row, status: StatusView, *, due: bool) -> Iterator[Reason]:
@@ -158,7 +173,7 @@ def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Reason
     found = []
     own = (step for step in steps if step["scheduled_for"] == run["scheduled_for"])
     waits = [step for step in own if not step["ended_at"] and (step["until"] or not step["error"])]
-    for wait in waits if run["retry_at"] > status.now else ():
+    for wait in waits:
         until = f"until {time_text(wait['until'])}" if wait["until"] else "without a timeout"
         if children := wait.get("children"):
             left = sum(number for state, number in children["states"].items() if state in OPEN)
@@ -174,19 +189,17 @@ def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Reason
             found.append(Reason("retrying", text))
         elif wait["until"] > status.now:
             found.append(Reason("sleeping", f"{run_text(run)} sleeps in step {wait['step_name']!r}, {until}."))
-    if run["retry_at"] <= status.now:
-        return [Reason("woken", f"The wait of {run_text(run, 'the')} has ended, and a scheduler publishes it next.")]
     return found or [Reason("sleeping", f"{run_text(run)} sleeps, or waits for a signal.", f"rota show {run_id(run)}")]
 
 
-def _retrying(run: Row, status: StatusView) -> list[Reason]:
+def _retrying(run: Row, status: StatusView, *, stopped: bool) -> list[Reason]:
     due, error = (run["retry_at"] or "") <= status.now, _last_error(run)
     why = f"failed with {error['type']}: {error['message']}" if error.get("type") else "did not finish"
     what = f"Step {error['step']!r}" if error.get("step") else f"Attempt {run['attempt'] or 1}"
     text = f"{what} of {run_text(run, 'the')} {why}."
     if error.get("interruption"):
         text = f"{run_text(run)} waits, because {error['message']}."
-    again = f"The next attempt starts at {time_text(run['retry_at'])}{' or after the resume' * waits_for_resume(run)}."
+    again = f"The next attempt starts at {time_text(run['retry_at'])}{' or after the resume' * stopped}."
     if due and not run["ready_at"] and seconds_between(run["retry_at"] or status.now, status.now) > LATE_SECONDS:
         again += " It is late: either no worker is free, or the broker has lost or delayed its message. A scheduler publishes a lost message again."
     found = [reason._replace(text=f"{reason.text} {again}") for reason in _refused(run)]

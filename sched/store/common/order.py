@@ -263,6 +263,7 @@ def stuck_lines(store: Lines, heads: Sequence[Head], now: str) -> Steps[list[Row
     listed: list[Row] = []
     for head, why, seconds in sorted(found, key=lambda each: (-each[2], each[0].order_key))[:LISTED]:
         row = {"order_key": head.order_key, "job_id": head.job_id, "why": why, "stuck_s": seconds}
+        row |= {"paused_queue": head.queue} if why == "paused" and head.queue else {}
         listed.append({**row, "behind": (yield from _behind(store, head))})
     return listed
 

@@ -79,11 +79,12 @@ def _heads() -> sa.Executable:
         (t.asleep(_r), _r.scheduled_for),
         else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at),
     )
-    queue = sa.select(q.paused_at).where(q.name == sa.func.coalesce(_j.queue, _r.queue), q.paused).scalar_subquery()
-    paused = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at, queue)
+    own = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at)
+    queue = sa.case((own.is_(None), sa.func.coalesce(_j.queue, _r.queue)))
+    paused = sa.func.coalesce(own, sa.select(q.paused_at).where(q.name == queue, q.paused).scalar_subquery())
     rows = keys.join(t.order_place, _p.job_id == first).outerjoin(t.job, _j.id == _p.job_id)
     followed = line.where(other.position > _p.position).exists()
-    facts = sa.select(_p.order_key, _p.job_id, _p.position, followed, state, due, since, paused)
+    facts = sa.select(_p.order_key, _p.job_id, _p.position, followed, state, due, since, paused, queue)
     return facts.select_from(rows.outerjoin(t.run, _r.job_id == _p.job_id))
 
 

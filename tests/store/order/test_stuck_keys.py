@@ -129,6 +129,8 @@ def test_the_status_says_why_each_key_is_stuck(line, monkeypatch):
     slow = {each: each for each in ("running", "retrying", "queued", "held")}
     assert stuck(line) == at_once | slow | {"committed": "running"}
     status = line.client.status()
+    texts = {each["order_key"]: order.stuck_text(each) for each in status.stuck_keys if each["why"] == "paused"}
+    assert texts == {"paused": "is paused", "paused run": "is paused", "paused queue": "is in the paused queue closed"}
     assert status.jobs_waiting == len(list(line.client.jobs(state="waiting"))) == 13
     assert {each["order_key"]: each["behind"] for each in status.stuck_keys if each["behind"] != 1} == {"dead": 0}
 

@@ -164,3 +164,36 @@ def test_a_used_key_is_named_only_if_nothing_else_keeps_the_job_from_running(box
     assert codes("done") == ["succeeded", "key_used"]
     assert [codes(key) for key in ("held", "retrying", "dead")] == [["held"], ["retrying"], ["dead"]]
     assert codes("waiter") == ["dead_member"]
+
+
+@app.handler
+def naps(ctx: Context) -> None:
+    ctx.wait_for("go")
+
+
+@pytest.mark.parametrize("what", ["job", "schedule", "queue", "nothing", "schedule before the trigger"])
+def test_a_woken_run_is_not_promised_to_go_on_during_a_pause(box, what):
+    client = box.client
+    job = client.submit(naps.call(), *[every("1d")] * ("schedule" in what)).id
+    if what == "schedule before the trigger":
+        client.pause(job)
+        box.advance("1m")
+    if "schedule" in what:
+        client.trigger(job)
+    box.advance("1m")
+    if what == "queue":
+        client.pause_queue("pay")
+    elif what != "nothing":
+        client.pause(job)
+    client.signal(f"{job}@{next(client.runs())['scheduled_for']}", "go")
+    (woken,) = (each for each in client.explain(job) if each.code == "woken")
+    assert ("after the resume" in woken.text) == (what in {"job", "schedule", "queue"})
+
+
+def test_a_published_run_in_a_paused_queue_without_a_worker_needs_a_worker(box, held):
+    view = box.client.get(held)
+    box.client.submit(report.call(), every("1d"), name="daily", queue="other")
+    for queue, code in {"pay": "waits_for_worker", "other": "no_worker"}.items():
+        box.client.pause_queue(queue)
+        view.runs[0] |= {"state": "waiting", "ready_at": None, "queue": queue}
+        assert [each.code for each in explain(view, box.client.status(), held)] == [code]

@@ -143,7 +143,8 @@ HEADS = f"""
 select l.order_key, p.job_id::text, p.position,
   (select true from rota.order_place n where n.order_key = l.order_key and n.position > p.position order by position limit 1) is true,
   x.state, {tick("x.due_at")}, {tick("x.since")},
-  {tick("coalesce(x.paused_at, (select q.paused_at from rota.queue q where q.name = x.queue and q.paused))")}
+  {tick("coalesce(x.paused_at, (select q.paused_at from rota.queue q where q.name = x.queue and q.paused))")},
+  case when x.paused_at is null then x.queue end
 from ((select order_key from rota.order_line order by order_key limit {SEARCHED})
   union (select order_key from rota.order_place order by job_id limit {SEARCHED})
   union (select order_key from rota.order_place where died limit {SEARCHED})) l
