@@ -24,10 +24,11 @@ ERRORS = f"concat(reason, ' ', {ERROR_TEXTS})"
 _UNREAD = """rota.signal g where g.job_id = s.job and coalesce(g.scheduled_for = s.tick, true) and g.taken_by is null
   and g.signal_name = any(s.signals)"""
 _AWAITS = f"""exists (
-  select from (select job_id as job, scheduled_for as tick, number, signals, until from rota.step where ended_at is null) s
+  select from (select job_id as job, scheduled_for as tick, number, step_name, signals, until from rota.step where ended_at is null) s
   where s.job = job_id and s.tick = scheduled_for and %(awaits)s = any(s.signals) and s.until > {{end}}
     and (select count(*) from {_UNREAD} and g.sent_at <= {{end}}) <= (
-      select count(*) from rota.step w where w.job_id = s.job and w.scheduled_for = s.tick and w.ended_at is null and w.number < s.number
+      select count(*) from rota.step w where w.job_id = s.job and w.scheduled_for = s.tick and w.ended_at is null
+        and (w.number, w.step_name) < (s.number, s.step_name)
         and exists (select from {_UNREAD} and g.signal_name = any(w.signals) and g.sent_at <= w.until)))"""
 """Whether a wait `s` still needs a signal at the time `end`. Each earlier wait `w` takes one of its unread signals."""
 

@@ -231,10 +231,12 @@ def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:
     for each in dict.fromkeys('\\"\n\r\t' + name):  # SQLite cannot nest a call for every control character
         if escaped(each) != each:
             sent = sa.func.replace(sent, each, escaped(each), type_=sa.String)
-    sent, w, count = '"' + sent + '"', t.step.alias(), sa.select(sa.func.count())
+    w: Any = t.step.alias()
+    sent, count = '"' + sent + '"', sa.select(sa.func.count())
     unread = *_sent_to(columns), _g.taken_by.is_(None), _g.sent_at <= end, _names(_s.signals, sent)
     takes = sa.exists().where(*unread, _names(w.c.signals, sent), _g.sent_at <= w.c.until).correlate_except(t.signal)
-    earlier = count.where(t.of_run(w, columns), w.c.ended_at.is_(None), w.c.number < _s.number, takes)
+    before = sa.tuple_(w.c.number, w.c.step_name) < sa.tuple_(_s.number, _s.step_name)
+    earlier = count.where(t.of_run(w, columns), w.c.ended_at.is_(None), before, takes)
     signals = count.where(*unread).correlate_except(t.signal).scalar_subquery()
     is_open = t.of_run(t.step, columns), _s.ended_at.is_(None), _s.until > end, _names(_s.signals, t.json_text(name))
     return sa.exists().where(*is_open, signals <= earlier.correlate_except(w).scalar_subquery())

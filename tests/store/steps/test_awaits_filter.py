@@ -79,3 +79,11 @@ def test_an_ended_run_is_judged_at_its_end(place, end, kind):
         flow.signal("go")
         house.run(house.store.redrive(DeadFilter(awaits="go"), Redrive("ann")))
         assert not house.find("dead")
+
+
+def test_two_waits_with_the_same_number_need_two_signals(place):
+    flow = _Flow(place.house)
+    flow.wait("before a deploy", "go")
+    flow.wait("after it", "go")
+    flow.signal("go")
+    assert place.house.find("run", awaits="go")
