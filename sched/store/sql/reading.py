@@ -113,7 +113,9 @@ def _paused_runs(queues: Collection[str] = ()) -> sa.Select[Any]:
     r, later = t.run.c, t.run.alias().c
     own = dict(r.items()) | {
         "id": r.job_id,
-        "next_run_at": sa.func.coalesce(sa.func.nullif(r.retry_at, FOREVER), r.due_at),
+        "next_run_at": sa.func.coalesce(
+            sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), FOREVER), r.scheduled_for
+        ),
         "created_at": r.scheduled_for,
         "paused": r.paused_by.is_not(None),
         "held": sa.false(),

@@ -44,6 +44,7 @@ def test_a_paused_job_is_listed_and_counted_in_each_state_of_its_run(place, clie
     assert [run["state"] for run in client.runs()] == [state]
     (job,) = client.jobs(state="paused")
     assert (job["paused"], job["paused_by"], job["paused_reason"], job["schedule"]) == (True, "ops", "audit", None)
+    assert job["next_run_at"] < "9999"
     assert paused(client, recent=True) == paused(client, limit=5) == paused(client, job=flow.id) == [flow.id]
     assert paused(client, tenant="other") == list(client.schedules(state="paused")) == []
     assert client.status().jobs["paused"] == 1

@@ -101,7 +101,8 @@ _HAS_NO_JOB = "(select true from rota.job j where j.id = run.job_id) is null"
 _WITH_PAUSED_RUNS = f"""(
   select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, paused_by, paused_reason, paused_at,
     held, version, name, schedule, runs_left, changes, needs from {{jobs}}
-  union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for, coalesce(nullif(retry_at, '{FOREVER}'), due_at),
+  union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
+    coalesce(nullif(coalesce(retry_at, due_at), '{FOREVER}'), scheduled_for),
     scheduled_for, coalesce(run.paused_by, p.paused_by) is not null, coalesce(run.paused_by, p.paused_by),
     coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
     false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
@@ -112,8 +113,10 @@ _WITH_PAUSED_RUNS = f"""(
 """The table of jobs, and a row for each job that has left it and whose run a pause holds up."""
 STATUS_PAUSED = f"""
 select count(*)::int from (
-  select job_id from rota.paused_run p where (select true from rota.run where job_id = p.job_id and scheduled_for = p.scheduled_for)
-  union select job_id from rota.run r where {IS_HELD} and limits like '{PAUSED_PREFIX}%' and paused_by is not null) run
+  (select job_id from rota.paused_run p
+    where (select true from rota.run where job_id = p.job_id and scheduled_for = p.scheduled_for) limit {COUNTED + 1})
+  union (select job_id from rota.run r
+    where {IS_HELD} and limits like '{PAUSED_PREFIX}%' and paused_by is not null limit {COUNTED + 1})) run
 where {_HAS_NO_JOB}
 """
 LISTS = {
@@ -475,7 +478,8 @@ def _count_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[tuple[dict[str, int
     paused, held = (yield from _count("job", "paused")), (yield from _count("job", "held and not paused"))
     ((waiting,),) = yield Query(STATUS_SCHEDULED, {**walk.lanes(queues), "each": COUNTED + 1})
     scheduled = yield from _total("job", waiting + paused.n + held.n)
-    paused = paused._replace(n=paused.n + (yield Query(STATUS_PAUSED))[0][0])
+    claimed = yield from _total("paused_run", (yield Query(STATUS_PAUSED))[0][0])
+    paused = _Total(paused.n + claimed.n, paused.estimated or claimed.estimated)
     totals = {"scheduled": scheduled, "paused": paused, "due": (yield from _in_lanes(STATUS_DUE, walk, queues))}
     estimated = [f"jobs.{name}" for name, total in totals.items() if total.estimated]
     return {name: total.n for name, total in totals.items()}, estimated
