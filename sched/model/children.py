@@ -22,9 +22,7 @@ if TYPE_CHECKING:
 
 MOST_CHILDREN = 10_000
 TIMED_OUT = "timed_out"
-"""The outcome of a child that had not ended by the timeout of its call. Also the `checkpoint` of a call that has cancelled one."""
-TIED = "tied"
-"""The `checkpoint` of a call whose children have a `key` or `needs`, so that a repeated call may not start afresh."""
+"""The outcome of a child that had not ended by the timeout of its call."""
 
 
 class ChildCall(NamedTuple):

@@ -59,6 +59,8 @@ class Step(NamedTuple):
         has its data in `result`. A call that has ended without an error was cancelled.
     checkpoint: the checkpoint of a call.
     call_id, fingerprints: for `ctx.call`, its id on the edges to its children, and their checksums (`children.py`).
+    tied: one of these children has a `key` or `needs`, so a repeated call may not start afresh.
+    timed_out: the call's timeout has cancelled children. `until` cannot say that, because a redrive restarts it.
     """
 
     step_name: str
@@ -77,6 +79,8 @@ class Step(NamedTuple):
     checkpoint: str | None = None
     call_id: str | None = None
     fingerprints: str | None = None
+    tied: bool | None = None
+    timed_out: bool | None = None
 
     @property
     def is_timer(self) -> bool:

@@ -69,9 +69,9 @@ def _can_succeed(store: Any, call: Step, depth: int) -> Steps[bool]:
 
 
 def _is_untouched(store: Any, call: Step) -> Steps[bool]:
-    """Whether all children of a call have ended before they began, and the call is neither TIED nor TIMED_OUT."""
+    """Whether all children of a call have ended before they began, and the call is neither `tied` nor `timed_out`."""
     states = yield from store.member_states(call.call_id, 2**30)
-    if call.checkpoint or states.keys() - {"cancelled", "expired"}:
+    if call.tied or call.timed_out or states.keys() - {"cancelled", "expired"}:
         return False
     ids = [job_id for _, some in states.values() for job_id in some]
     ended = yield from rows_of(store, "history", ids)

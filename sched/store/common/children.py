@@ -15,7 +15,7 @@ from rota.sched.base.durations import rfc3339, seconds_between
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
-from rota.sched.model.children import MOST_CHILDREN, TIED, TIMED_OUT, outcome_text
+from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
 from rota.sched.model.waits import deadline_of, wait_end
 from rota.sched.store.common.needs.graph import above, drop_children, left_of
@@ -99,7 +99,7 @@ def decide_call(store: Calling, key: RunKey, fence: int, calls: Calls) -> Steps[
         if (yield from store.is_stopped(key)):  # the store ends the run as soon as it sleeps
             return Called(row)
         tied = any(job.key is not None or job.needs for job in calls.jobs)
-        row = row._replace(call_id=(yield from _start(store, key, calls.jobs)), checkpoint=TIED if tied else None)
+        row = row._replace(call_id=(yield from _start(store, key, calls.jobs)), tied=tied)
     row, call_id, late = row._replace(signals=[]), str(row.call_id), wait.over or str(row.until) <= now
     found = None
     if late or not ((stored is None and calls.jobs) or (yield from store.still_open([call_id]))):
@@ -107,8 +107,8 @@ def decide_call(store: Calling, key: RunKey, fence: int, calls: Calls) -> Steps[
         if found is None and not late:  # a dead child was redriven
             yield from store.reopen([call_id])
     failed = [each for each in found or () if each[1] != "succeeded"]
-    if late and any(state == "cancelled" for _, state, _ in failed):  # a redrive restarts the timeout
-        row = row._replace(checkpoint=TIMED_OUT)
+    if late and any(state == "cancelled" for _, state, _ in failed):
+        row = row._replace(timed_out=True)
     done = Called(row, late=late, stop=late) if found is None else None
     if done := done or (yield from _failure(store, Called(row, late=late, now=now), calls, failed)):
         if row != stored:
@@ -189,7 +189,7 @@ def _refuse_waiting_for_itself(
 
 def _outcomes(store: Calling, row: Step, calls: Calls, *, late: bool) -> Steps[list[tuple[int, str, str]] | None]:
     """The place, the state and the `outcome_text` of each child. None while one has not ended."""
-    call_id, timed_out = str(row.call_id), late or row.checkpoint == TIMED_OUT
+    call_id, timed_out = str(row.call_id), late or row.timed_out
     found, size, after = [], 0, (call_id, *START[1:])
     while True:
         rows = yield from store.member_rows(after, RESULT_PAGE, results=True)

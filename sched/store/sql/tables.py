@@ -73,6 +73,7 @@ _TYPES = {
     **dict.fromkeys(("expect", "began", "matters"), sa.Double()),
     **dict.fromkeys(("scope", "lease", "exchange"), sa.String(36)),
     **dict.fromkeys(("members_paused", "leaf", "release_on_dead", "died", "follows", "founder"), sa.Boolean()),
+    **dict.fromkeys(("tied", "timed_out"), sa.Boolean()),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
 }
 
@@ -248,7 +249,8 @@ step = _table(
     "step",
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
-    "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints",
+    "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints "
+    "tied timed_out",
     sa.Index("rota_step_checked", "checked_at"),
     sa.Index("rota_step_call", "call_id"),
 )
