@@ -35,7 +35,7 @@ def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) ->
     """List scheduled jobs.
 
     Jobs come by due time, or with --order-key in that key's order. A one-off job that a scheduler has claimed is not listed, even
-    if it still waits for a worker or a limit: see `rota runs`. Only --state paused lists such a job, if a pause holds it up.
+    if it still waits for a worker or a limit: see `rota runs`. Only --state paused lists such a job, if the job itself is paused.
     """
     _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN + 1, **keywords(which)), limit)
 

@@ -63,7 +63,7 @@ class ReadMethods(Base):
 
         Args:
             state: only jobs in this state. "waiting" selects the jobs that wait behind others of their order key.
-                "paused" also lists claimed jobs that are paused, or whose run waits in the store for a paused queue.
+                "paused" also lists claimed jobs that are paused, but not those that only their queue holds up.
                 Such a row has the `scheduled_for` of its run as its `created_at`.
             limit: read only this many rows. They then come by due time, or with `order_key` in that key's order.
             recent: search only about 20,000 rows, usually the latest, to save time in a large store.

@@ -36,7 +36,7 @@ from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, Page, Row, RowKind, causes
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
+    from collections.abc import Callable, Mapping
 
     from rota.sched.store.sql.base import Base
 
@@ -93,22 +93,21 @@ def rows(store: Base, kind: RowKind, which: Filter) -> Steps[list[Row]]:
     return found
 
 
-def _table(kind: RowKind, which: Filter, paused_queues: Collection[str]) -> Any:
+def _table(kind: RowKind, which: Filter) -> Any:
     """The table that a list reads."""
     table: Any = t.job if kind in {"job", "schedule"} else t.run
     if which.recent and which.job is None:
         table = _latest(kind, which).limit(RECENT).subquery()
     if kind == "job" and which.state == "paused":
-        return sa.union_all(sa.select(table), _paused_runs(paused_queues)).subquery()
+        return sa.union_all(sa.select(table), _paused_runs()).subquery()
     return table
 
 
-def _paused_runs(queues: Collection[str] = ()) -> sa.Select[Any]:
-    """A job's row for each job that has left its table, and whose run is paused or waits for one of these queues."""
+def _paused_runs() -> sa.Select[Any]:
+    """A job's row for each job that has left its table, and whose run is paused."""
 
     def held_up(c: Any) -> Any:
-        in_store = c.ready_at.is_not(None) | (c.state == "held")
-        return c.ended_at.is_(None) & (c.paused_by.is_not(None) | (in_store & c.queue.in_(queues)))
+        return c.ended_at.is_(None) & c.paused_by.is_not(None)
 
     r, later = t.run.c, t.run.alias().c
     own = dict(r.items()) | {
@@ -129,7 +128,7 @@ def _paused_runs(queues: Collection[str] = ()) -> sa.Select[Any]:
 def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     jobs = kind in {"job", "schedule"}
     paused = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.paused)))}
-    c = _table(kind, which, paused).c
+    c = _table(kind, which).c
     at = c.created_at if jobs else c.claimed_at if kind == "run" else c.ended_at
     where = yield from chosen(c, at, which)
     where += [] if which.tick is None else [c.scheduled_for == which.tick]

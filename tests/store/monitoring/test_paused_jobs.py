@@ -53,12 +53,12 @@ def test_a_paused_job_is_listed_and_counted_in_each_state_of_its_run(place, clie
     assert (paused(client), client.status().jobs["paused"]) == ([], 0)
 
 
-def test_a_paused_queue_holds_up_a_run_once_it_needs_a_scheduler(place, client):
+def test_a_cancel_of_the_paused_jobs_spares_a_sleeping_run_of_a_paused_queue(place, client):
     flow = _Flow(place.house)
     client.pause_queue(next(client.runs())["queue"])
     assert paused(client) == []
     asleep(flow)
-    assert [(job["paused"], job["queue_paused"]) for job in client.jobs(state="paused")] == [(False, True)]
+    assert (paused(client), client.cancel(state="paused", dry_run=True).targets) == ([], ())
     assert client.status().jobs["paused"] == 0
 
 

@@ -103,14 +103,13 @@ _WITH_PAUSED_RUNS = f"""(
     held, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
     coalesce(nullif(coalesce(retry_at, due_at), '{FOREVER}'), scheduled_for),
-    scheduled_for, coalesce(run.paused_by, p.paused_by) is not null, coalesce(run.paused_by, p.paused_by),
+    scheduled_for, true, coalesce(run.paused_by, p.paused_by),
     coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
     false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
   from {{runs}} left join rota.paused_run p using (job_id, scheduled_for)
-  where case when coalesce(run.paused_by, p.paused_by) is not null
-    or ready_at is not null and queue in (select name from rota.queue where paused) then {_HAS_NO_JOB} end
+  where case when coalesce(run.paused_by, p.paused_by) is not null then {_HAS_NO_JOB} end
   order by job_id desc, scheduled_for desc)) job"""
-"""The table of jobs, and a row for each job that has left it and whose run a pause holds up."""
+"""The table of jobs, and a row for each job that has left it and whose run is paused."""
 STATUS_PAUSED = f"""
 select count(*)::int from (
   (select job_id from rota.paused_run p
