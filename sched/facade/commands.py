@@ -69,7 +69,8 @@ def rota_command(
         ctx: the context of the run.
         command: the command line for `sh -c`.
         stdin: the command's input.
-        env: additional environment variables. `SHELL` replaces `sh`, and `HOME` sets the directory.
+        env: additional environment variables. `SHELL` replaces `sh`, and `HOME` sets the directory. Like the command
+            line, a variable shows in `ps` if a shell does not accept its name, as for `a.b`.
         user: the user that the command belongs to. A worker cannot switch users, so it has to run as this user already.
 
     Raises:

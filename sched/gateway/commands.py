@@ -290,7 +290,7 @@ def _read_redrive(body: dict[str, Any], delivery: Delivery, user: str) -> Comman
     which = replace(which, sender=Sender(user, ["redrive"] if args is None else ["redrive", "submit"]))
     how = how_to_redrive(_by(delivery, user), args, rate, from_step=step)
     if delivery.properties.message_id:
-        how = replace(how, id=_digest(body, delivery, user))
+        how = replace(how, id=_digest(body, delivery, user), redelivered=delivery.redelivered)
     return partial(_redrive, body, which, how)
 
 

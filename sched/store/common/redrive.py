@@ -97,7 +97,8 @@ class DeadStatements(Keys, Protocol):
 def redrive(store: DeadStatements, which: DeadFilter, how: Redrive, write: Write) -> Steps[DeadResult]:
     """Redrives one batch of dead runs with `write`."""
     if receipt := (yield from lock_receipt(store, how.id)):
-        which = replace(which, until=datetime.fromisoformat(receipt[0]), limit=receipt[1])
+        limit = receipt[1] if how.redelivered else which.limit
+        which = replace(which, until=datetime.fromisoformat(receipt[0]), limit=limit)
     elif how.id and not lacks(store, StartSignals):
         now = yield from store.clock()
         which = replace(which, until=min(which.until or now, now))

@@ -42,11 +42,13 @@ def kill(place):
     return kill
 
 
-def plan(client, body, message_id="m1", kind="job.redrive", app_id=None):
+def plan(client, body, message_id="m1", kind="job.redrive", app_id=None, *, redelivered=True):
     properties = SimpleNamespace(
         reply_to=None, headers=None, type=kind, user_id="ann", message_id=message_id, app_id=app_id
     )
-    return commands.read(Delivery(1, 1, "rota.submit", json.dumps(body).encode(), properties, False))(client.store)
+    return commands.read(Delivery(1, 1, "rota.submit", json.dumps(body).encode(), properties, redelivered))(
+        client.store
+    )
 
 
 def send(client, *args, **options):
@@ -83,6 +85,15 @@ def test_concurrent_copies_of_a_redrive_share_its_limit(place, client, kill):
         answers = [*pool.map(copy, range(3)), copy("later")]
     assert sorted((each["redriven"], each["more"]) for each in answers) == [(0, True)] * 3 + [(2, True)]
     assert len(list(client.dead())) == 3
+
+
+def test_a_sender_gets_through_all_runs_by_publishing_the_same_message_again(client, kill):
+    runs, answers = kill(5), []
+    for _ in range(3):
+        answers.append(send(client, {"all": True, "limit": 2}, redelivered=False))
+        kill()
+    assert [each["more"] for each in answers] == [True, True, False]
+    assert sorted(run for each in answers for run in each["runs"]) == sorted(runs)
 
 
 def test_a_copy_finishes_an_interrupted_redrive(client, kill, monkeypatch):

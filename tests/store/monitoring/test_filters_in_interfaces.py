@@ -233,7 +233,9 @@ def redrive_over_amqp(client, which):
     properties = SimpleNamespace(
         type="job.redrive", user_id="ann", app_id=None, message_id="m1", reply_to=None, headers=None
     )
-    command = amqp.read(SimpleNamespace(properties=properties, body=json.dumps(which, default=rfc3339).encode()))
+    command = amqp.read(
+        SimpleNamespace(properties=properties, redelivered=False, body=json.dumps(which, default=rfc3339).encode())
+    )
     return client._do(command(client.store))
 
 
