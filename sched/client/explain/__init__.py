@@ -14,7 +14,7 @@ from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import id_range, key_or_run, short, split_run
 from rota.sched.client.explain.ended import PLAIN, dead, forgotten, past, redrive_of
-from rota.sched.client.explain.live import full_gates, of_run, stuck_before
+from rota.sched.client.explain.live import full_gates, is_stopped, of_run, stuck_before
 from rota.sched.client.explain.needs import of_member, of_waiter, with_dead_member
 from rota.sched.client.explain.order import of_blocker, of_turn, with_first
 from rota.sched.client.explain.reasons import Reason as Reason
@@ -66,12 +66,14 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
         reason
         for run in sorted(view.runs, key=lambda run: run["state"] == "held")[:MOST]  # held ones may wait for the others
         if waits_for(run) != "turn"
-        for reason in of_run(run, job, status, view.steps)
+        for reason in of_run(run, job or schedule, status, view.steps)
     ]
     if len(view.runs) > MOST:
         more = count_text(len(view.runs) - MOST, "more run is", "more runs are")
         found.append(Reason("more_runs", f"{more} still live.", f"rota runs --job {short(view.id)}"))
     stopped = blocked(job, status) if job else []
+    if schedule and not job and any(is_stopped(run, schedule, status) for run in view.runs):
+        stopped = [each for each in blocked(schedule, status) if each.code == "paused"]
     found = sorted(_once([*found, *stopped]), key=_urgency)
     if any(each.code == "due" for each in stopped) or any(_needs_others(run, status) for run in view.runs):
         found += trouble(status)
@@ -144,7 +146,7 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         with suppress(NotFound):  # a retry of a Celery task can be another job (`contrib/celery/sending.py`)
             other = yield from showing(store, f"key:{target}#2", None)
             view = view if other.history and other.history[0]["ended_at"] < view.history[0]["ended_at"] else other
-    schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
+    schedule = (yield from single(store.show(view.id, None, 1))).job if tick else None
     status = known or (yield from single(store.status()))
     view = yield from _judged(store, view)
     reasons = explain(view, status, target, schedule)

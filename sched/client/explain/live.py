@@ -52,7 +52,7 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     steps: the stored steps of the job.
     """
     state: State | Literal["sleeping"] = run["state"]
-    stopped = _is_stopped(run, job, status)
+    stopped = is_stopped(run, job, status)
     match state:
         case "sleeping" if run["retry_at"] <= status.now:
             then = "it continues after the resume" if stopped else "a scheduler publishes it next"
@@ -79,7 +79,7 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     return [*_paused(run, job), *found]
 
 
-def _is_stopped(run: Row, job: Row | None, status: StatusView) -> bool:
+def is_stopped(run: Row, job: Row | None, status: StatusView) -> bool:
     """Whether a pause stops a run's next attempt. That of a schedule spares later triggers and redrives (`Run.asked_at`)."""
     if waits_for_resume(run) or (run["ready_at"] and queue_of(run["queue"], status).get("paused")):
         return True

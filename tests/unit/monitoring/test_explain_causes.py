@@ -188,6 +188,9 @@ def test_a_woken_run_is_not_promised_to_go_on_during_a_pause(box, what):
     client.signal(f"{job}@{next(client.runs())['scheduled_for']}", "go")
     (woken,) = (each for each in client.explain(job) if each.code == "woken")
     assert ("after the resume" in woken.text) == (what in {"job", "schedule", "queue"})
+    of_run = client.explain(f"{job}@{next(client.runs())['scheduled_for']}")
+    assert woken in of_run
+    assert [each.code for each in of_run].count("paused") == (what in {"job", "schedule", "queue"})
 
 
 def test_a_published_run_in_a_paused_queue_without_a_worker_needs_a_worker(box, held):
