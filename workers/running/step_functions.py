@@ -11,7 +11,7 @@ import inspect
 import json
 import time
 from contextlib import suppress
-from contextvars import copy_context
+from contextvars import Context, copy_context
 from functools import lru_cache, partial
 from operator import attrgetter
 from types import FunctionType
@@ -204,11 +204,17 @@ class StepAttempt:
         return text if (yield from self._commit()) else ""
 
     def _take_turn(self) -> bool:
+        """Lets the commit begin. Returns False while a timeout may be about to cancel the step."""
+        call, tasks = self.call, self.steps.branches
         with TURN:
             refuse_if_over(self, self.pools)  # type: ignore[arg-type]
-            if not (self.call.order and self.call.order.timeouts.firing):
-                self.steps.take_turn(self.call)
-            return self.call.settling
+            if call.order and call.order.timeouts.firing:
+                return False
+            self.steps.take_turn(call)
+        call.writes = bool(self.pending or self.block)
+        if call.writes and call.order and tasks and call.task is not tasks.main:
+            tasks.loop.call_soon_threadsafe(call.order.watch_commit, call, context=Context())
+        return True
 
     def _close(self, error: BaseException | None) -> Any:
         return outlasting(self.close_block(error)) if self.awaited else self.close_block(error)

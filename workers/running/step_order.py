@@ -55,6 +55,7 @@ class Call:
     absorbs: the number of cancels that did not end the call, and that its replay therefore ignores, too.
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     settling: it has taken a turn, and has not returned.
+    writes: it has begun to commit writes or jobs with its result.
     first: set once the calls with earlier turns have returned.
     order: None unless the call is one of an async handler's tasks.
     """
@@ -72,6 +73,7 @@ class Call:
     failed_at: float = math.inf
     turn: int = 0
     settling: bool = False
+    writes: bool = False
     absorbs: int = 0
     inserted: bool = False
     first: asyncio.Event | None = None
@@ -358,11 +360,24 @@ class Order:
 
         for timer in only or sorted(self._branches.timers(), key=when):
             if getattr(callback := timer._callback, "func", None) != self._on_timer:  # noqa: SLF001
+                callback = callback.args[1] if getattr(callback, "func", None) == self._on_late_timer else callback
                 kind = (name, getattr(callback, "__name__", ""))
                 self._labels[kind] += 1
                 label = (*kind, self._labels[kind])
                 self._timers[label] = (timer, callback, when(timer) - now)
                 timer._callback = partial(self._on_timer, label)  # noqa: SLF001
+
+    def watch_commit(self, call: Call, seconds: float = LOOK_SECONDS) -> None:
+        """While a step commits, finds the timeouts that other tasks have started since the last event. They have no label."""
+        if call.settling:
+            for timer in self._branches.timers():
+                known = getattr(callback := timer._callback, "func", None) in (self._on_timer, self._on_late_timer)  # noqa: SLF001
+                if not known and getattr(callback, "__name__", "") != _SLEEP:
+                    timer._callback = partial(self._on_late_timer, timer, callback)  # noqa: SLF001
+            self._loop.call_later(seconds, self.watch_commit, call, min(2 * seconds, 0.05), context=Context())
+
+    def _on_late_timer(self, timer: Any, callback: Callable[..., None], *args: Any) -> None:
+        self.timeouts.fire(lambda: None if timer.cancelled() else callback(*args))
 
     def _on_timer(self, label: Label, *args: Any) -> None:
         due = partial(self._fire_or_hold, label, *args)
@@ -443,7 +458,7 @@ class Order:
             label = alike[0]  # another step has seen it first this time
         del self._todo[row.step_name]
         timer, callback, _ = self._timers[label]
-        if hasattr(scope := getattr(callback, "__self__", None), "deadline"):  # anyio's callback checks the clock
+        if type(scope := getattr(callback, "__self__", None)).__name__ == "CancelScope":  # anyio's checks the clock
             scope.deadline = -math.inf  # type: ignore[union-attr]
         self._let_fire(label, *(timer._args or ()))  # noqa: SLF001
         timer.cancel()
@@ -487,8 +502,8 @@ def _is_sleep(label: Label) -> bool:
     return label[1] == _SLEEP
 
 
-def _running_steps(calls: set[Call]) -> dict[str, bool]:
-    return {call.name: call.settling for call in calls if call.order and call.signals is None and call.number}
+def _running_steps(calls: set[Call]) -> list[bool]:
+    return [call.settling for call in calls if call.order and call.signals is None and call.number]
 
 
 def _is_new_step(call: Call) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -24,9 +25,13 @@ if TYPE_CHECKING:
     from rota.workers.running.step_order import Call
     from rota.workers.running.step_state import StepState
 
+log = logging.getLogger("rota.workers.steps")
+
 
 def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     """Notes that a call was cancelled. A wait gives back the signal that it may just have taken."""
+    if call.writes and call.settling:
+        log.warning("run %s has cancelled step %r too late to stop its commit", steps.attempt.run.key, call.name)
     if call.signals and call.settling and not steps.attempt.lost:
         with suppress(RotaError, asyncio.CancelledError):
             taken = yield from steps.keep(call, stored_steps(steps.store, steps.attempt.run.key, call.name))

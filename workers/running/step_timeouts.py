@@ -8,7 +8,6 @@ no commit begins between a timeout and the arrival of its cancel.
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 from contextvars import Context, copy_context
 from functools import partial
@@ -22,8 +21,6 @@ if TYPE_CHECKING:
 
     from rota.workers.running.branches import Branches
 
-log = logging.getLogger("rota.workers.steps")
-
 LOCK_SECONDS = 5.0
 """While another step runs, a timeout waits only this long. That step may hold a lock which the commit needs."""
 
@@ -31,7 +28,7 @@ LOCK_SECONDS = 5.0
 class Timeouts:
     """The due timeouts of one attempt. `steps` says for each running step whether its commit has begun."""
 
-    def __init__(self, tasks: Branches, steps: Callable[[], dict[str, bool]]) -> None:
+    def __init__(self, tasks: Branches, steps: Callable[[], list[bool]]) -> None:
         self._tasks, self._steps = tasks, steps
         self._due: list[Callable[[], None]] = []
         self.pending: asyncio.Task[None] | None = None
@@ -49,10 +46,7 @@ class Timeouts:
     def _begin_firing(self, *, late: bool = False) -> bool:
         with TURN:
             steps = self._steps()
-            commits = [name for name, begun in steps.items() if begun]
-            self.firing |= not commits or (late and len(commits) < len(steps))
-        if late and self.firing and commits:
-            log.warning("a timeout fires during the slow commit of step %r, whose writes may take effect", commits[0])
+            self.firing |= not any(steps) or (late and not all(steps))
         return self.firing
 
     async def _fire_later(self) -> None:

@@ -102,6 +102,9 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
                 raise NoRetry("too slow")
         case "leaves-a-call-until-told":
             await blocking(POOL.submit(work, name).result, 0.05)
+        case "leaves-a-call-and-a-bad-write":
+            await blocking(wait, [POOL.submit(work, name)], 0.05)
+            ctx.write("insert into nowhere values (1)")
         case "waits-for-calls":
             await blocking(wait, [POOL.submit(work, name, 1.5)], 0.05)
         case "gathers" | "gathers-and-raises" if blocking is asyncio.to_thread:

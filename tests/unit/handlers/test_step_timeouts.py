@@ -105,3 +105,37 @@ def test_a_timeout_still_frees_a_commit_that_waits_for_another_step(start, durin
     during_commit.append(lambda _: until(lambda: freed))
     box, _ = start(flow)
     assert outcomes(box) == ["succeeded"]
+
+
+@pytest.mark.parametrize("way", ["timeout", "wait_for", "anyio", "cancel"])
+def test_a_timeout_that_starts_during_a_commit_waits_for_it_and_a_cancel_is_logged(start, during_commit, way, caplog):
+    events = []
+
+    async def flow(ctx: Context):
+        task = asyncio.create_task(ctx.astep("ship", ctx.follow, other(ctx)))
+        await asyncio.to_thread(until, lambda: events)
+        asyncio.get_running_loop().call_later(0.4, events.append, "late", context=Variables())
+        task.cancel() if way == "cancel" else await limited(way, 0.3, task)
+
+    during_commit.extend([lambda _: events.append("begun"), lambda _: until(lambda: "late" in events)])
+    box, _ = start(flow)
+    assert outcomes(box) == ["succeeded"]
+    assert ("cancelled step 'ship' too late" in caplog.text) == (way == "cancel")
+
+
+def test_a_resume_fires_the_timeout_of_a_library_whose_deadline_cannot_be_set(start):
+    class Timeout:
+        deadline = property(lambda _: None)
+
+        def expire(self, task):
+            task.cancel()
+
+    async def flow(ctx: Context):
+        asyncio.get_running_loop().call_later(0.05, Timeout().expire, asyncio.current_task())
+        with suppress(asyncio.CancelledError):
+            await ctx.astep("slow", asyncio.sleep, BOUND)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]
