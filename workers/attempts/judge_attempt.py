@@ -122,7 +122,7 @@ def wait_again(name: str) -> str:
 
 def call_again(name: str) -> str:
     """The end of the message for a child that has ended without a result."""
-    return f"; to call new children, also for those that have succeeded, {_from_step(name)}"
+    return f"; to call new children, which repeat all that the former ones have done, {_from_step(name)}"
 
 
 def _from_step(name: str) -> str:

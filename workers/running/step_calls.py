@@ -244,7 +244,7 @@ def _stop(steps: Steps, call: Call, call_id: str, why: str) -> Work[None]:
 
 def _snooze(steps: Steps, call: Call, why: str, seconds: float) -> Work[None]:
     """Parks a call whose sleep would end at once, because its children have ended or its timeout has passed."""
-    note = entry(steps.attempt.run.attempt, "Snooze", f"its call {call.name!r} {why}")
+    note = entry(steps.attempt.run.attempt, "Snooze", f"its call {call.name!r} {why}", call=call.name)
     end = steps.attempt.end("snooze", error=note, seconds=seconds)
     yield from steps.parking.park(call, Halt(end), seconds, steps.tasks_of(call))
 

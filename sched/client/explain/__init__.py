@@ -230,16 +230,20 @@ def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Re
 
 def _of_children(store: Store, view: JobView, status: StatusView, depth: int = 0) -> Plan[list[Reason]]:
     """Explains the children that a job waits for, with one example for each state. Below these, it follows only one child."""
-    live, found = {run["scheduled_for"] for run in view.runs}, []
-    calls = (
-        step for step in view.steps if "children" in step and not step["ended_at"] and step["scheduled_for"] in live
-    )
-    for job_id in [each for step in calls for each in step["children"]["open"]][: 1 if depth else MOST]:
+    # A parent also waits for the live jobs below a dead child.
+    ticks, found = {run["scheduled_for"] for run in (*view.runs, *(view.dead if depth else ()))}, []
+    steps = (step for step in view.steps if not step["ended_at"] and step["scheduled_for"] in ticks)
+    calls = [step["children"] for step in steps if "children" in step]
+    ids = [each for call in calls for each in call["open"]]
+    ids += [each for call in calls if not call["open"] for each in call["dead"]]
+    for job_id in ids[: 1 if depth else MOST]:
         with suppress(NotFound):
             child = yield from _judged(store, (yield from showing(store, job_id, None, 1)))
             own = yield from _with_first_job(store, child, status, explain(child, status, child.id))
             below = (yield from _of_children(store, child, status, depth + 1)) if depth < FOLLOWED else []
-            reason = below[0] if below and own[0].code == "waits_for_children" else own[0]
+            if child.dead and not below:
+                continue
+            reason = below[0] if below and own[0].code in {"waits_for_children", "retrying", "dead"} else own[0]
             handler = next((row["handler"] for row in (child.job, *child.runs, *child.dead, *child.history) if row), "")
             found.append(reason._replace(text=f"It waits for its child {short(job_id)} ({handler}): {reason.text}"))
     return found

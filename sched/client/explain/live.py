@@ -203,7 +203,8 @@ def _retrying(run: Row, status: StatusView, *, stopped: bool) -> list[Reason]:
     if due and not run["ready_at"] and seconds_between(run["retry_at"] or status.now, status.now) > LATE_SECONDS:
         again += " It is late: either no worker is free, or the broker has lost or delayed its message. A scheduler publishes a lost message again."
     found = [reason._replace(text=f"{reason.text} {again}") for reason in _refused(run)]
-    found = found or [Reason("retrying", f"{text} {again}", f"rota {'show' if due else 'retry'} {run_id(run)}")]
+    action = "show" if due or error.get("call") else "retry"  # a call would only wait for its jobs again
+    found = found or [Reason("retrying", f"{text} {again}", f"rota {action} {run_id(run)}")]
     if run["ready_at"]:
         return [*_in_store(run, status, due=due), *found]
     return [_no_worker(run), *found] if due and unserved(run["queue"], status) else found

@@ -215,3 +215,14 @@ def test_explain_knows_that_a_child_had_begun_before_it_was_put_back(shop, day, 
     shop.client.cancel(own)
     settle(shop)
     assert remedy(shop, job).startswith("rota show ")
+
+
+@on_two
+def test_explain_names_what_holds_back_the_failure_of_a_dead_child(shop, middle):
+    shop.failing = {2}
+    job = saga(shop, middle.call())
+    (ship,) = (each["id"] for each in shop.client.jobs())
+    shop.client.pause(ship)
+    remedies = [each.remedy for each in shop.client.explain(job)]
+    assert remedies[-1] == f"rota resume {short(ship)}"
+    assert not any(each.startswith("rota retry") for each in remedies)
