@@ -256,6 +256,7 @@ def _read_change(body: dict[str, Any], delivery: Delivery, user: str) -> Command
         when = None if body.get("when") is None else when_from_json(body["when"])
         fields |= {"when": when, "args": body.get("args"), "arg": body.get("arg"), "parts": body.get("set") or {}}
         fields |= {"version": body.get("version"), "run_now": bool(body.get("run_now"))}
+        fields["digest"] = _digest(body, delivery, user)[:8]
     return partial(_change, body["id"], change(**fields))
 
 
@@ -289,8 +290,9 @@ def _read_redrive(body: dict[str, Any], delivery: Delivery, user: str) -> Comman
     # New arguments also require the right to submit.
     which = replace(which, sender=Sender(user, ["redrive"] if args is None else ["redrive", "submit"]))
     how = how_to_redrive(_by(delivery, user), args, rate, from_step=step)
-    if delivery.properties.message_id:
-        how = replace(how, id=_digest(body, delivery, user), redelivered=delivery.redelivered)
+    own = new_job_id()  # the scheduler itself repeats a request whose answer is lost
+    how = replace(how, id=_digest(body, delivery, user) if delivery.properties.message_id else own)
+    how = replace(how, delivery=None if delivery.redelivered else own[-8:])
     return partial(_redrive, body, which, how)
 
 

@@ -154,9 +154,9 @@ class Redrive:
     from_step: str | None = None
     """The runs repeat this step and the later ones. A run that has no such step stays dead."""
     id: str | None = None
-    """Redrives with the same id skip the runs that have died since the first of them began."""
-    redelivered: bool = False
-    """It gets only what the previous redrive with its id has left of the limit."""
+    """Redrives with the same id skip the runs that have died again since the first of them began."""
+    delivery: str | None = None
+    """A short name for a newly published copy, which gets the whole limit once. Other copies get what is left of it."""
 
     def args_after(self, old: str) -> str | None:
         """The new arguments of a run, as JSON text. None if they stay."""

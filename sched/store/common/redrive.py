@@ -96,15 +96,15 @@ class DeadStatements(Keys, Protocol):
 
 def redrive(store: DeadStatements, which: DeadFilter, how: Redrive, write: Write) -> Steps[DeadResult]:
     """Redrives one batch of dead runs with `write`."""
+    first = None
     if receipt := (yield from lock_receipt(store, how.id)):
-        limit = receipt[1] if how.redelivered else which.limit
-        which = replace(which, until=datetime.fromisoformat(receipt[0]), limit=limit)
+        first, left, delivery = datetime.fromisoformat(receipt[0]), *receipt[1:]
+        which = replace(which, limit=left) if how.delivery in {None, delivery} else which
     elif how.id and not lacks(store, StartSignals):
-        now = yield from store.clock()
-        which = replace(which, until=min(which.until or now, now))
-    batch, written = yield from _take(store, which, write, how)
+        first = yield from store.clock()
+    batch, written = yield from _take(store, which, write, how, first if receipt else None)
     batch.duplicate = bool(receipt)
-    yield from write_receipt(store, how.id, str(which.until), which.limit - len(written))
+    yield from write_receipt(store, how.id, str(first), which.limit - len(written), how.delivery)
     if batch.rest is not None and written:
         pause = timedelta(seconds=1 / how.per_second if how.per_second else 0.0)
         batch.rest = replace(batch.rest, ready_from=max(written.values()) + pause)
@@ -144,9 +144,12 @@ def _key(run: Row) -> RunKey:
 
 
 def _take(
-    store: DeadStatements, which: DeadFilter, write: Write, how: Redrive | None
+    store: DeadStatements, which: DeadFilter, write: Write, how: Redrive | None, first: datetime | None = None
 ) -> Steps[tuple[DeadResult, dict[RunKey, datetime]]]:
-    """Reads a batch, selects runs from it, and writes them. `how` is None for a discard."""
+    """Reads a batch, selects runs from it, and writes them. `how` is None for a discard.
+
+    first: when an earlier copy of this redrive has begun.
+    """
     batch, alive = DeadResult(), how is None
     keys = yield from _resolved(store, which, batch)
     rows = (yield from store.named_dead(keys, which)) if which.keys else (yield from _next(store, which, batch))
@@ -158,7 +161,7 @@ def _take(
         rows = yield from _with_all_args(store, rows)
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
-    _choose(rows, which, batch, misfits, replaced, alive=alive)
+    _choose(rows, which, batch, misfits, replaced, alive=alive, first=first)
     yield from _leave_unfit(store, batch, how)
     forgotten = (yield from _steps_to_repeat(store, batch, how.from_step)) if how and how.from_step else {}
     ids = [] if alive else sorted({key.job_id for key in batch.runs})
@@ -272,6 +275,7 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
     replaced: dict[str, str],
     *,
     alive: bool,
+    first: datetime | None,
 ) -> None:
     """Puts each row into `batch.runs`, or into `batch.left` with the reason.
 
@@ -283,8 +287,8 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
             continue
         if which.max_redrives is not None and row.redrives >= which.max_redrives:
             batch.left[key] = SPARED
-        elif which.until and row.died_at > which.until:
-            batch.left[key] = "it has died since this command first arrived: to redrive it, use a new message_id"
+        elif first and row.redrives and row.died_at > first:
+            batch.left[key] = "it has died again since this command first arrived: to redrive it, use a new message_id"
         elif row.job_id in replaced:
             batch.left[key] = f"job {replaced[row.job_id]} has replaced it, so it never runs again: discard it"
         elif row in misfits:

@@ -6,7 +6,7 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
-from rota import Call, Client, every
+from rota import Call, Client, Conflict, every
 from rota.sched.broker.messages import Delivery
 from rota.sched.gateway import commands
 from rota.sched.model.access import Right
@@ -61,7 +61,7 @@ def test_a_repeated_redrive_leaves_a_run_that_has_died_again(client, kill, named
     body = {"runs": runs} if named else {"all": True}
     assert send(client, body)["runs"] == kill() == runs
     again = send(client, body)
-    assert (again["runs"], again.get("duplicate"), len(again["refused"])) == ([], True, named)
+    assert (again["runs"], again.get("duplicate"), len(again["refused"])) == ([], True, 1)
 
 
 def test_another_id_sender_or_body_makes_another_redrive(client, kill):
@@ -119,3 +119,23 @@ def test_a_repeat_is_known_after_it_has_left_the_record_of_changes(client, kind,
     answers = [send(client, {"id": job.id, **more}, f"m{n}", kind) for n in (*range(CHANGES + 1), 0)]
     assert answers[-1] == answers[0]
     assert len(list(client.runs())) == CHANGES + 1
+
+
+@pytest.mark.parametrize("message_id", ["m1", None])
+def test_a_request_whose_answer_is_lost_keeps_the_limit(client, kill, message_id):
+    kill(5)
+    request = next(plan(client, {"all": True, "limit": 2}, message_id, redelivered=False))
+    assert [len(client.run(request)) for _ in range(2)] == [2, 0]
+
+
+def test_a_periodic_redrive_with_a_fixed_id_takes_new_deaths(client, kill):
+    send(client, {"all": True}, redelivered=False)
+    assert kill(1) == send(client, {"all": True}, redelivered=False)["runs"]
+
+
+def test_another_update_with_a_used_id_is_never_ignored(client):
+    job = client.submit(Call("send", {}, "mail"), every(3600), name="hourly")
+    same, second, third = ({"id": job.id, "set": {"every": seconds}} for seconds in (3600, 7200, 60))
+    assert [send(client, body, kind="job.update")["version"] for body in (same, second)] == [1, 2]
+    with pytest.raises(Conflict, match="message_id"):
+        send(client, third, kind="job.update")

@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, cast
 
 from rota.sched.base.durations import rfc3339
-from rota.sched.base.errors import Refused
+from rota.sched.base.errors import Conflict, Refused
 from rota.sched.base.ids import RunKey, short
 from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
@@ -118,7 +118,9 @@ class LockedJob:
     def carry_out(self, change: Change[Any]) -> Steps[Any]:
         if isinstance(change, Update):
             done = yield from self._update(change)
-            yield from write_receipt(self.store, self._receipt(change), done.version, done.run, done.changed)
+            yield from write_receipt(
+                self.store, self._receipt(change), done.version, done.run, done.changed, change.digest
+            )
             return done
         if isinstance(change, Trigger):
             return (yield from self._trigger(change))
@@ -132,7 +134,11 @@ class LockedJob:
     def _done(self, change: Change[Any], *did: str) -> Steps[dict[str, Any] | None]:
         """The receipt or record of this change, if it has already been carried out as one of the kinds `did`."""
         if receipt := (yield from lock_receipt(self.store, self._receipt(change))):
-            return dict(zip(("version", "run", "changed"), receipt, strict=True))
+            done = dict(zip(("version", "run", "changed", "digest"), receipt, strict=False))
+            if not isinstance(change, Update) or done["digest"] == change.digest:
+                return done
+            if done["changed"] or done["run"]:
+                raise Conflict(f"another update of job {self.id} has already used this message_id: use a new one")
         return next((c for c in self.row.changes if c["id"] == change.id and c["did"] in did), None)
 
     def _record(self, change: Change[Any], did: str, **more: Any) -> Steps[None]:
@@ -166,7 +172,7 @@ class LockedJob:
         self._check_overlap(self.old.when)
         run = yield from self._run_now()
         yield from self._record(change, "triggered", version=self.row.version, run=run)
-        yield from write_receipt(self.store, self._receipt(change), self.row.version, run, True)
+        yield from write_receipt(self.store, self._receipt(change), self.row.version, run)
         yield from self.store.wake(self.id, at_once=True)
         return Triggered(RunKey(self.id, run), self.place.paused)
 
