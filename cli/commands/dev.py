@@ -374,8 +374,10 @@ async def _changed(before: Mapping[str, float], also: Sequence[str] = ()) -> str
     before = {**_sources(also), **before}
     while True:
         await asyncio.sleep(WATCH_SECONDS)
-        after = _sources(also)
-        if changed := [path for path, time in after.items() if before.get(path, time) != time or path not in before]:
+        after, folders = _sources(also), {Path.cwd(), *(Path(path).parent for path in before)}
+        # A handler's late import adds a folder, whose files are not new.
+        before |= {path: time for path, time in after.items() if Path(path).parent not in folders}
+        if changed := [path for path, time in after.items() if before.get(path) != time]:
             return Path(changed[0]).name
 
 

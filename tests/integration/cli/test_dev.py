@@ -12,6 +12,7 @@ from functools import partial
 import pika
 import pytest
 from rota import Client
+from rota.cli.commands.dev import _changed
 from rota.sched.base.errors import RotaError
 from rota.sched.model.job import Call
 
@@ -272,3 +273,11 @@ def test_a_file_in_a_package_has_the_handlers_of_the_other_modules(tmp_path, ini
         finally:
             dev.terminate()
     assert f"{imported}:app runs with 1 handler" in said
+
+
+async def test_a_late_import_is_no_change_but_an_edit_of_its_package_is(monkeypatch):
+    first = {"/app/main.py": 1.0}
+    imported = first | {"/app/late/__init__.py": 1.0, "/app/late/rates.py": 1.0}
+    looks = iter([first, imported, imported | {"/app/late/rates.py": 2.0}])
+    monkeypatch.setattr("rota.cli.commands.dev._sources", lambda _: next(looks))
+    assert await _changed(first) == "rates.py"
