@@ -150,6 +150,7 @@ class Top:
         self._rates = Rates()
         self.view: StatusView | None = None
         self._rows: list[Row] = []
+        self._loaded = False
         self._pane = 0
         self._cursor = 0
         self._filter = ""
@@ -176,7 +177,7 @@ class Top:
             except Refused as error:  # for example, the job of a filter does not exist
                 self.note = str(error)
         if number == self._pane:  # the user has not changed it meanwhile
-            self._rows = found
+            self._rows, self._loaded = found, True
 
     def _shown(self) -> list[Row]:
         """The rows that match the filter."""
@@ -207,7 +208,7 @@ class Top:
             self._page, self._filter = [], ""
         elif key in "123456":
             self._pane, self._cursor, self._filter, self._rows, self._page = int(key) - 1, 0, "", [], []
-            self.note = ""
+            self.note, self._loaded = "", False
         elif key in {"up", "down", "k", "j"}:
             self._cursor = max(0, self._cursor + (1 if key in {"down", "j"} else -1))
         elif key == "/":
@@ -269,7 +270,7 @@ class Top:
             cells = [" ".join(str(value(row)).split()) for _, _, value in pane.columns]
             style = "red" if row.get("overdue") or ("hour" in row and row["changes"]) else ""
             drawn.append(Text(_line(pane, cells, width), "reverse" if number == self._cursor else style))
-        drawn += [] if found else [Text("nothing here")]
+        drawn += [] if found else [Text("nothing here" if self._loaded else "loading")]
         return [*drawn, *[Text()] * (height - 1 - len(drawn)), foot]
 
     def tabs(self) -> Text:

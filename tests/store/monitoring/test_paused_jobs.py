@@ -84,3 +84,9 @@ def test_a_schedule_with_several_runs_is_one_job(place, client, runs):
     client.pause(job)
     assert (len(list(client.runs())) > 1, bool(list(client.jobs()))) == (True, runs is None)
     assert (paused(client), client.status().jobs["paused"]) == ([job], 1)
+
+
+def test_a_search_of_the_recent_rows_finds_a_paused_job_among_many_runs(place, client, monkeypatch):
+    monkeypatch.setattr("rota.sched.store.postgres.reading.latest_rows.RECENT", 0)
+    client.pause(job := asleep(_Flow(place.house)).id)
+    assert paused(client, recent=True) == [job]

@@ -66,6 +66,7 @@ def test_the_figures_outlive_their_workers_and_text_stays_text(place):
         assert found == [("charge", ["slower"], 12), (ODD, [], 12), ("idle", [], 0)]
         top = Top(client, place.url, {"handler": "shop.charge"})
         top.press("6")
+        assert top.lines(140, 9)[1].plain == "loading"
         top.refresh()
         _, line, empty, *_ = (each.plain for each in top.lines(140, 9))
         assert (line.split()[:2], "slower (before" in line, empty) == (["charge", "6/h"], True, "")

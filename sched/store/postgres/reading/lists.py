@@ -106,7 +106,7 @@ _WITH_PAUSED_RUNS = f"""(
     scheduled_for, true, coalesce(run.paused_by, p.paused_by),
     coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
     false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
-  from {{runs}} left join rota.paused_run p using (job_id, scheduled_for)
+  from rota.run left join rota.paused_run p using (job_id, scheduled_for)
   where case when coalesce(run.paused_by, p.paused_by) is not null then {_HAS_NO_JOB} end
   order by job_id desc, scheduled_for desc)) job"""
 """The table of jobs, and a row for each job that has left it and whose run is paused."""
@@ -352,7 +352,7 @@ def _table(kind: RowKind, which: Filter, *, recent: bool = False) -> str:
     """The table that a list reads, or its `recent` rows."""
     table = latest(kind, which) if recent else LISTS[kind].table
     if kind == "job" and which.state == "paused":
-        return _WITH_PAUSED_RUNS.format(jobs=table, runs=_table("run", Filter(), recent=recent))
+        return _WITH_PAUSED_RUNS.format(jobs=table)
     return table
 
 
