@@ -100,8 +100,8 @@ class HeldEnds:
 
 def _others_wait(store: Store, attempt: Attempt) -> Transaction[bool]:
     """After the commit of `ctx.transaction()`, the store no longer shows the run's limits, so each of them counts."""
-    run = attempt.run
-    surely = bool(attempt.policy.child) or run.order_key is not None or (run.limited and attempt.completed)
+    run, parent_waits = attempt.run, bool(attempt.policy.child) and (attempt.cancelled or not attempt.asleep)
+    surely = parent_waits or run.order_key is not None or (run.limited and attempt.completed)
     return keeps_others_out(store, run.key, surely=surely)
 
 

@@ -223,6 +223,7 @@ def _running(run: Row, status: StatusView) -> Reason:
     where = f"worker {member['id']} on {member['host']} (pid {member['pid']})"
     if _works_on(run):
         holds = "It keeps its order key" if run.get("order_key") else "It counts toward overlap and limits"
+        holds += ", and keeps its parent waiting" * bool(stored_field(run["policy"], "child"))
         text = (
             f"{run_text(run)}: {run['progress'].get('note', _STILL_RUNNING)}. {holds} until that code stops, or {where} is "
             "restarted. For a thread or task that the handler has not waited for, that takes a minute at most."

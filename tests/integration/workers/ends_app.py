@@ -188,3 +188,15 @@ def saga(ctx: Context, kind: str, way: str) -> None:
         ctx.call("work", HANDLERS[kind].call(way, way))
     except ChildFailed:
         note(f"after {way}")
+
+
+@app.handler
+def naps(ctx: Context) -> None:
+    ctx.step("helper", lambda: POOL.submit(work, "helper") and None)
+    ctx.sleep("nap", 0.1)
+
+
+@app.handler
+def calls_naps(ctx: Context) -> None:
+    ctx.call("naps", naps.call())
+    note("after naps")

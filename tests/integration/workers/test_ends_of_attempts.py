@@ -7,7 +7,7 @@ import pytest
 from rota import Client
 
 from tests.integration.conftest import fleet_on
-from tests.integration.workers.ends_app import HANDLERS, async_process, follows, limited, saga
+from tests.integration.workers.ends_app import HANDLERS, async_process, calls_naps, follows, limited, saga
 from tests.waiting import BOUND
 
 WAYS = {
@@ -155,3 +155,11 @@ def test_a_parent_learns_of_a_failure_only_when_the_threads_of_its_child_have_st
     jobs.notes.with_name(way).touch()
     jobs.until_noted(f"after {way}")
     assert jobs.notes.read_text().splitlines()[-1] == f"after {way}"
+
+
+@pytest.mark.parametrize("jobs", ["thread"], indirect=True)
+def test_a_background_thread_does_not_keep_a_child_from_sleeping(jobs):
+    jobs.fleet.start("worker")
+    jobs.client.submit(calls_naps.call())
+    jobs.until_noted("helper", "after naps")
+    jobs.notes.with_name("helper").touch()
