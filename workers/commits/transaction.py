@@ -336,11 +336,11 @@ class HandlerTransaction:
 def _is_refusal(error: BaseException) -> bool:
     """Whether the error of a commit proves that nothing was committed, as that of a deferred constraint does."""
     kinds = {kind.__name__ for kind in type(error).__mro__}  # of any library
-    # An OperationalError may be a lost answer, unless Postgres has sent a code that rules that out.
-    code = getattr(error, "sqlstate", None) or getattr(error.__cause__, "sqlstate", None) or "08"
-    return "DatabaseError" in kinds and not (
-        "OperationalError" in kinds and code.startswith(("08", "57P", "58", "40003"))
-    )
+    if "OperationalError" not in kinds:
+        return "DatabaseError" in kinds
+    # It may be a lost answer, unless Postgres has sent it and has kept the session. 40003 is "completion unknown".
+    report = getattr(error, "diag", None) or getattr(error.__cause__, "diag", None)
+    return bool(report and report.severity_nonlocalized == "ERROR" and report.sqlstate != "40003")
 
 
 def refuse_if_over(attempt: Attempt, pools: Pools) -> None:

@@ -275,7 +275,7 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
     replaced: dict[str, str],
     *,
     alive: bool,
-    first: datetime | None,
+    first: datetime | None = None,
 ) -> None:
     """Puts each row into `batch.runs`, or into `batch.left` with the reason.
 

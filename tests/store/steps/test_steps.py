@@ -730,7 +730,7 @@ def test_a_block_that_a_thread_leaves_after_the_cancel_of_its_step_rolls_back(sh
 
 
 @on(POSTGRES)
-@pytest.mark.parametrize("code", ["23505", "55000", "40001", "57014"])
+@pytest.mark.parametrize("code", ["23505", "55000", "40001", "57014", "08006"])
 @pytest.mark.parametrize(("in_step", "how"), [(True, {}), (False, {"checkpoint": 1})])
 def test_a_handler_can_act_on_a_constraint_that_fails_at_the_commit(shop, code, in_step, how):
     def book(ctx):

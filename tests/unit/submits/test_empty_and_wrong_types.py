@@ -319,7 +319,7 @@ def test_each_field_of_a_command_refuses_an_empty_value(box, kind):
         properties = SimpleNamespace(
             type=kind, user_id="ann", message_id=new_job_id(), app_id=None, reply_to=None, headers=None
         )
-        command = amqp.read(SimpleNamespace(properties=properties, body=json.dumps(body).encode()))
+        command = amqp.read(SimpleNamespace(properties=properties, redelivered=False, body=json.dumps(body).encode()))
         if isinstance(command, amqp.SubmitCommand):
             amqp.job_of(command, known)
         else:
