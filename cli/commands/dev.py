@@ -382,12 +382,15 @@ async def _changed(before: Mapping[str, float], also: Sequence[str] = ()) -> str
 
 
 def _sources(also: Sequence[str] = ()) -> Mapping[str, float]:
-    """The Python files of the current folder, and of the folders in it from which modules were loaded, with their times of change."""
+    """The times of change of the Python files in the current folder, its packages, and its folders with loaded modules."""
     here = Path.cwd()
     files = [getattr(module, "__file__", None) or "" for module in list(sys.modules.values())]
     inside = {Path(file).parent for file in (*files, *also) if file.startswith(f"{here}{os.sep}")}
-    times = {}
-    for folder in {here, *inside}:
+    times, packages = {}, [here]
+    for folder in packages:  # the process of an isolated handler may import them, unseen by this one
+        with suppress(OSError):
+            packages += [file.parent for file in folder.glob("*/__init__.py") if not file.parent.is_symlink()]
+    for folder in {*packages, *inside}:
         if "site-packages" not in folder.parts:
             for path in folder.glob("*.py"):
                 with suppress(OSError):

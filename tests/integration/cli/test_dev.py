@@ -12,7 +12,7 @@ from functools import partial
 import pika
 import pytest
 from rota import Client
-from rota.cli.commands.dev import _changed
+from rota.cli.commands.dev import _changed, _sources
 from rota.sched.base.errors import RotaError
 from rota.sched.model.job import Call
 
@@ -281,3 +281,11 @@ async def test_a_late_import_is_no_change_but_an_edit_of_its_package_is(monkeypa
     looks = iter([first, imported, imported | {"/app/late/rates.py": 2.0}])
     monkeypatch.setattr("rota.cli.commands.dev._sources", lambda _: next(looks))
     assert await _changed(first) == "rates.py"
+
+
+def test_a_package_is_watched_although_this_process_has_not_imported_it(tmp_path, monkeypatch):
+    (tmp_path / "late/rates").mkdir(parents=True)
+    for file in (files := [tmp_path / "late/__init__.py", tmp_path / "late/rates/__init__.py"]):
+        file.touch()
+    monkeypatch.chdir(tmp_path)
+    assert sorted(_sources()) == list(map(str, files))
