@@ -157,6 +157,8 @@ class Redrive:
     """Redrives with the same id skip the runs that have died again since the first of them began."""
     delivery: str | None = None
     """A short name for a newly published copy, which gets the whole limit once. Other copies get what is left of it."""
+    first: datetime | None = None
+    """When the first copy began. The store sets it for the later ones, and for their redrives of children."""
 
     def args_after(self, old: str) -> str | None:
         """The new arguments of a run, as JSON text. None if they stay."""

@@ -102,7 +102,7 @@ def redrive(store: DeadStatements, which: DeadFilter, how: Redrive, write: Write
         which = replace(which, limit=left) if how.delivery in {None, delivery} else which
     elif how.id and not lacks(store, StartSignals):
         first = yield from store.clock()
-    batch, written = yield from _take(store, which, write, how, first if receipt else None)
+    batch, written = yield from _take(store, which, write, replace(how, first=first) if receipt else how)
     batch.duplicate = bool(receipt)
     yield from write_receipt(store, how.id, str(first), which.limit - len(written), how.delivery)
     if batch.rest is not None and written:
@@ -144,12 +144,9 @@ def _key(run: Row) -> RunKey:
 
 
 def _take(
-    store: DeadStatements, which: DeadFilter, write: Write, how: Redrive | None, first: datetime | None = None
+    store: DeadStatements, which: DeadFilter, write: Write, how: Redrive | None
 ) -> Steps[tuple[DeadResult, dict[RunKey, datetime]]]:
-    """Reads a batch, selects runs from it, and writes them. `how` is None for a discard.
-
-    first: when an earlier copy of this redrive has begun.
-    """
+    """Reads a batch, selects runs from it, and writes them. `how` is None for a discard."""
     batch, alive = DeadResult(), how is None
     keys = yield from _resolved(store, which, batch)
     rows = (yield from store.named_dead(keys, which)) if which.keys else (yield from _next(store, which, batch))
@@ -161,7 +158,7 @@ def _take(
         rows = yield from _with_all_args(store, rows)
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
-    _choose(rows, which, batch, misfits, replaced, alive=alive, first=first)
+    _choose(rows, which, batch, misfits, replaced, alive=alive, first=how.first if how else None)
     yield from _leave_unfit(store, batch, how)
     forgotten = (yield from _steps_to_repeat(store, batch, how.from_step)) if how and how.from_step else {}
     ids = [] if alive else sorted({key.job_id for key in batch.runs})
@@ -214,7 +211,7 @@ def _after_redrive(store: Any, runs: Collection[RunKey], how: Redrive | None) ->
     dead = yield from reopen_calls(store, runs)
     which = DeadFilter(keys=dead, limit=len(dead)) if dead else None
     while which:
-        which = (yield from store.redrive(which, Redrive(how.by)).steps()).rest
+        which = (yield from store.redrive(which, Redrive(how.by, first=how.first)).steps()).rest
 
 
 def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Steps[dict[RunKey, list[str]]]:

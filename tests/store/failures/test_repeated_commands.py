@@ -139,3 +139,11 @@ def test_another_update_with_a_used_id_is_never_ignored(client):
     assert [send(client, body, kind="job.update")["version"] for body in (same, second)] == [1, 2]
     with pytest.raises(Conflict, match="message_id"):
         send(client, third, kind="job.update")
+
+
+@pytest.mark.parametrize("more", [{}, {"run_now": True}])
+def test_an_update_with_the_id_of_a_trigger_takes_effect_once(client, more):
+    job = client.submit(Call("send", {}, "mail"), every(3600, overlap="allow"), name="hourly")
+    send(client, {"id": job.id}, kind="job.trigger")
+    update = {"id": job.id, "set": {"every": 60}, **more}
+    assert [send(client, update, kind="job.update")["version"] for _ in range(2)] == [2, 2]

@@ -7,6 +7,7 @@ import pytest
 from rota import CallTimedOut, ChildFailed, Context, NoRetry, Retry, after
 from rota.sched.base.ids import short
 from rota.sched.model.attempts import End
+from rota.sched.model.dead import DeadFilter, Redrive
 
 from tests.store.steps import test_children
 from tests.store.steps.test_children import DAY, child, children, on_two, settle
@@ -226,3 +227,13 @@ def test_explain_names_what_holds_back_the_failure_of_a_dead_child(shop, middle)
     remedies = [each.remedy for each in shop.client.explain(job)]
     assert remedies[-1] == f"rota resume {short(ship)}"
     assert not any(each.startswith("rota retry") for each in remedies)
+
+
+@on_two
+def test_a_repeated_redrive_does_not_run_a_child_again_through_its_parent(shop, day):
+    shop.failing = {2}
+    shop.submit(lambda ctx: ctx.call("order", day.call(2)), handler={"name": "flow"})
+    for copy in "ab":
+        settle(shop)
+        assert shop.client.run(shop.client.store.redrive(DeadFilter(limit=1), Redrive("ann", id="m", delivery=copy)))
+    assert finish(shop) == [2, 2]

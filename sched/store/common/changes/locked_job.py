@@ -127,9 +127,9 @@ class LockedJob:
         assert isinstance(change, Pause | Resume)
         return (yield from self._pause(change))
 
-    def _receipt(self, change: Change[Any]) -> str | None:
+    def _receipt(self, change: Change[Any], kind: type | None = None) -> str | None:
         """Only AMQP commands get receipts, because their copies can arrive after any number of other changes."""
-        return f"{type(change).__name__} {self.id} {change.id}" if change.sender else None
+        return f"{(kind or type(change)).__name__} {self.id} {change.id}" if change.sender else None
 
     def _done(self, change: Change[Any], *did: str) -> Steps[dict[str, Any] | None]:
         """The receipt or record of this change, if it has already been carried out as one of the kinds `did`."""
@@ -139,6 +139,8 @@ class LockedJob:
                 return done
             if done["changed"] or done["run"]:
                 raise Conflict(f"another update of job {self.id} has already used this message_id: use a new one")
+        if isinstance(change, Update) and (yield from lock_receipt(self.store, self._receipt(change, Trigger))):
+            return None  # the record with this id is that trigger's
         return next((c for c in self.row.changes if c["id"] == change.id and c["did"] in did), None)
 
     def _record(self, change: Change[Any], did: str, **more: Any) -> Steps[None]:
