@@ -100,8 +100,12 @@ class HeldEnds:
 
 def _others_wait(store: Store, attempt: Attempt) -> Transaction[bool]:
     """After the commit of `ctx.transaction()`, the store no longer shows the run's limits, so each of them counts."""
-    run, parent_waits = attempt.run, bool(attempt.policy.child) and (attempt.cancelled or not attempt.asleep)
-    surely = parent_waits or run.order_key is not None or (run.limited and attempt.completed)
+    run, only_sleeps = attempt.run, attempt.asleep and not (attempt.cancelled or works_for(attempt, failed=False))
+    surely = (
+        bool(attempt.policy.child and not only_sleeps)
+        or run.order_key is not None
+        or (run.limited and attempt.completed)
+    )
     return keeps_others_out(store, run.key, surely=surely)
 
 

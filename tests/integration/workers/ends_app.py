@@ -105,6 +105,15 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
         case "leaves-a-call-and-a-bad-write":
             await blocking(wait, [POOL.submit(work, name)], 0.05)
             ctx.write("insert into nowhere values (1)")
+        case "leaves-a-step-and-sleeps":
+            if blocking is asyncio.to_thread:
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(ctx.astep("pay", work, name), 0.3)
+                await ctx.asleep("nap", 0.5)
+            else:
+                ctx.step("pay", lambda: bool(wait([POOL.submit(work, name)], 0.05).done))
+                ctx.sleep("nap", 0.5)
+            raise NoRetry("too slow")
         case "waits-for-calls":
             await blocking(wait, [POOL.submit(work, name, 1.5)], 0.05)
         case "gathers" | "gathers-and-raises" if blocking is asyncio.to_thread:
