@@ -205,7 +205,7 @@ class Update(Change[Edited]):
     run_now: also start an extra run now.
     checked: the caller has validated `args` against the handler's code. The store then skips its own check, because the
         signature that workers have announced may be older.
-    digest: a short hash of its AMQP message, which tells a copy from another update with the same id.
+    digest: a short hash of its AMQP message, which distinguishes a copy from another update with the same id.
     """
 
     when: When | None = None

@@ -196,10 +196,11 @@ _WAITING = f"and {job_waits_for('turn', 'j')} limit %(each)s"
 STATUS_WAITING = f"select count(*)::int from (select from {_jobs(_WAITING)} limit %(each)s) x"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
 STATUS_RUNS = f"""
-select state, sum(n)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8, jsonb_agg(queue)
-from (select state, queue, count(*) as n, min(begun_at) as begun_at from (
-  select state, queue, begun_at from rota.run where {ALIVE}
-  union all (select {SHOWN_STATE}, queue, begun_at from rota.run
+select state, sum(n)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8,
+  jsonb_agg(queue) filter (where needs_worker)
+from (select state, queue, count(*) as n, min(begun_at) as begun_at, bool_or(due or state <> '{SLEEPING}') as needs_worker from (
+  select {SHOWN_STATE} as state, queue, begun_at, true as due from rota.run where {ALIVE}
+  union all (select {SHOWN_STATE}, queue, begun_at, false from rota.run
     where claimed_at > (select clock_timestamp()) and {NOT_HELD} order by claimed_at limit {COUNTED_ASLEEP + 1})
   ) r group by state, queue) x
 group by state
@@ -329,7 +330,7 @@ def status(store: Base) -> Steps[StatusView]:
         broker=broker,
         read_only=read_only,
         clashes=clashes,
-        waiting={queue for state, _, _, names in alive if state not in {"running", SLEEPING} for queue in names},
+        waiting={queue for state, _, _, names in alive if state != "running" for queue in names or ()},
         limits=(yield from limits_in_use(store)),
         blocked_keys=(yield from blocked_lines(store)),
         stuck_keys=(yield from stuck_lines(store, (yield from heads()), now)),
