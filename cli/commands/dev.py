@@ -19,6 +19,8 @@ import traceback
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from glob import escape, glob
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -50,6 +52,8 @@ if TYPE_CHECKING:
     from rota.workers.service import Worker
 
 WATCH_SECONDS = 0.5
+WATCHED_FOLDERS = 500
+"""Beyond this many folders, only those with a loaded module are watched."""
 """The interval between two updates of the live view, and between two checks for changed code."""
 SHOWN = 20
 """The most runs that the live view prints at once."""
@@ -371,30 +375,33 @@ async def _changed(before: Mapping[str, float], also: Sequence[str] = ()) -> str
 
     before: the modification time of each file, from before the app was loaded.
     """
-    before = {**_sources(also), **before}
+    before, began = {**_sources(also), **before}, time.time()
     while True:
         await asyncio.sleep(WATCH_SECONDS)
-        after, folders = _sources(also), {Path.cwd(), *(Path(path).parent for path in before)}
-        # A handler's late import adds a folder, whose files are not new.
-        before |= {path: time for path, time in after.items() if Path(path).parent not in folders}
-        if changed := [path for path, time in after.items() if before.get(path) != time]:
+        after = await asyncio.to_thread(_sources, also)
+        # A handler's late import can add a folder, whose files are not new.
+        before = {path: at for path, at in after.items() if at < began} | before
+        changed = [path for path, at in after.items() if before.get(path) != at]
+        if changed := changed or [path for path in before.keys() - after.keys() if not Path(path).exists()]:  # noqa: ASYNC240 - rare
             return Path(changed[0]).name
 
 
 def _sources(also: Sequence[str] = ()) -> Mapping[str, float]:
-    """The times of change of the Python files in the current folder, its packages, and its folders with loaded modules."""
+    """The times of change of the Python files below the current folder. An isolated handler may import any of them."""
     here = Path.cwd()
     files = [getattr(module, "__file__", None) or "" for module in list(sys.modules.values())]
     inside = {Path(file).parent for file in (*files, *also) if file.startswith(f"{here}{os.sep}")}
-    times, packages = {}, [here]
-    for folder in packages:  # the process of an isolated handler may import them, unseen by this one
-        with suppress(OSError):
-            packages += [file.parent for file in folder.glob("*/__init__.py") if not file.parent.is_symlink()]
-    for folder in {*packages, *inside}:
+    times, folders = {}, [here]
+    for folder in islice(folders, WATCHED_FOLDERS):
+        with suppress(OSError), os.scandir(folder) as entries:
+            if folder.name != "node_modules" and not (folder / "pyvenv.cfg").exists():
+                names = {each.name for each in entries if each.is_dir(follow_symlinks=False)} - {"__pycache__"}
+                folders += [folder / name for name in sorted(names) if name.isidentifier()]
+    for folder in {*folders[:WATCHED_FOLDERS], *inside}:
         if "site-packages" not in folder.parts:
-            for path in folder.glob("*.py"):
+            for path in glob(f"{escape(str(folder))}/*.py"):  # noqa: PTH207 - Path.glob raises if the folder has just gone
                 with suppress(OSError):
-                    times[str(path)] = path.stat().st_mtime
+                    times[path] = max((stat := Path(path).stat()).st_mtime, stat.st_ctime)  # a move keeps the former
     return times
 
 

@@ -207,8 +207,9 @@ def test_a_second_one_on_the_same_store_refuses_to_start_until_the_first_is_kill
         url = request.getfixturevalue("mariadb_url" if kind == "mariadb" else "store_url")
         url = request.getfixturevalue("make_pgbouncer")(store=url).url if kind == "pgbouncer" else url
         same = url.replace("127.0.0.1", "localhost")
-    (tmp_path / "other").mkdir()
-    first, second = Dev(tmp_path, ROTA_STORE=url), None
+    for name in ("first", "other"):  # each watches the folders below its own
+        (tmp_path / name).mkdir()
+    first, second = Dev(tmp_path / "first", ROTA_STORE=url), None
     try:
         first.until(lambda: first.logged("shop:app runs with"))
         second = Dev(tmp_path / "other", ROTA_STORE=same)
@@ -285,7 +286,16 @@ async def test_a_late_import_is_no_change_but_an_edit_of_its_package_is(monkeypa
 
 def test_a_package_is_watched_although_this_process_has_not_imported_it(tmp_path, monkeypatch):
     (tmp_path / "late/rates").mkdir(parents=True)
-    for file in (files := [tmp_path / "late/__init__.py", tmp_path / "late/rates/__init__.py"]):
+    for file in (files := [tmp_path / "late/__init__.py", tmp_path / "late/rates/vat.py"]):
         file.touch()
     monkeypatch.chdir(tmp_path)
     assert sorted(_sources()) == list(map(str, files))
+
+
+@pytest.mark.parametrize(
+    ("after", "name"), [({}, "main.py"), ({"/app/main.py": 1.0, "/app/new/vat.py": 1e12}, "vat.py")]
+)
+async def test_a_deleted_file_and_a_new_package_are_changes(monkeypatch, after, name):
+    looks = iter([first := {"/app/main.py": 1.0}, after])
+    monkeypatch.setattr("rota.cli.commands.dev._sources", lambda _: next(looks))
+    assert await _changed(first) == name
