@@ -147,3 +147,10 @@ def test_an_update_with_the_id_of_a_trigger_takes_effect_once(client, more):
     send(client, {"id": job.id}, kind="job.trigger")
     update = {"id": job.id, "set": {"every": 60}, **more}
     assert [send(client, update, kind="job.update")["version"] for _ in range(2)] == [2, 2]
+
+
+def test_a_trigger_with_the_id_of_an_update_takes_effect_once(client):
+    job = client.submit(Call("send", {}, "mail"), every(3600, overlap="allow"), name="hourly")
+    for kind, more in [("job.update", {"run_now": True}), ("job.trigger", {})] * 2:
+        send(client, {"id": job.id, **more}, kind=kind)
+    assert len(list(client.runs())) == 2

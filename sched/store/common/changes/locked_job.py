@@ -139,8 +139,9 @@ class LockedJob:
                 return done
             if done["changed"] or done["run"]:
                 raise Conflict(f"another update of job {self.id} has already used this message_id: use a new one")
-        if isinstance(change, Update) and (yield from lock_receipt(self.store, self._receipt(change, Trigger))):
-            return None  # the record with this id is that trigger's
+        other = Trigger if isinstance(change, Update) else Update
+        if (yield from lock_receipt(self.store, self._receipt(change, other))):
+            return None  # the record with this id belongs to that command
         return next((c for c in self.row.changes if c["id"] == change.id and c["did"] in did), None)
 
     def _record(self, change: Change[Any], did: str, **more: Any) -> Steps[None]:
