@@ -100,7 +100,8 @@ class HeldEnds:
 
 def _others_wait(store: Store, attempt: Attempt) -> Transaction[bool]:
     """After the commit of `ctx.transaction()`, the store no longer shows the run's limits, so each of them counts."""
-    run, only_sleeps = attempt.run, attempt.asleep and not (attempt.cancelled or works_for(attempt, failed=False))
+    run, failed = attempt.run, attempt.cancelled or attempt.had_failed_step
+    only_sleeps = attempt.asleep and not (failed or works_for(attempt, failed=False))
     surely = (
         bool(attempt.policy.child and not only_sleeps)
         or run.order_key is not None

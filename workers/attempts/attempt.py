@@ -142,6 +142,7 @@ class Attempt:
     unknown_after: a worker whose handler does not accept the run's arguments leaves the run to newer workers. After
         this many seconds of that, the run is dead.
     had_block: the handler has opened a transaction block outside its steps.
+    had_failed_step: the function of a step has raised an error, so it may have left work behind.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
@@ -178,6 +179,7 @@ class Attempt:
     provisional: Callable[[], str] | None = None
     log: LogBuffer | ReadLog | None = None
     had_block: bool = False
+    had_failed_step: bool = False
     acted: bool = False
     halt: Halt | None = None
     steps: Any = None

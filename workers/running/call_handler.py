@@ -117,7 +117,7 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
         value = attempt.handler.invoke(ctx, arguments)
     except BaseException as error:
         _failed(attempt, depth, error)
-        count_left(error)
+        _count_left(attempt, error)
         raise
     _keep_forks_in(depth)
     if type(value) not in lazy_results.PLAIN:
@@ -127,6 +127,12 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     if attempt.steps or attempt.policy.outcomes:
         _refuse_forgotten_steps(attempt)
     return value
+
+
+def _count_left(attempt: Attempt, error: BaseException | None) -> None:
+    """A step's error counts, too, because a sleep or a backoff ends the attempt in its place."""
+    for each in (error, *(attempt.steps.errors if attempt.steps else ())):
+        count_left(each)
 
 
 def _refuse_forgotten_steps(attempt: Attempt) -> None:
@@ -153,7 +159,7 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
         woken = branches.woken and isinstance(error, CancelledError)
         if branches.calls and (woken or not isinstance(error, CancelledError | GeneratorExit)):
             await branches.finish()
-        count_left(None if woken else error)
+        _count_left(attempt, None if woken else error)
         cancel_tasks(attempt)
         if woken:
             raise Suspend from None

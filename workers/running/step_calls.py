@@ -191,7 +191,8 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
         steps.give_up_turn(call)
         if done.awaited:
             age, rest = seconds_between(done.row.begun_at, done.now), seconds_between(done.now, str(done.row.until))
-            why = f"has a dead child, and job {done.awaited} below that has not ended yet"
+            why = f"has {'timed out' if done.late else 'a failed child'}, and job {done.awaited} has not ended yet"
+            rest = STOP_SECONDS if done.late else rest
             yield from _snooze(steps, call, why, min(max(STOP_SECONDS, age / 4), AWAIT_SECONDS, rest))
             continue
         if done.stop:

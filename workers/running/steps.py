@@ -72,6 +72,8 @@ class Steps(StepState):
         self._unsettled: Unsettled | None = None
         self._after_gaps: list[str] = []
         """The steps that version 0.5 has stored right after one that has failed. It gave that one a number, but no row."""
+        self.errors: list[BaseException] = []
+        """The errors that the functions of steps have raised in this attempt."""
         self.parking = Parking(self)
 
     def step(  # noqa: PLR0913 - the call of the function, and its circumstances
@@ -107,7 +109,8 @@ class Steps(StepState):
             strayed := self.threads.left_out() or self.strayed() or self.overtaken() or self.detours.left_out()
         ):
             self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
-        self.stored, self.to_await = {}, []
+        self.attempt.had_failed_step = bool(self.errors)
+        self.stored, self.to_await, self.errors = {}, [], []
         attempt, step = self.attempt, self.failures.blame(error)
         if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:
             lost = NoRetry(f"the run has ended in or after {_LATE.format(self.after_hand_over)}")
@@ -410,6 +413,7 @@ class Steps(StepState):
         """Returns the backoff before the step's own retry. Otherwise raises the error, once it is the handler's turn to see it."""
         attempt = self.attempt
         attempt.in_doubt |= own.in_doubt
+        self.errors.append(error)
         if attempt.in_doubt or isinstance(error, Unreachable | Superseded):
             raise self.refuse(error if isinstance(error, RotaError) else unsure(attempt), FailedStep(call.name))
         step = FailedStep(call.name, call.retry, call.attempts + 1)

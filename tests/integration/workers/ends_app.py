@@ -114,6 +114,12 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
                 ctx.step("pay", lambda: bool(wait([POOL.submit(work, name)], 0.05).done))
                 ctx.sleep("nap", 0.5)
             raise NoRetry("too slow")
+        case "leaves-a-program-and-sleeps":
+            program = ["sh", "-c", 'until [ -e "${NOTES%/*}/$0" ]; do echo "$0" >> "$NOTES"; sleep 0.03; done', name]
+            with suppress(subprocess.TimeoutExpired):
+                ctx.step("pay", lambda: subprocess.Popen(program).wait(0.05))
+            ctx.sleep("nap", 0.5)
+            raise NoRetry("too slow")
         case "waits-for-calls":
             await blocking(wait, [POOL.submit(work, name, 1.5)], 0.05)
         case "gathers" | "gathers-and-raises" if blocking is asyncio.to_thread:

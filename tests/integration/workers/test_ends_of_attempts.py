@@ -148,7 +148,13 @@ def test_an_isolated_process_keeps_its_loop_running_for_what_an_async_handler_ha
 
 
 @pytest.mark.parametrize(
-    "way", ["leaves-a-call-until-told", "leaves-a-call-and-a-bad-write", "leaves-a-step-and-sleeps"]
+    "way",
+    [
+        "leaves-a-call-until-told",
+        "leaves-a-call-and-a-bad-write",
+        "leaves-a-step-and-sleeps",
+        "leaves-a-program-and-sleeps",
+    ],
 )
 def test_a_parent_learns_of_a_failure_only_when_the_threads_of_its_child_have_stopped(jobs, way):
     jobs.fleet.start("worker", "--concurrency", "2")

@@ -237,3 +237,18 @@ def test_a_repeated_redrive_does_not_run_a_child_again_through_its_parent(shop, 
         settle(shop)
         assert shop.client.run(shop.client.store.redrive(DeadFilter(limit=1), Redrive("ann", id="m", delivery=copy)))
     assert finish(shop) == [2, 2]
+
+
+@on_every_store
+@pytest.mark.parametrize("way", ["late child", "below a late child", "below a dead child"])
+def test_the_refund_waits_for_a_job_that_works_after_its_commit(shop, day, middle, way):
+    shop.failing, house = {2} if "dead" in way else set(), shop.house
+    options = {"when": after(600)} if way == "late child" else {}
+    saga(shop, day.call(1) if options else middle.call(), timeout=None if "dead" in way else 650, **options)
+    settle(shop, 570)
+    house.bed.pass_time(30)
+    (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    house.run(house.store.settle([End(slow.key, slow.fence, "succeeded", goes_on=True)]))
+    assert settle(shop, 61) == ["snooze"]
+    house.run(house.store.settle([End(slow.key, slow.fence, "completed", result="1")]))
+    assert finish(shop)[-1] == "refund"

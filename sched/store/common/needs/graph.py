@@ -145,18 +145,24 @@ def parts_of(store: Edges, batch: str, most: int = MOST_REPLACED) -> Steps[list[
     return (yield from _unshared(store, batch, parts - {batch}, calls))
 
 
-def left_of(store: Any, call_id: str) -> Steps[dict[str, str]]:
-    """The live and dead jobs that exist only for a call, with their states. It looks below each job that has not succeeded."""
+def left_of(store: Any, call_id: str, wanted: Collection[str] = (*OPEN, "dead")) -> Steps[dict[str, str]]:
+    """The jobs in the `wanted` states that exist only for a call. It looks below each job that has not succeeded.
+
+    It leaves out the successes of a level whose edges are all closed, because their handlers have ended.
+    """
     states, level, calls = dict[str, str](), {call_id}, dict[str, str]()
     while level:
         counted = yield from store.states_of_all(sorted(level), 2**30)
-        found = {job: state for state, (_, ids) in counted.items() if state != "succeeded" for job in ids}
+        if not ("succeeded" in wanted and (yield from store.still_open(sorted(level)))):
+            counted.pop("succeeded", None)
+        found = {job: state for state, (_, ids) in counted.items() for job in ids}
         edges = yield from store.edges_to(sorted(found.keys() - states.keys()))
         states |= (own := {edge.member: found[edge.member] for edge in edges if edge.own and edge.waiter in level})
-        calls |= (theirs := {call.id: call.run.job_id for call in (yield from store.calls_of(sorted(own)))})
-        level = {*own, *theirs}
+        unfinished = sorted(job for job, state in own.items() if state != "succeeded")
+        calls |= (theirs := {call.id: call.run.job_id for call in (yield from store.calls_of(unfinished))})
+        level = {*unfinished, *theirs}
     parts = yield from _unshared(store, call_id, {*states}, calls)
-    return {job: states[job] for job in parts if states[job] in {*OPEN, "dead"}}
+    return {job: states[job] for job in parts if states[job] in wanted}
 
 
 def _unshared(store: Edges, top: str, parts: set[str], calls: Mapping[str, str]) -> Steps[list[str]]:
