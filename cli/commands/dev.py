@@ -220,7 +220,8 @@ async def _run(
             members.append(asyncio.create_task(load_server().serve(settings, place, stop)))
         client = AsyncClient(store, "rota dev")
         client.brief = True
-        view, changes = asyncio.create_task(_show(client)), asyncio.create_task(_changed(before))
+        isolates = any(each.isolate for each in app.handlers.values())
+        view, changes = asyncio.create_task(_show(client)), asyncio.create_task(_changed(before, unloaded=isolates))
         ending = asyncio.create_task(stop.wait())
         await asyncio.wait([*members, view, changes, ending], return_when=asyncio.FIRST_COMPLETED)
         stop.set()
@@ -370,15 +371,17 @@ def _blamed(error: BaseException) -> list[str]:
     return [*files, error.filename or ""] if isinstance(error, SyntaxError) else files
 
 
-async def _changed(before: Mapping[str, float], also: Sequence[str] = ()) -> str:
+async def _changed(before: Mapping[str, float], also: Sequence[str] = (), *, unloaded: bool = True) -> str:
     """Waits until a source file of the app changes, and returns its name.
 
     before: the modification time of each file, from before the app was loaded.
+    unloaded: also watch the folders without a loaded module. An isolated handler or a mended app may import them.
     """
-    before, began = {**_sources(also), **before}, time.time()
+    look, began = partial(_sources, also, WATCHED_FOLDERS if unloaded else 1), time.time()
+    before = {path: before.get(path, at) for path, at in look().items()}
     while True:
         await asyncio.sleep(WATCH_SECONDS)
-        after = await asyncio.to_thread(_sources, also)
+        after = await asyncio.to_thread(look)
         # A handler's late import can add a folder, whose files are not new.
         before = {path: at for path, at in after.items() if at < began} | before
         changed = [path for path, at in after.items() if before.get(path) != at]
@@ -386,18 +389,18 @@ async def _changed(before: Mapping[str, float], also: Sequence[str] = ()) -> str
             return Path(changed[0]).name
 
 
-def _sources(also: Sequence[str] = ()) -> Mapping[str, float]:
-    """The times of change of the Python files below the current folder. An isolated handler may import any of them."""
+def _sources(also: Sequence[str] = (), most: int = WATCHED_FOLDERS) -> Mapping[str, float]:
+    """The times of change of the Python files in the `most` nearest folders, and in those with loaded modules."""
     here = Path.cwd()
     files = [getattr(module, "__file__", None) or "" for module in list(sys.modules.values())]
     inside = {Path(file).parent for file in (*files, *also) if file.startswith(f"{here}{os.sep}")}
     times, folders = {}, [here]
-    for folder in islice(folders, WATCHED_FOLDERS):
+    for folder in islice(folders, most):
         with suppress(OSError), os.scandir(folder) as entries:
             if folder.name != "node_modules" and not (folder / "pyvenv.cfg").exists():
                 names = {each.name for each in entries if each.is_dir(follow_symlinks=False)} - {"__pycache__"}
-                folders += [folder / name for name in sorted(names) if name.isidentifier()]
-    for folder in {*folders[:WATCHED_FOLDERS], *inside}:
+                folders += [folder / name for name in sorted(names) if not name.startswith(".")]
+    for folder in {*folders[:most], *inside}:
         if "site-packages" not in folder.parts:
             for path in glob(f"{escape(str(folder))}/*.py"):  # noqa: PTH207 - Path.glob raises if the folder has just gone
                 with suppress(OSError):

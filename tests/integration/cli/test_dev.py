@@ -280,16 +280,17 @@ async def test_a_late_import_is_no_change_but_an_edit_of_its_package_is(monkeypa
     first = {"/app/main.py": 1.0}
     imported = first | {"/app/late/__init__.py": 1.0, "/app/late/rates.py": 1.0}
     looks = iter([first, imported, imported | {"/app/late/rates.py": 2.0}])
-    monkeypatch.setattr("rota.cli.commands.dev._sources", lambda _: next(looks))
+    monkeypatch.setattr("rota.cli.commands.dev._sources", lambda *_: next(looks))
     assert await _changed(first) == "rates.py"
 
 
 def test_a_package_is_watched_although_this_process_has_not_imported_it(tmp_path, monkeypatch):
-    (tmp_path / "late/rates").mkdir(parents=True)
-    for file in (files := [tmp_path / "late/__init__.py", tmp_path / "late/rates/vat.py"]):
+    (tmp_path / "late/my-rates").mkdir(parents=True)
+    for file in (files := [tmp_path / "late/__init__.py", tmp_path / "late/my-rates/vat.py"]):
         file.touch()
     monkeypatch.chdir(tmp_path)
     assert sorted(_sources()) == list(map(str, files))
+    assert not _sources(most=1)
 
 
 @pytest.mark.parametrize(
@@ -297,5 +298,5 @@ def test_a_package_is_watched_although_this_process_has_not_imported_it(tmp_path
 )
 async def test_a_deleted_file_and_a_new_package_are_changes(monkeypatch, after, name):
     looks = iter([first := {"/app/main.py": 1.0}, after])
-    monkeypatch.setattr("rota.cli.commands.dev._sources", lambda _: next(looks))
+    monkeypatch.setattr("rota.cli.commands.dev._sources", lambda *_: next(looks))
     assert await _changed(first) == name
