@@ -73,7 +73,7 @@ class Steps(StepState):
         self._after_gaps: list[str] = []
         """The steps that version 0.5 has stored right after one that has failed. It gave that one a number, but no row."""
         self.errors: list[BaseException] = []
-        """The errors that the functions of steps have raised in this attempt."""
+        """The errors and cancels that the functions of steps have raised in this attempt."""
         self.parking = Parking(self)
 
     def step(  # noqa: PLR0913 - the call of the function, and its circumstances
@@ -369,6 +369,7 @@ class Steps(StepState):
                 text = yield from own.perform(function, awaited=call.awaited)
             except BaseException as error:
                 self._checkpoints[call.name] = own.checkpoint
+                self.errors.append(error)
                 cancelled = call.cancelled and isinstance(error, asyncio.CancelledError)
                 if cancelled or isinstance(error, Suspend | GeneratorExit):
                     raise
@@ -413,7 +414,6 @@ class Steps(StepState):
         """Returns the backoff before the step's own retry. Otherwise raises the error, once it is the handler's turn to see it."""
         attempt = self.attempt
         attempt.in_doubt |= own.in_doubt
-        self.errors.append(error)
         if attempt.in_doubt or isinstance(error, Unreachable | Superseded):
             raise self.refuse(error if isinstance(error, RotaError) else unsure(attempt), FailedStep(call.name))
         step = FailedStep(call.name, call.retry, call.attempts + 1)

@@ -77,7 +77,7 @@ def count_left(error: BaseException | None) -> None:
             elif frame.f_code is _WAIT:
                 for task in filter(_is_own, frame.f_locals.get("fs", ())):
                     _give_up(task)
-        if (error := error.__cause__) is None:
+        if (error := error.__cause__ or error.__context__) is None:
             return
 
 

@@ -116,9 +116,15 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
             raise NoRetry("too slow")
         case "leaves-a-program-and-sleeps":
             program = ["sh", "-c", 'until [ -e "${NOTES%/*}/$0" ]; do echo "$0" >> "$NOTES"; sleep 0.03; done', name]
-            with suppress(subprocess.TimeoutExpired):
-                ctx.step("pay", lambda: subprocess.Popen(program).wait(0.05))
-            ctx.sleep("nap", 0.5)
+            if blocking is asyncio.to_thread:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(2):
+                        await ctx.astep("pay", await_program, program)
+                await ctx.asleep("nap", 0.5)
+            else:
+                with suppress(NoRetry):
+                    ctx.step("pay", give_up_on, program)
+                ctx.sleep("nap", 0.5)
             raise NoRetry("too slow")
         case "waits-for-calls":
             await blocking(wait, [POOL.submit(work, name, 1.5)], 0.05)
@@ -157,6 +163,18 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
             (thread := threading.Thread(target=work, args=(name, 1.5))).start()
             await blocking(thread.join, 0.05)
     return way
+
+
+async def await_program(words):
+    program = await asyncio.create_subprocess_exec(*words)
+    await program.wait()
+
+
+def give_up_on(words):
+    try:
+        subprocess.Popen(words).wait(0.05)
+    except subprocess.TimeoutExpired:
+        raise NoRetry("too slow") from None
 
 
 def commit(ctx):
