@@ -328,12 +328,12 @@ def _check_numbers(seen: int, *, renumber: bool) -> Steps[Check]:
     `renumber` moves the counter ahead. `seen` is the highest number that the caller has found elsewhere.
     """
     r, m = t.run.c, t.member.c
-    ((last,),) = yield Query(sa.select(t.number.c.last))
     ((dispatch, fence),) = yield Query(sa.select(sa.func.max(r.dispatch), sa.func.max(r.fence)))
     figures = [
         (mark, json.loads(stats).get("highest", 0)) for mark, stats in (yield Query(sa.select(m.watermark, m.stats)))
     ]
     highest = max([seen, dispatch or 0, fence or 0, *(number for pair in figures for number in pair)])
+    ((last,),) = yield Query(sa.select(t.number.c.last))  # read last, because members take numbers meanwhile
     if renumber:
         last = max(last, highest) + NUMBER_MARGIN
         yield Query(sa.update(t.number).values(last=last))
