@@ -59,7 +59,7 @@ def conditions(
         "cause": HAS_CAUSE,
         "error": mentions(errors),
         "backfilled": "(backfill is not null) = %(backfilled)s",
-        "awaits": _AWAITS.format(end="statement_timestamp()" if at == "claimed_at" else at),
+        "awaits": _AWAITS.format(end="now()" if at == "claimed_at" else at),
         "since": f"{at} >= %(since)s",
         "until": f"{at} <= %(until)s",
     }
