@@ -363,7 +363,7 @@ class Run:
         """Store all jobs for the same second while the workers run."""
         jobs = self.options.herd
         with new_setup(system) as setup, warm(setup):
-            result = setup.call("schedule", WARM_UP, int(time.time()) + 5)
+            result = setup.call("schedule", WARM_UP, int(time.time()) + 15)  # Celery refuses less than a second
             setup.wait(2 * WARM_UP)
             lead = 1.5 * (result["ended"] - result["begun"]) * jobs / WARM_UP + 5
             planned = int(time.time() + lead) + 1
