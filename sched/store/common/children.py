@@ -19,7 +19,7 @@ from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
 from rota.sched.model.waits import deadline_of, wait_end
 from rota.sched.store.common.needs.graph import above, drop_children, left_of
-from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, summary
+from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, blocked_by_dead, summary
 from rota.sched.store.common.older_members import CHILDREN, refuse_older
 from rota.sched.store.common.order import keeping_order
 from rota.sched.store.common.steps import Stepping
@@ -201,6 +201,10 @@ def _outcomes(store: Calling, row: Step, calls: Calls, *, late: bool) -> Steps[l
     found, size, after = [], 0, (call_id, *START[1:])
     while True:
         rows = yield from store.member_rows(after, RESULT_PAGE, results=True)
+        dead = [] if calls.stopped else [job_id for _, job_id, state, *_ in rows if state == "dead"]
+        for job in (yield from rows_of(store, "job", dead)):  # these only count as dead, because they need a dead job
+            if not (yield from blocked_by_dead(store, job["id"], regardless=False)):  # that job was redriven since
+                return None
         for place, job_id, state, reason, result in rows:
             if state in OPEN and not (late and calls.stopped):
                 return None
@@ -231,7 +235,7 @@ def ends_of_calls(store: Any, ids: Sequence[str]) -> Steps[dict[str, str]]:
 
 
 def rows_of(store: Any, kind: str, ids: Sequence[str]) -> Steps[list[Row]]:
-    """The dead or ended runs of any number of jobs."""
+    """The rows of any number of jobs in one list."""
     found = []
     for n in range(0, len(ids), PAGE):
         found += yield from store.rows(kind, Filter(jobs=ids[n : n + PAGE], limit=None))
@@ -242,27 +246,56 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
     """Says why dead runs must stay dead because of their parents, or because of their own calls."""
     if not runs or lacks(store, Children):
         return {}
-    found, below = {}, {key.job_id: {key} for key in runs}
-    for call in (yield from store.calls_of(sorted(below))) if new_args else ():
+    found, ids = {}, sorted({key.job_id for key in runs})
+    for call in (yield from store.calls_of(ids)) if new_args else ():
         if call.open and call.run in runs:
             found[call.run] = f"its children would keep their old arguments: add --from-step {call.name!r}"
+    gone = yield from _given_up(store, ids)
+    return found | {
+        key: f"job {gone[key.job_id]} has gone on without it: discard it" for key in runs if key.job_id in gone
+    }
+
+
+def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[None]:
+    """Cancels the children that have counted as dead because they need these jobs, if their parents have gone on."""
+    own, failed = defaultdict[str, set[str]](set), dict[str, str]()
+    for edge in (yield from above(store, redriven, until_regardless=True)):
+        if edge.own and edge.regardless and edge.member not in redriven:
+            own[edge.waiter].add(edge.member)
+    for call in (yield from store.callers(sorted(own))) if own else ():
+        if any(row.call_id == call.id and row.error for row in (yield from store.steps_of(call.run))):
+            failed |= dict.fromkeys(own[call.id], call.id)
+    gone = yield from _given_up(store, failed)
+    for call_id, parent in sorted({(failed[child], parent) for child, parent in gone.items()}):
+        yield from drop_children(store, call_id, parent)
+
+
+def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, str]]:
+    """Those of some dead jobs that exist only for a parent which has gone on, each with that parent."""
+    found, below = dict[str, str](), {job_id: {job_id} for job_id in ids}
     while below:
         edges = yield from store.edges_to(sorted(below))
         waiters = Counter(edge.member for edge in edges)
-        own, above_these = defaultdict[str, set[RunKey]](set), defaultdict[str, set[RunKey]](set)
+        own, blocked = defaultdict[str, set[str]](set), defaultdict[str, set[str]](set)
         for edge in (edge for edge in edges if edge.own and waiters[edge.member] == 1):
-            own[edge.waiter] |= below[edge.member]
+            (own if edge.regardless else blocked)[edge.waiter] |= below[edge.member]
         for call in (yield from store.callers(sorted(own))) if own else ():
-            which = Filter(jobs=[call.run.job_id], tick=call.run.scheduled_for, limit=1)
-            dead = yield from store.rows("dead", which)
-            waits = call.open and (dead or (yield from store.rows("run", which)))
-            rows = (yield from store.steps_of(call.run)) if waits else []
-            if any(row.call_id == call.id and is_awaited(row, rows) for row in rows):
-                above_these[call.run.job_id] |= own[call.id] if dead else set()
-            else:
-                found |= dict.fromkeys(own[call.id], f"job {call.run.job_id} has gone on without it: discard it")
-        below = {parent: runs for parent, runs in above_these.items() if runs}
+            kind = call.open and (yield from _list_with(store, call.run))
+            rows = (yield from store.steps_of(call.run)) if kind else []
+            if not any(row.call_id == call.id and is_awaited(row, rows) for row in rows):
+                found |= dict.fromkeys(own[call.id], call.run.job_id)
+            elif kind == "dead":
+                blocked[call.run.job_id] |= own[call.id]
+        below = blocked
     return found
+
+
+def _list_with(store: Any, run: RunKey) -> Steps[str | None]:
+    """The list that has a run, unless the run has ended. A redrive and a pause can make it a job again."""
+    for kind in ("dead", "run", "job") * 2:  # it may move between two reads
+        if (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
+            return kind
+    return None
 
 
 def is_awaited(call: Step, rows: Sequence[Step]) -> bool:

@@ -24,7 +24,7 @@ from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
 from rota.sched.model.steps import repeated
-from rota.sched.store.common.children import reopen_calls, unfit_for_redrive
+from rota.sched.store.common.children import cancel_given_up, reopen_calls, unfit_for_redrive
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
@@ -177,7 +177,7 @@ def _take(
     )
     if written and not lacks(store, Needs):
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
-        yield from pass_on_end(store, ids if alive else [])
+        yield from (pass_on_end if alive else cancel_given_up)(store, ids)
     yield from _after_redrive(store, written, how)
     batch.left |= dict.fromkeys([key for key in batch.runs if key not in written], ELSEWHERE)
     batch.runs = [key for key in batch.runs if key in written]

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from rota import CallTimedOut, ChildFailed, Context, NoRetry, Retry, after
+from rota import CallTimedOut, ChildFailed, Context, NoRetry, Retry, Submission, after
 from rota.sched.base.ids import short
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
@@ -252,3 +252,48 @@ def test_the_refund_waits_for_a_job_that_works_after_its_commit(shop, day, middl
     assert settle(shop, 61) == ["snooze"]
     house.run(house.store.settle([End(slow.key, slow.fence, "completed", result="1")]))
     assert finish(shop)[-1] == "refund"
+
+
+@on_every_store
+@pytest.mark.parametrize("way", ["direct", "through a waiter", "through a parent", "through a part", "own"])
+def test_a_blocked_child_does_not_ship_after_its_parent_has_returned(shop, day, way):
+    shop.failing = {2}
+    needed = day.call(2) if way == "own" else shop.client.submit(day.call(2))
+    needed = shop.client.submit(day.call(3), needs=[needed]) if way == "through a waiter" else needed
+    needed = Submission(day.call(3), needs=[needed]) if way == "through a part" else needed
+
+    def order(ctx: Context):
+        ctx.call("ship", day.call(1), needs=[needed])
+
+    def flow(ctx: Context):
+        with suppress(ChildFailed):
+            ctx.call("order", middle.call()) if way == "through a parent" else order(ctx)
+
+    middle, job = child(shop, order), shop.submit(flow)
+    finish(shop)
+    assert shop.client.get(job).state == "succeeded"
+    shop.failing.clear()
+    shop.client.redrive(everything=True)
+    assert finish(shop) == {"own": [2], "through a waiter": [2, 2, 3]}.get(way, [2, 2])
+
+
+@on_every_store
+@pytest.mark.parametrize("locked", [False, True])
+def test_a_parent_waits_again_for_a_child_whose_needed_job_was_redriven(shop, day, monkeypatch, locked):
+    shop.failing = {2}
+    needed = shop.client.submit(day.call(2))
+
+    def flow(ctx: Context):
+        ctx.call("ship", day.call(1), needs=[needed])
+
+    job = shop.submit(flow)
+    finish(shop)
+    shop.failing.clear()
+    if locked:  # a redrive skips the edges of a locked parent
+        monkeypatch.setattr("rota.sched.store.common.redrive.after_death", lambda *_: ())
+    shop.client.redrive(needed)
+    shop.client.pause(needed)
+    shop.client.redrive(job)
+    assert "dead" not in settle(shop)
+    shop.client.resume(needed)
+    assert (finish(shop), shop.client.get(job).state) == ([2, 2, 1], "succeeded")

@@ -77,14 +77,14 @@ class Edges(Children, Protocol):
         """Cancels locked waiters. `reasons` has the reason for each, by id."""
 
 
-def above(store: Edges, ids: Iterable[str]) -> Steps[list[Edge]]:
+def above(store: Edges, ids: Iterable[str], *, until_regardless: bool = False) -> Steps[list[Edge]]:
     """All edges above these jobs: those to their waiters, to the waiters of these waiters, and so on."""
     found, seen = list["Edge"](), set(ids)
     level = seen
     while level:
         edges = yield from store.edges_to(sorted(level))
         found += edges
-        level = {edge.waiter for edge in edges} - seen
+        level = {edge.waiter for edge in edges if not (until_regardless and edge.regardless)} - seen
         seen = seen | level
     return found
 
@@ -205,10 +205,11 @@ def pass_on_end(store: Edges, ids: Collection[str]) -> Steps[None]:
 
 
 def after_death(store: Edges, ids: Sequence[str]) -> Steps[None]:
-    """Reopens the edges of redriven or discarded jobs, for waiters that accept any outcome.
+    """Reopens the edges of redriven or discarded jobs and of those that they have blocked, for waiters that accept any outcome.
 
     A scheduler then copies the job's final outcome to the edge, before the job's history is dropped.
     """
-    if lenient := sorted({edge.waiter for edge in (yield from store.edges_to(ids)) if edge.regardless}):
+    edges = yield from above(store, ids, until_regardless=True)
+    if lenient := sorted({edge.waiter for edge in edges if edge.regardless}):
         waits = yield from store.lock_waiters(lenient)
         yield from store.reopen([waiter for waiter in lenient if waits.get(waiter)])

@@ -191,18 +191,20 @@ def unblock(store: Waiting, dead: Sequence[OpenEdge]) -> Steps[Settled]:
     edges, released = (yield from above(store, {edge.waiter for edge in dead})), []
     for waiter in sorted({edge.waiter for edge in edges if edge.regardless}):
         # The first edge of each job nearly always shows that the waiter is not blocked.
-        if (yield from _blocked(store, waiter, 1)) and (yield from _blocked(store, waiter, _ALL)):
+        if (yield from blocked_by_dead(store, waiter, 1)) and (yield from blocked_by_dead(store, waiter)):
             if not (yield from store.lock_waiters([waiter])).get(waiter):
                 continue
             yield from store.reopen([waiter])
-            if found := (yield from _blocked(store, waiter, _ALL)):
+            if found := (yield from blocked_by_dead(store, waiter)):
                 yield from store.note_blocked(found[0], f"it needs job {found[1]}, which is dead")
                 yield from _release(store, [waiter])
                 released.append(waiter)
     return Settled(released)
 
 
-def _blocked(store: Waiting, waiter: str, most: int) -> Steps[tuple[list[OpenEdge], str] | None]:
+def blocked_by_dead(
+    store: Waiting, waiter: str, most: int = _ALL, *, regardless: bool = True
+) -> Steps[tuple[list[OpenEdge], str] | None]:
     """Checks whether all remaining members of a waiter are stuck, because they need the success of dead jobs.
 
     If so, returns the waiter's open edges and the id of one of the dead jobs. Reads at most `most` edges of each job.
@@ -211,8 +213,9 @@ def _blocked(store: Waiting, waiter: str, most: int) -> Steps[tuple[list[OpenEdg
     while todo:
         job = todo.pop()
         edges = yield from store.first_open([job], most)
-        stuck = ("scheduled",) if job == waiter else ("scheduled", "dead")
-        if not edges or any(edge.state not in stuck or (edge.regardless and job != waiter) for edge in edges):
+        lenient = regardless and job == waiter
+        stuck = ("scheduled",) if lenient else ("scheduled", "dead")
+        if not edges or any(edge.state not in stuck or (edge.regardless and not lenient) for edge in edges):
             return None
         own = own or edges
         dead = dead or next((edge.member for edge in edges if edge.state == "dead"), "")
