@@ -52,9 +52,9 @@ if TYPE_CHECKING:
     from rota.workers.service import Worker
 
 WATCH_SECONDS = 0.5
+"""The interval between two updates of the live view, and between two checks for changed code."""
 WATCHED_FOLDERS = 500
 """Beyond this many folders, only those with a loaded module are watched."""
-"""The interval between two updates of the live view, and between two checks for changed code."""
 SHOWN = 20
 """The most runs that the live view prints at once."""
 AGAIN = "ROTA_DEV_AGAIN"

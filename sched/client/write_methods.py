@@ -453,7 +453,8 @@ class WriteMethods(Base):
             members_of: select the dead members of this job at all depths, instead of runs or filters.
             args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument.
             set_arg: new values for some arguments, by name. The others stay. (`arg` is a filter here.)
-            from_step: repeat this step, and those that began after it had ended. Default: continue after the last step.
+            from_step: repeat this step, and those that began after the handler had got its outcome. Default:
+                continue after the last step.
             per_second: the rate at which the runs start. Default: all at once.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called after each batch, with the result of the batch and the total number of dead runs
