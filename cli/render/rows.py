@@ -6,18 +6,19 @@ its *turn*.
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from rota.cli.render import output
 from rota.cli.render.output import brief
 from rota.cli.render.steps import end_of, left_out, signal_lines, step_lines, steps_of, whole_duration
-from rota.sched.base.durations import count_text, seconds_between, size_text
+from rota.sched.base.durations import count_text, rfc3339, seconds_between, size_text
 from rota.sched.base.ids import short
 from rota.sched.client.explain.needs import waits_text
 from rota.sched.client.explain.reasons import is_sleep, run_id
 from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
-from rota.sched.model.limits.held import is_paused
+from rota.sched.model.limits.held import is_paused, waits_for_resume
 from rota.sched.model.order import COUNTED
 from rota.sched.model.policy import stored_field
 from rota.sched.model.waits import AWAITED, waits_for
@@ -88,8 +89,10 @@ def reason(run: Row) -> str:
     """Returns the reason of a run's outcome, or its latest error."""
     if run.get("reason") or run.get("outcome") == "succeeded":
         return str(run["reason"] or "")
-    if run.get("state") == "held" and "limits" in run and is_paused(run):
+    if run.get("state") in {"held", "sleeping", "waiting"} and "limits" in run and waits_for_resume(run):
         return "its job is paused"
+    if run.get("state") == "sleeping" and run["retry_at"] <= rfc3339(datetime.now(UTC)):
+        return "its wait has ended"
     match run.get("errors"):
         case [*_, last] if is_sleep(last):
             return str(last["message"]) if run.get("state") == "sleeping" else ""

@@ -77,10 +77,13 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
             f"only dead runs have a {name}, and they cannot be cancelled: discard them, or select by error"
         )
     kinds: list[RowKind] = []
-    if state not in LISTED_STATES and all(which.get(name) is None for name in RUN_FILTERS.keys() - JOB_FILTERS.keys()):
+    of_runs = [name for name in RUN_FILTERS if name not in JOB_FILTERS and which.get(name) is not None]
+    if state not in LISTED_STATES and not of_runs:
         kinds.append("job")
     if state not in JOB_STATES:
         kinds.append("run")
+    if not kinds:
+        raise UsageError(f"state {state} selects jobs, but {of_runs[0]} selects runs: leave one of them out")
     chosen = yield from by_task_name(store, Filter(**given, state=state, limit=None, page=PORTION))
     yield from _check_names(store, chosen)
     return (yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run))

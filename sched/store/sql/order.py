@@ -79,8 +79,10 @@ def _heads() -> sa.Executable:
         (t.asleep(_r), _r.scheduled_for),
         else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at),
     )
-    own = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at)
-    queue = sa.case((own.is_(None), sa.func.coalesce(_j.queue, _r.queue)))
+    stored = _r.ready_at.is_not(None) | (_r.state == "held")
+    stops = stored | (_r.state != "waiting") | _r.begun_at.is_not(None) | (_r.redrives > 0)
+    own = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), sa.case((stops, _r.paused_at)))
+    queue = sa.case((own.is_(None), sa.func.coalesce(_j.queue, sa.case((stored, _r.queue)))))
     paused = sa.func.coalesce(own, sa.select(q.paused_at).where(q.name == queue, q.paused).scalar_subquery())
     rows = keys.join(t.order_place, _p.job_id == first).outerjoin(t.job, _j.id == _p.job_id)
     followed = line.where(other.position > _p.position).exists()

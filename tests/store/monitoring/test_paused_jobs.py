@@ -1,7 +1,11 @@
 """An operator finds every job that a pause holds up, also after a scheduler has claimed it."""
 
+from datetime import datetime
+from types import SimpleNamespace
+
 import pytest
-from rota import App, Client, every
+from rota import App, Client, UsageError, every
+from rota.cli.render.rows import reason
 from rota.sched.base.sizes import LARGE
 from rota.sched.store.conformance.steps import _Flow
 
@@ -95,3 +99,18 @@ def test_a_search_of_the_recent_rows_finds_a_paused_job_among_many_runs(place, c
 def test_the_status_counts_a_woken_run_in_the_state_in_which_it_is_listed(place, client):
     client.signal(asleep(_Flow(place.house)).id, "go")
     assert [state for state, count in client.status().runs.items() if count] == [run["state"] for run in client.runs()]
+
+
+def test_a_list_says_that_a_sleeping_run_is_woken_or_paused(place, client, monkeypatch):
+    clock = SimpleNamespace(now=lambda _: datetime.fromisoformat(client.status().now))
+    monkeypatch.setattr("rota.cli.render.rows.datetime", clock)
+    job = asleep(_Flow(place.house)).id
+    client.signal(job, "go")
+    assert [*map(reason, client.runs())] == ["its wait has ended"]
+    client.pause(job)
+    assert [*map(reason, client.runs())] == ["its job is paused"]
+
+
+def test_a_cancel_refuses_a_state_of_jobs_with_a_filter_of_runs(client):
+    with pytest.raises(UsageError, match="state paused selects jobs, but awaits selects runs"):
+        client.cancel(state="paused", awaits="go")

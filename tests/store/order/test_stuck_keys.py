@@ -149,3 +149,30 @@ def test_a_store_that_knows_only_blocked_keys_shows_those():
     blocked = {"count": 1, "longest": [row]}
     view = summary(now="2026-01-01T00:00:00Z", oldest_running=None, keep=None, dead=1, blocked_keys=blocked, **empty)
     assert view.stuck_keys == [{**row, "why": "dead", "stuck_s": 0.0}]
+
+
+@on_every_store
+def test_a_pause_is_not_blamed_for_a_run_that_is_on_its_way_to_a_worker(line, monkeypatch):
+    monkeypatch.setattr(order, "SLOW_SECONDS", 0)
+    for n in (1, 2):
+        line.submit(n, order_key="k", queue="closed")
+    assert line.house.claim(line.scheduler)
+    line.client.pause_queue("closed")
+    assert stuck(line) == {"k": "queued"}
+    assert line.client.pause(line.jobs[1]).continues
+    assert stuck(line) == {"k": "queued"}
+    assert [each.remedy.split()[1] for each in line.client.explain(line.jobs[2])] == ["worker"]
+
+
+@on_every_store
+def test_a_pause_is_blamed_for_a_held_run_and_for_a_queued_later_attempt(line):
+    line.submit(1, order_key="again")
+    line.begin()
+    line.end(1, "retry", redispatch=True)
+    line.house.run(line.house.store.limits(SetLimit("queue:narrow", running=1)))
+    for n, key in enumerate([None, "held", "held", "again"], 2):
+        line.submit(n, order_key=key, queue="narrow")
+    line.house.claim(line.scheduler)
+    line.client.pause(line.jobs[1])
+    line.client.pause_queue("narrow")
+    assert stuck(line) == {"again": "paused", "held": "paused"}
