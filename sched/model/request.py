@@ -225,16 +225,19 @@ def graph(known: Known) -> JobGraph:
     return JobGraph(new_job, _member_request, known)
 
 
-def new_jobs(items: Iterable[Submittable], shared: JobGraph | None = None) -> list[NewJob]:
+def new_jobs(
+    items: Iterable[Submittable], shared: JobGraph | None = None, originals: Iterable[object] = ()
+) -> list[NewJob]:
     """Returns the jobs of a `submit_many`, in order. Raises UsageError for the first invalid item, with its position.
 
     shared: one builder for all items, so that a job which several of them need is built only once. Without it, each
         item is built separately.
+    originals: the items as the user gave them, if `items` are copies.
     """
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
         raise UsageError(f"items is {quoted(items)}: give a list of handler.call(...)")
     jobs: list[NewJob] = []
-    submissions: dict[Submission, int] = {}
+    submissions = {item: n for n, item in enumerate(originals) if isinstance(item, Submission)}
     members: list[tuple[int, Submission]] = []
     now, last = Once(), None
     for n, item in enumerate(items):

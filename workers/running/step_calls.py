@@ -81,7 +81,7 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
     timeout = options.pop("timeout", None)
     try:
         check_flags(return_exceptions=every)
-        children = _submissions(items, options)
+        children, originals = _submissions(items, options)
         prints = [0] if single else fingerprints(children)  # a single call may change, as a step's arguments may
         length = None if timeout is None else length_of(timeout, "timeout")
     except UsageError as error:
@@ -94,7 +94,7 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
         if call.stored:
             raise NoRetry(f"step {name!r} is stored as a wait: give the call another name")
         try:
-            jobs = [] if call.row else inheriting(_jobs, (yield from _resolved(steps, call, children)))
+            jobs = [] if call.row else inheriting(_jobs, (yield from _resolved(steps, call, children)), originals)
             return (yield from _wait(steps, call, children, prints, partial(Calls, jobs=jobs, every=every), length))
         except (UsageError, Refused) as error:
             if isinstance(error, OlderMembers | NotFound):  # a deploy may still be under way
@@ -117,12 +117,14 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
     return results
 
 
-def _submissions(items: Any, options: Mapping[str, Any]) -> list[Submission]:
+def _submissions(items: Any, options: Mapping[str, Any]) -> tuple[list[Submission], list[object]]:
+    """The children with the options of their call, and as the handler gave them."""
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
         raise UsageError(f"the calls are {quoted(items)}: give a list of handler.call(...)")
-    found = []
+    found, originals = [], []
     for item in islice(items, MOST_CHILDREN + 1):
         call, *when = item if isinstance(item, tuple) and len(item) == 2 else (item,)
+        originals.append(call)
         if isinstance(call, Submission):
             found.append(Submission(call.call, *when or [call.when], **{**options, **call.options}))
         else:
@@ -137,7 +139,7 @@ def _submissions(items: Any, options: Mapping[str, Any]) -> list[Submission]:
         )
     if len(found) > 1 and options.get("key") is not None:
         raise UsageError("all its children would have the same key: give each its own in a Submission")
-    return found
+    return found, originals
 
 
 def _resolved(steps: Steps, call: Call, children: Sequence[Submission]) -> Work[list[Submission]]:
@@ -154,8 +156,8 @@ def _resolved(steps: Steps, call: Call, children: Sequence[Submission]) -> Work[
     return [resolved(each) if named else each for each, named in zip(children, by_name, strict=True)]
 
 
-def _jobs(children: Sequence[Submission]) -> list[NewJob]:
-    jobs = new_jobs(each if each.options else (each.call, each.when) for each in children)
+def _jobs(children: Sequence[Submission], originals: Sequence[object]) -> list[NewJob]:
+    jobs = new_jobs((each if each.options else (each.call, each.when) for each in children), originals=originals)
     for job in jobs:
         check_once(job)
     return [job._replace(policy=replace(job.policy, child=True) if job.policy else _OF_CHILD) for job in jobs]

@@ -297,3 +297,13 @@ def test_a_parent_waits_again_for_a_child_whose_needed_job_was_redriven(shop, da
     assert "dead" not in settle(shop)
     shop.client.resume(needed)
     assert (finish(shop), shop.client.get(job).state) == ([2, 2, 1], "succeeded")
+
+
+@on_two
+def test_a_child_that_its_sibling_needs_does_not_run_twice(shop, day):
+    def flow(ctx: Context):
+        ctx.call_all("both", [first := Submission(day.call(1)), Submission(day.call(2), needs=[first])])
+
+    job = shop.submit(flow)
+    assert finish(shop) == []
+    assert "would run twice" in shop.client.get(job).dead[0]["reason"]
