@@ -89,8 +89,9 @@ def reason(run: Row) -> str:
     """Returns the reason of a run's outcome, or its latest error."""
     if run.get("reason") or run.get("outcome") == "succeeded":
         return str(run["reason"] or "")
-    if run.get("state") in {"held", "sleeping", "waiting"} and "limits" in run and waits_for_resume(run):
-        return "its job is paused"
+    if run.get("state") and "limits" in run and waits_for_resume(run):
+        error = run["state"] == "retrying" and reason({"errors": run["errors"]})
+        return f"its job is paused, after {error}" if error else "its job is paused"
     if run.get("state") == "sleeping" and run["retry_at"] <= rfc3339(datetime.now(UTC)):
         return "its wait has ended"
     match run.get("errors"):

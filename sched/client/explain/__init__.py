@@ -75,6 +75,8 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     if schedule and not job and any(is_stopped(run, schedule, status) for run in view.runs):
         stopped = [each for each in blocked(schedule, status) if each.code == "paused"]
     found = sorted(_once([*found, *stopped]), key=_urgency)
+    if not job and all(run["state"] == "waiting" and not is_stopped(run, schedule, status) for run in view.runs):
+        found.sort(key=lambda each: each.code == "paused")  # a resume would not start it any sooner
     if any(each.code == "due" for each in stopped) or any(_needs_others(run, status) for run in view.runs):
         found += trouble(status)
     found += [dead(run) for run in view.dead[:MOST]]

@@ -76,8 +76,6 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     if state != "running" and run["expires_at"] and run["expires_at"] <= status.now:
         text = f"{run_text(run)} had to start by {time_text(run['expires_at'])}. A scheduler will mark it expired."
         found.insert(0, Reason("too_late", text, f"rota show {short(run['job_id'])}"))
-    if state == "waiting" and not (stopped or run["ready_at"]):  # a resume would not start it any sooner
-        return [*found, *_paused(run, job)]
     return [*_paused(run, job), *found]
 
 

@@ -114,3 +114,10 @@ def test_a_list_says_that_a_sleeping_run_is_woken_or_paused(place, client, monke
 def test_a_cancel_refuses_a_state_of_jobs_with_a_filter_of_runs(client):
     with pytest.raises(UsageError, match="state paused selects jobs, but awaits selects runs"):
         client.cancel(state="paused", awaits="go")
+
+
+def test_a_list_says_that_a_retrying_run_is_paused_and_keeps_its_error(place, client):
+    flow = _Flow(place.house)
+    flow.end("retry", error='{"type": "OSError", "message": "full"}', seconds=60.0)
+    client.pause(flow.id)
+    assert [*map(reason, client.runs())] == ["its job is paused, after OSError: full"]

@@ -161,6 +161,7 @@ def test_a_pause_is_not_blamed_for_a_run_that_is_on_its_way_to_a_worker(line, mo
     assert stuck(line) == {"k": "queued"}
     assert line.client.pause(line.jobs[1]).continues
     assert stuck(line) == {"k": "queued"}
+    line.client.resume_queue("closed")
     assert [each.remedy.split()[1] for each in line.client.explain(line.jobs[2])] == ["worker"]
 
 
