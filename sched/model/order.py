@@ -112,6 +112,8 @@ def stuck(head: Head, now: str) -> tuple[str, float] | None:
         return None
     if head.paused_at and head.state not in {"dead", "running"}:
         why, since = "paused", head.paused_at
+    elif head.state == SLEEPING and seconds_between(head.due_at, now) >= SLOW_SECONDS:  # its wait has ended
+        why, since = "queued", head.due_at
     elif head.state in {"dead", "running", "needs", SLEEPING}:
         why, since = head.state, head.since
     elif head.state in {"behind", "scheduled"} and head.due_at > now:

@@ -101,7 +101,7 @@ def _in_store(run: Row, status: StatusView, *, due: bool) -> Iterator[Reason]:
 
 
 def _due(run: Row) -> str:
-    return f"{run_text(run)} has been due since {time_text(run['due_at'])}."
+    return f"{run_text(run)} has been due since {time_text(run['retry_at'] or run['due_at'])}."
 
 
 def _refused(run: Row) -> Iterator[Reason]:

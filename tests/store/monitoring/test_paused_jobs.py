@@ -7,6 +7,7 @@ import pytest
 from rota import App, Client, UsageError, every
 from rota.cli.render.rows import reason
 from rota.sched.base.sizes import LARGE
+from rota.sched.client.explain.reasons import time_text
 from rota.sched.store.conformance.steps import _Flow
 
 from tests.store.stores import on_every_store
@@ -121,3 +122,14 @@ def test_a_list_says_that_a_retrying_run_is_paused_and_keeps_its_error(place, cl
     flow.end("retry", error='{"type": "OSError", "message": "full"}', seconds=60.0)
     client.pause(flow.id)
     assert [*map(reason, client.runs())] == ["its job is paused, after OSError: full"]
+
+
+def test_a_retry_in_a_paused_queue_is_due_since_the_end_of_its_backoff(place, client):
+    flow = _Flow(place.house)
+    flow.end("retry", seconds=600.0, redispatch=True)
+    client.pause_queue("mail")
+    for member in client.status().members:
+        client.run(place.store.leave(member["id"]))
+    place.house.bed.pass_time(700)
+    (run,) = client.runs()
+    assert f"due since {time_text(run['retry_at'])}" in " ".join(each.text for each in client.explain(flow.id))

@@ -106,7 +106,9 @@ def test_the_status_says_why_each_key_is_stuck(line, monkeypatch):
     for n in (3, 4, 5):
         line.end(n, "retry", seconds=600.0, redispatch=True)
     line.client.pause(line.jobs[4])
-    line.place.sql(f"update {line.table('run')} set claimed_at = retry_at where order_key = 'asleep'")
+    line.place.sql(
+        f"update {line.table('run')} set claimed_at = retry_at, due_at = retry_at where order_key = 'asleep'"
+    )
     line.submit(10, order_key="delayed", when=after("1h"))
     line.submit(11, order_key="needs", needs=[line.jobs[6]])
     line.submit(12, order_key="paused")
@@ -177,3 +179,9 @@ def test_a_pause_is_blamed_for_a_held_run_and_for_a_queued_later_attempt(line):
     line.client.pause(line.jobs[1])
     line.client.pause_queue("narrow")
     assert stuck(line) == {"again": "paused", "held": "paused"}
+
+
+@pytest.mark.parametrize(("second", "found"), [(10, ("sleeping", 10)), (25, ("sleeping", 25)), (50, ("queued", 30))])
+def test_a_woken_run_that_nothing_starts_counts_as_queued(second, found):
+    at = "2027-01-01T00:00:{:02}.000000Z".format
+    assert order.stuck(order.Head("k", "job", 1, True, "sleeping", at(20), at(0), None), at(second)) == found
