@@ -150,6 +150,8 @@ def listed(needs: Any) -> list[Any]:
     """
     if not isinstance(needs, Iterable) or isinstance(needs, str | bytes | Mapping):
         raise UsageError(f"needs is {quoted(needs)}: give a list of handler.call(...) or of stored jobs")
+    if getattr(needs, "gi_frame", True) is None:
+        raise UsageError("needs is a generator that is used up, so the job would wait for nothing: give a list")
     items = list(islice(needs, MOST_MEMBERS + 1))
     check_size(len(items))
     return items

@@ -25,6 +25,7 @@ from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call as HandlerCall
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.names import unambiguous
+from rota.sched.model.needs import listed
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import new_jobs
 from rota.sched.model.steps import RUN_LIMIT, Wait
@@ -122,6 +123,8 @@ def _submissions(items: Any, options: Mapping[str, Any]) -> tuple[list[Submissio
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
         raise UsageError(f"the calls are {quoted(items)}: give a list of handler.call(...)")
     found, originals = [], []
+    if options.get("needs") is not None:  # as submissions, new members cannot run once for each child
+        options = {**options, "needs": [*map(_as_submission, listed(options["needs"]))]}
     for item in islice(items, MOST_CHILDREN + 1):
         call, *when = item if isinstance(item, tuple) and len(item) == 2 else (item,)
         originals.append(call)
@@ -140,6 +143,11 @@ def _submissions(items: Any, options: Mapping[str, Any]) -> tuple[list[Submissio
     if len(found) > 1 and options.get("key") is not None:
         raise UsageError("all its children would have the same key: give each its own in a Submission")
     return found, originals
+
+
+def _as_submission(member: Any) -> Any:
+    call, *when = member if isinstance(member, tuple) and len(member) == 2 else (member,)
+    return Submission(call, *when) if isinstance(call, HandlerCall) else member
 
 
 def _resolved(steps: Steps, call: Call, children: Sequence[Submission]) -> Work[list[Submission]]:

@@ -251,6 +251,8 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
         if call.open and call.run in runs:
             found[call.run] = f"its children would keep their old arguments: add --from-step {call.name!r}"
     gone = yield from _given_up(store, ids)
+    for call_id, parent in (yield from _blocked_calls(store, ids)):
+        gone |= dict.fromkeys((yield from left_of(store, call_id)), parent)
     return found | {
         key: f"job {gone[key.job_id]} has gone on without it: discard it" for key in runs if key.job_id in gone
     }
@@ -258,16 +260,21 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
 
 def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[None]:
     """Cancels the children that have counted as dead because they need these jobs, if their parents have gone on."""
+    for call_id, parent in (yield from _blocked_calls(store, redriven)):
+        yield from drop_children(store, call_id, parent)
+
+
+def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[list[tuple[str, str]]]:
+    """The failed calls whose children need these jobs, each with the parent that has gone on without it."""
     own, failed = defaultdict[str, set[str]](set), dict[str, str]()
-    for edge in (yield from above(store, redriven, until_regardless=True)):
-        if edge.own and edge.regardless and edge.member not in redriven:
+    for edge in (yield from above(store, ids, until_regardless=True)):
+        if edge.own and edge.regardless and edge.member not in ids:
             own[edge.waiter].add(edge.member)
     for call in (yield from store.callers(sorted(own))) if own else ():
         if any(row.call_id == call.id and row.error for row in (yield from store.steps_of(call.run))):
             failed |= dict.fromkeys(own[call.id], call.id)
     gone = yield from _given_up(store, failed)
-    for call_id, parent in sorted({(failed[child], parent) for child, parent in gone.items()}):
-        yield from drop_children(store, call_id, parent)
+    return sorted({(failed[child], parent) for child, parent in gone.items()})
 
 
 def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, str]]:

@@ -255,15 +255,16 @@ def test_the_refund_waits_for_a_job_that_works_after_its_commit(shop, day, middl
 
 
 @on_every_store
-@pytest.mark.parametrize("way", ["direct", "through a waiter", "through a parent", "through a part", "own"])
+@pytest.mark.parametrize("way", ["direct", "through a waiter", "through a parent", "through a part", "own", "diamond"])
 def test_a_blocked_child_does_not_ship_after_its_parent_has_returned(shop, day, way):
     shop.failing = {2}
-    needed = day.call(2) if way == "own" else shop.client.submit(day.call(2))
+    needed = Submission(day.call(2)) if way in {"own", "diamond"} else shop.client.submit(day.call(2))
     needed = shop.client.submit(day.call(3), needs=[needed]) if way == "through a waiter" else needed
     needed = Submission(day.call(3), needs=[needed]) if way == "through a part" else needed
+    needs = [needed, Submission(day.call(3), needs=[needed])] if way == "diamond" else [needed]
 
     def order(ctx: Context):
-        ctx.call("ship", day.call(1), needs=[needed])
+        ctx.call("ship", day.call(1), needs=needs)
 
     def flow(ctx: Context):
         with suppress(ChildFailed):
@@ -273,8 +274,8 @@ def test_a_blocked_child_does_not_ship_after_its_parent_has_returned(shop, day, 
     finish(shop)
     assert shop.client.get(job).state == "succeeded"
     shop.failing.clear()
-    shop.client.redrive(everything=True)
-    assert finish(shop) == {"own": [2], "through a waiter": [2, 2, 3]}.get(way, [2, 2])
+    assert len(shop.client.redrive(everything=True).runs) == (way not in {"own", "diamond"})
+    assert finish(shop) == {"own": [2], "diamond": [2], "through a waiter": [2, 2, 3]}.get(way, [2, 2])
 
 
 @on_every_store
@@ -307,3 +308,16 @@ def test_a_child_that_its_sibling_needs_does_not_run_twice(shop, day):
     job = shop.submit(flow)
     assert finish(shop) == []
     assert "would run twice" in shop.client.get(job).dead[0]["reason"]
+
+
+@on_two
+@pytest.mark.parametrize("stored", [True, False])
+def test_the_needs_of_a_call_hold_each_child_and_do_not_run_for_each(shop, day, stored):
+    needed = shop.client.submit(day.call(3), after(600)) if stored else day.call(3)
+
+    def flow(ctx: Context):
+        ctx.call_all("both", [day.call(1), day.call(1)], needs=iter([needed]))
+
+    job = shop.submit(flow)
+    settle(shop)
+    assert (finish(shop), shop.client.get(job).state) == (([3, 1, 1], "succeeded") if stored else ([], "dead"))

@@ -258,3 +258,10 @@ def test_a_batch_meets_a_limit_a_snooze_on_dead_and_a_pause():
         assert [run.handler for run in sandbox.advance("1h")] == ["step"]
         client.resume(job)
         assert [run.result for run in sandbox.run_due()] == [111]
+
+
+def test_a_generator_that_is_used_up_is_refused():
+    members = (part.call(n) for n in range(3))
+    assert len(Submission(total.call(), needs=members).needs) == 3
+    with pytest.raises(UsageError, match="used up"):
+        Submission(total.call(), needs=members)
