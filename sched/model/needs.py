@@ -7,6 +7,7 @@ member's outcome on it. There is no counter: the waiter becomes due when it has 
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
@@ -143,6 +144,10 @@ class BatchMember:
         return result_of(self.job_id, self.state, self.reason, self._result and loads(self._result))
 
 
+_USED_UP = deque[object](maxlen=100)
+"""The latest iterators in `needs`. Python cannot distinguish one that is used up from an empty one."""
+
+
 def listed(needs: Any) -> list[Any]:
     """Returns the items of `needs`.
 
@@ -150,9 +155,11 @@ def listed(needs: Any) -> list[Any]:
     """
     if not isinstance(needs, Iterable) or isinstance(needs, str | bytes | Mapping):
         raise UsageError(f"needs is {quoted(needs)}: give a list of handler.call(...) or of stored jobs")
-    if getattr(needs, "gi_frame", True) is None:
-        raise UsageError("needs is a generator that is used up, so the job would wait for nothing: give a list")
     items = list(islice(needs, MOST_MEMBERS + 1))
+    if items and hasattr(needs, "__next__"):
+        _USED_UP.append(needs)
+    elif not items and any(each is needs for each in _USED_UP.copy()):
+        raise UsageError("needs is an iterator that another job has used up, so this one would not wait: give a list")
     check_size(len(items))
     return items
 

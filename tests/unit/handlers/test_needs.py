@@ -260,8 +260,10 @@ def test_a_batch_meets_a_limit_a_snooze_on_dead_and_a_pause():
         assert [run.result for run in sandbox.run_due()] == [111]
 
 
-def test_a_generator_that_is_used_up_is_refused():
-    members = (part.call(n) for n in range(3))
+@pytest.mark.parametrize("lazy", [iter, lambda calls: (each for each in calls), lambda calls: filter(None, calls)])
+def test_an_iterator_that_is_used_up_is_refused(lazy):
+    members, none = lazy([part.call(n) for n in range(3)]), lazy([])
+    assert [Submission(total.call(), needs=none).needs for _ in range(2)] == [[], []]
     assert len(Submission(total.call(), needs=members).needs) == 3
     with pytest.raises(UsageError, match="used up"):
         Submission(total.call(), needs=members)

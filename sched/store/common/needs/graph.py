@@ -205,7 +205,7 @@ def pass_on_end(store: Edges, ids: Collection[str]) -> Steps[None]:
 
 
 def after_death(store: Edges, ids: Sequence[str]) -> Steps[None]:
-    """Reopens the edges of redriven or discarded jobs and of those that they have blocked, for waiters that accept any outcome.
+    """Reopens the edges of redriven or discarded jobs and of the jobs that they have blocked, for waiters that accept any outcome.
 
     A scheduler then copies the job's final outcome to the edge, before the job's history is dropped.
     """
