@@ -298,9 +298,7 @@ def _suspect(run: Row) -> Reason:
 
 
 def _no_worker(run: Row) -> Reason:
-    text = (
-        f"{run_text(run)} was due at {time_text(run['due_at'])} and is in queue {run['queue']}, which no worker serves."
-    )
+    text = f"{run_text(run)} was due at {time_text(run['retry_at'] or run['due_at'])} and is in queue {run['queue']}, which no worker serves."
     return Reason("no_worker", text, serve(run["queue"]))
 
 
