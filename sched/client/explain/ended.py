@@ -61,7 +61,7 @@ def dead(run: Row) -> Reason:
         if is_in_group(run):
             text += " If its group is the header of a chord, a redrive does not run the body: send the chord again."
         if run.get("redrive", PLAIN) is None:
-            text += " A plain redrive cannot make all its children succeed, and --from-step may repeat their work."
+            text += " A plain redrive may not make all its children succeed, and --from-step may repeat their work."
             text += f" `rota members {short(run['job_id'])} --deep` shows what has become of each."
         option = f" --from-step={word(step)}" if (step := redrive_of(run)) else ""
         remedy = f"rota show {run_id(run)}" if step is None else command("redrive", f"{run_id(run)}{option}")

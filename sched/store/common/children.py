@@ -267,7 +267,7 @@ def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[None]:
 def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[list[tuple[str, str]]]:
     """The failed calls whose children need these jobs, each with the parent that has gone on without it."""
     own, failed = defaultdict[str, set[str]](set), dict[str, str]()
-    for edge in (yield from above(store, ids, until_regardless=True)):
+    for edge in (yield from above(store, ids)):
         if edge.own and edge.regardless and edge.member not in ids:
             own[edge.waiter].add(edge.member)
     for call in (yield from store.callers(sorted(own))) if own else ():
@@ -282,7 +282,7 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, str]]:
     found, below = dict[str, str](), {job_id: {job_id} for job_id in ids}
     while below:
         edges = yield from store.edges_to(sorted(below))
-        waiters = Counter(edge.member for edge in edges)
+        waiters = Counter(member for _, member in {(edge.waiter, edge.member) for edge in edges})
         own, blocked = defaultdict[str, set[str]](set), defaultdict[str, set[str]](set)
         for edge in (edge for edge in edges if edge.own and waiters[edge.member] == 1):
             (own if edge.regardless else blocked)[edge.waiter] |= below[edge.member]

@@ -321,3 +321,29 @@ def test_the_needs_of_a_call_hold_each_child_and_do_not_run_for_each(shop, day, 
     job = shop.submit(flow)
     settle(shop)
     assert (finish(shop), shop.client.get(job).state) == (([3, 1, 1], "succeeded") if stored else ([], "dead"))
+
+
+@on_two
+def test_a_new_member_with_a_key_does_not_run_after_the_refund(shop, day):
+    saga(shop, day.call(1), needs=[Submission(day.call(3), after(600), key="m")], timeout=30)
+    assert finish(shop) == ["refund"]
+
+
+@on_two
+@pytest.mark.parametrize("way", ["repeated key", "regardless"])
+def test_a_redrive_starts_no_part_of_a_call_that_its_parent_has_given_up(shop, day, way):
+    shop.failing = {1, 2}
+    member = Submission(day.call(3), needs=[shop.client.submit(day.call(2))])
+    twins = [Submission(day.call(1), key="k") for _ in range(2)]
+
+    def flow(ctx: Context):
+        with suppress(ChildFailed):
+            ctx.call_all(
+                "all", twins if way == "repeated key" else [Submission(day.call(1), needs=[member], regardless=True)]
+            )
+
+    shop.submit(flow)
+    assert sorted(finish(shop)) == [1, 2]
+    shop.failing.clear()
+    shop.client.redrive(everything=True)
+    assert finish(shop)[2:] == [2]
