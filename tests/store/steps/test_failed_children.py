@@ -324,9 +324,9 @@ def test_the_needs_of_a_call_hold_each_child_and_do_not_run_for_each(shop, day, 
 
 
 @on_two
-def test_a_new_member_with_a_key_does_not_run_after_the_refund(shop, day):
+def test_a_failed_call_spares_a_member_with_a_key_because_others_may_rely_on_it(shop, day):
     saga(shop, day.call(1), needs=[Submission(day.call(3), after(600), key="m")], timeout=30)
-    assert finish(shop) == ["refund"]
+    assert finish(shop) == ["refund", 3]
 
 
 @on_two

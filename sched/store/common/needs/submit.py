@@ -93,7 +93,6 @@ class _Submit:
     refs: for each new job, by its id, the reference to the stored job, or the reason why the store refused it.
     stored: the id of each member that is given as a text (an id, a name or a key), by that text and the AMQP user.
     apart: the ids of the jobs that the caller has submitted directly, and not only as members.
-    called: the ids of the new members of children. Like a child, these belong to their call even if they have a key.
     """
 
     store: Submitting
@@ -102,7 +101,6 @@ class _Submit:
     refs: dict[str, JobRef | Refused] = field(default_factory=dict)
     stored: dict[tuple[str, str | None], str] = field(default_factory=dict)
     apart: set[str] = field(default_factory=set)
-    called: set[str] = field(default_factory=set)
 
     def all(self, jobs: Sequence[NewJob]) -> Steps[list[JobRef | Refused]]:
         if self.repeated:
@@ -118,7 +116,6 @@ class _Submit:
                     raise type(answer)(f"needs, a call of {member.handler}: {answer}")
         yield from self._find(waiters)
         self.apart = {job.id for job in jobs if not job.joins}
-        self.called = {each.id for job in jobs if job.policy.child for each in job.family} - self.apart
         edges = [edge for job in waiters for edge in self._edges(job)]
         added = yield from self._added([job for job in jobs if job.joins and isinstance(self.refs[job.id], JobRef)])
         known = {ref.id for ref in self.refs.values() if isinstance(ref, JobRef) and ref.duplicate}
@@ -168,7 +165,7 @@ class _Submit:
         members = {self._id(each, job.submitter): each for each in job.needs}
         regardless = job.policy.needs == "end"
         return [
-            Edge(job.id, place, member, regardless, member in self.called or self._is_own(each), self._is_leaf(each))
+            Edge(job.id, place, member, regardless, self._is_own(each), self._is_leaf(each))
             for place, (member, each) in enumerate(members.items())
         ]
 
