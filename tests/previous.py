@@ -13,10 +13,14 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 CORRECTED = {
-    # Its scheduler never noticed a job whose queue has no row. The housekeeping now stores that queue.
-    "0.5.0": {"tests/integration/odd_rows.py": """    "queue is unknown": {"queue": "'nowhere'"},\n"""},
+    "0.5.0": {
+        # Its scheduler never noticed a job whose queue has no row. The housekeeping now stores that queue.
+        "tests/integration/odd_rows.py": ("""    "queue is unknown": {"queue": "'nowhere'"},\n""", ""),
+        # On a busy machine, the limit passed before the task had begun. Today's test has the same longer limit.
+        "tests/integration/celery_tasks/test_celery.py": ("time_limit=2), shop.crash", "time_limit=6), shop.crash"),
+    },
 }
-"""For each release, the cases of its tests that expect a wrong result. `make test-upgrade` leaves them out."""
+"""For each release, the faulty text in its tests, and what `make test-upgrade` puts in its place."""
 
 
 def commits() -> dict[str, str]:
@@ -61,7 +65,7 @@ if __name__ == "__main__":
         unpack(Path(sys.argv[1]), newest())
     except LookupError as error:
         sys.exit(str(error))
-    for name, case in CORRECTED.get(newest(), {}).items():
+    for name, change in CORRECTED.get(newest(), {}).items():
         (path := Path(sys.argv[1], name)).write_text(
-            path.read_text(encoding="utf-8").replace(case, ""), encoding="utf-8"
+            path.read_text(encoding="utf-8").replace(*change), encoding="utf-8"
         )
