@@ -6,13 +6,12 @@ its *turn*.
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from rota.cli.render import output
 from rota.cli.render.output import brief
 from rota.cli.render.steps import end_of, left_out, signal_lines, step_lines, steps_of, whole_duration
-from rota.sched.base.durations import count_text, rfc3339, seconds_between, size_text
+from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
 from rota.sched.client.explain.needs import waits_text
 from rota.sched.client.explain.reasons import is_sleep, run_id
@@ -92,7 +91,7 @@ def reason(run: Row) -> str:
     if run.get("state") and "limits" in run and waits_for_resume(run):
         error = run["state"] == "retrying" and reason({"errors": run["errors"]})
         return f"its job is paused, after {error}" if error else "its job is paused"
-    if run.get("state") == "sleeping" and run["retry_at"] <= rfc3339(datetime.now(UTC)):
+    if run.get("woken"):
         return "its wait has ended"
     match run.get("errors"):
         case [*_, last] if is_sleep(last):

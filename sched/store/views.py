@@ -48,7 +48,8 @@ COLUMNS: dict[RowKind, str] = {
     "schedule": _JOB,
     "run": "job_id scheduled_for state handler queue tenant submitter args attempt losses dispatch fence scheduler owner due_at"
     " claimed_at begun_at retry_at ready_at expires_at unknown_since policy progress checkpoint cancel_requested"
-    " cancel_reason errors lineage redrives catchup missed backfill paused_by paused_reason paused_at limits order_key",
+    " cancel_reason errors lineage redrives catchup missed backfill paused_by paused_reason paused_at limits order_key"
+    " woken",
     "dead": f"{_PAST} died_at",
     "cause": "queue handler cause reason runs first_at last_at",
     "history": f"{_PAST} outcome ended_at result late_result",
@@ -102,8 +103,8 @@ class JobRow(TypedDict):
 class RunRow(TypedDict):
     """A run, with its `state` and the keys of `rota runs --json`. Times are RFC 3339 text in UTC.
 
-    Only live runs have the keys from `dispatch` to `limits`. Dead runs have `reason` and `died_at`. Other ended runs have `reason`
-    and the keys from `outcome` on.
+    Only live runs have the keys from `dispatch` to `woken`. Dead runs have `reason` and `died_at`. Other ended runs have `reason`
+    and the keys from `outcome` on. A sleeping run is `woken` once its wait has ended, until it resumes.
     """
 
     job_id: str
@@ -143,6 +144,7 @@ class RunRow(TypedDict):
     paused_reason: NotRequired[str | None]
     paused_at: NotRequired[str | None]
     limits: NotRequired[Any]
+    woken: NotRequired[bool]
     reason: NotRequired[str | None]
     died_at: NotRequired[str]
     outcome: NotRequired[Outcome]

@@ -21,16 +21,29 @@ The note in the column `backfill` is included, so that `--error "backfilled by"`
 """
 ERRORS = f"concat(reason, ' ', {ERROR_TEXTS})"
 
-_UNREAD = """rota.signal g where g.job_id = s.job and coalesce(g.scheduled_for = s.tick, true) and g.taken_by is null
-  and g.signal_name = any(s.signals)"""
+_OPEN = "w.job_id = s.job and w.scheduled_for = s.tick and w.ended_at is null"
+_UNREAD = "g.job_id = s.job and coalesce(g.scheduled_for = s.tick, true) and g.taken_by is null and g.sent_at <= {end}"
 _AWAITS = f"""exists (
   select from (select job_id as job, scheduled_for as tick, number, step_name, signals, until from rota.step where ended_at is null) s
-  where s.job = job_id and s.tick = scheduled_for and %(awaits)s = any(s.signals) and s.until > {{end}}
-    and (select count(*) from {_UNREAD} and g.sent_at <= {{end}}) <= (
-      select count(*) from rota.step w where w.job_id = s.job and w.scheduled_for = s.tick and w.ended_at is null
-        and (w.number, w.step_name) < (s.number, s.step_name)
-        and exists (select from {_UNREAD} and g.signal_name = any(w.signals) and g.sent_at <= w.until)))"""
-"""Whether a wait `s` still needs a signal at the time `end`. Each earlier wait `w` takes one of its unread signals."""
+  where s.job = job_id and s.tick = scheduled_for and %(awaits)s = any(s.signals) and s.until > {{end}} and case
+    when not exists (select from rota.signal g where {_UNREAD} and g.signal_name = any(s.signals)) then true
+    when not exists (select from rota.step w where {_OPEN} and (w.number, w.step_name) < (s.number, s.step_name)
+      and %(awaits)s = any(w.signals) and w.until > {{end}}) then (
+      with recursive wait as materialized (
+        select row_number() over (order by w.number, w.step_name) as n, w.signals, w.until from rota.step w where {_OPEN}
+      ), unread as materialized (
+        select row_number() over (order by g.sent_at, g.key) as n, g.signal_name, g.sent_at from rota.signal g where {_UNREAD}
+      ), dealt (n, taken, awaits) as (
+        select 0::bigint, array[]::bigint[], false
+        union all
+        select w.n, d.taken || coalesce(g.n, 0), g.n is null and %(awaits)s = any(w.signals) and w.until > {{end}}
+        from dealt d join wait w on w.n = d.n + 1, lateral (
+          select min(n) as n from unread where signal_name = any(w.signals) and sent_at <= w.until and n <> all(d.taken)) g)
+      select bool_or(awaits) from dealt) end)"""
+"""Whether a wait still needs a signal at the time `end`, after each open wait in turn has taken its oldest unread signal.
+
+Only the first wait `s` for that signal deals the signals out, so the recursion runs at most once for each run.
+"""
 
 
 def mentions(errors: str = ERRORS) -> str:

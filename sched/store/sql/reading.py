@@ -151,7 +151,7 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
         )
         spellings = dict.fromkeys((which.error, escaped(which.error)))
         where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
-    in_sql = which.error is None and which.args is None and which.cause is None
+    in_sql = which.error is None and which.args is None and which.cause is None and which.awaits is None
     limit = which.limit if in_sql else None  # Python applies these filters, and then the limit
     keys = [c[name] for name in _PAGED[kind]]
     if which.page is not None:
@@ -160,12 +160,12 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
             where += [keys[0] <= marks[0], sa.tuple_(*keys) < tuple(marks)]
     more = [_late_result(c)] if kind == "history" else []
     columns = c if which.whole and limit else brief(c)  # without a limit, Python picks the row among many
-    clock = {"now": (yield from store.now())} if which.awaits else None
-    rows: list[Any] = yield Query(sa.select(*columns, *more).where(*where).order_by(*order).limit(limit), clock)
+    rows: list[Any] = yield Query(sa.select(*columns, *more).where(*where).order_by(*order).limit(limit))
+    now = (yield from store.now()) if kind == "run" and rows else ""
     after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
-    rows = (yield from passing(rows, which, job=jobs))[: which.limit]
+    rows = yield from passing(rows, which, job=jobs, now=now, limit=which.limit)
     late = {row.id: each._asdict() for row, each in (yield from _overdue())} if jobs else {}
-    return Page([_shown(kind, row, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
+    return Page([_shown(kind, row, now, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
 
 
 def _overdue() -> Steps[list[tuple[Any, Expected]]]:
@@ -356,7 +356,9 @@ def _late_result(c: Any) -> sa.Label[Any]:
     return sa.case(((due | c.goes_on) & (worker == "live"), "pending"), (due, "lost")).label("late_result")
 
 
-def _shown(kind: RowKind, row: Any, *, queue_paused: bool = False, overdue: Mapping[str, Row] | None = None) -> Row:
+def _shown(
+    kind: RowKind, row: Any, now: str = "", *, queue_paused: bool = False, overdue: Mapping[str, Row] | None = None
+) -> Row:
     """A row with the columns of its kind, ready for JSON. `overdue` has the overdue jobs by id."""
     stored: Row = row._asdict() | {"policy": from_columns(row)}
     if stored.get("state") == "retrying" and stored["retry_at"] == stored["claimed_at"]:
@@ -365,6 +367,7 @@ def _shown(kind: RowKind, row: Any, *, queue_paused: bool = False, overdue: Mapp
         "queue_paused": queue_paused,
         "overdue": (overdue or {}).get(stored.get("id", "")),
         "redrives": len(json.loads(stored.get("lineage") or "[]")),
+        "woken": stored.get("state") == SLEEPING and stored["retry_at"] <= now,
         "outcome": stored.get("state"),
         "died_at": stored.get("ended_at"),
     }

@@ -23,7 +23,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
 from rota.sched.store.sql.handlers import served
 from rota.sched.store.sql.large_args import args_of, brief, check_packet
-from rota.sched.store.sql.steps import awaiting, steps_of
+from rota.sched.store.sql.steps import awaits, may_await, steps_of
 from rota.sched.store.sql.submit import job_row
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -126,7 +126,7 @@ def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = Non
 def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
     """SQL conditions for a filter, with `at` as the time column.
 
-    They can select too many rows, so `passes` checks each row again.
+    They can select too many rows, so `passing` checks each row again.
 
     A handler APP.NAME selects the handler NAME in the queues that the app serves.
     """
@@ -135,7 +135,7 @@ def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
     where += [columns.order_key == which.order_key] if which.order_key is not None else []
     if which.backfilled is not None:
         where.append(columns.backfill.is_not(None) if which.backfilled else columns.backfill.is_(None))
-    where += [awaiting(columns, which.awaits)] if which.awaits is not None else []
+    where += [may_await(columns, which.awaits)] if which.awaits is not None else []
     if which.job is not None:
         where.append(columns["job_id" if "job_id" in columns else "id"] == which.job)
     for key, value in (which.args or {}).items():
@@ -148,12 +148,21 @@ def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
     return where if app is None else [*where, columns.queue.in_((yield from served())[app])]
 
 
-def passing(rows: Sequence[Any], which: Selection, *, job: bool = False) -> Steps[list[Any]]:
-    """The rows that `passes` accepts. It reads large arguments one row at a time, and only for a filter that needs them."""
-    found = []
+def passing(
+    rows: Sequence[Any], which: Selection, *, job: bool = False, now: str = "", limit: int | None = None
+) -> Steps[list[Any]]:
+    """The first rows that `passes` and the filter `awaits` accept. Live runs need `now`.
+
+    It reads large arguments and waits one row at a time, and only for a filter that needs them.
+    """
+    found: list[Any] = []
     for row in rows:
-        if passes(row, which, (yield from args_of(row, job=job)) if which.args else ""):
-            found.append(row)  # noqa: PERF401 - a comprehension cannot yield
+        if len(found) == limit:
+            break
+        if passes(row, which, (yield from args_of(row, job=job)) if which.args else "") and (
+            which.awaits is None or (yield from awaits(row, which.awaits, row.ended_at or now))
+        ):
+            found.append(row)
     return found
 
 

@@ -10,7 +10,6 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
 from rota.sched.model.children import ChildCall
-from rota.sched.model.filters import escaped
 from rota.sched.model.steps import EARLIER, KEPT_KEYS, MOST_SIGNALS, SHOWN, SHOWN_BYTES, Step
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, in_portions
@@ -216,30 +215,24 @@ def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps
         yield Query(sa.delete(t.step).where(t.of_run(t.step, key), _s.step_name.in_(some)))
 
 
-def _names(signals: Any, name: Any) -> sa.ColumnElement[bool]:
-    """Whether a JSON list has a name, given as JSON. It must follow `[` or `, `, so it cannot be a part of another name."""
-    return sa.or_(*(sa.func.replace(signals, before + name, "") != signals for before in ("[", ", ")))
+def may_await(columns: Any, name: str) -> sa.ColumnElement[bool]:
+    """Narrows the search for the filter `awaits`. The function `awaits` then judges each run."""
+    named = _s.signals.contains(t.json_text(name), autoescape=True)
+    return sa.exists().where(t.of_run(t.step, columns), _s.ended_at.is_(None), named)
 
 
-def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:
-    """The condition of the filter `awaits`. For live runs, the statement needs the parameter `now`.
-
-    A wait still needs a signal if the earlier waits of its run, which take one each, leave it no unread signal.
-    """
-    end = sa.func.coalesce(columns.ended_at, sa.bindparam("now", None, sa.String))
-    sent: Any = _g.signal_name
-    for each in dict.fromkeys('\\"\n\r\t' + name):  # SQLite cannot nest a call for every control character
-        if escaped(each) != each:
-            sent = sa.func.replace(sent, each, escaped(each), type_=sa.String)
-    w: Any = t.step.alias()
-    sent, count = '"' + sent + '"', sa.select(sa.func.count())
-    unread = *_sent_to(columns), _g.taken_by.is_(None), _g.sent_at <= end, _names(_s.signals, sent)
-    takes = sa.exists().where(*unread, _names(w.c.signals, sent), _g.sent_at <= w.c.until).correlate_except(t.signal)
-    before = sa.tuple_(w.c.number, w.c.step_name) < sa.tuple_(_s.number, _s.step_name)
-    earlier = count.where(t.of_run(w, columns), w.c.ended_at.is_(None), before, takes)
-    signals = count.where(*unread).correlate_except(t.signal).scalar_subquery()
-    is_open = t.of_run(t.step, columns), _s.ended_at.is_(None), _s.until > end, _names(_s.signals, t.json_text(name))
-    return sa.exists().where(*is_open, signals <= earlier.correlate_except(w).scalar_subquery())
+def awaits(run: Any, name: str, end: str) -> Steps[bool]:
+    """Whether a wait still needs a signal at the time `end`, after each open wait in turn has taken its oldest unread signal."""
+    waits = yield Query(sa.select(t.step).where(t.of_run(t.step, run), _s.ended_at.is_(None)))
+    sent = sa.select(_g.signal_name, _g.sent_at).where(*_sent_to(run), _g.taken_by.is_(None), _g.sent_at <= end)
+    unread = list((yield Query(sent.order_by(_g.sent_at, _g.signal_key))))
+    for wait in sorted(map(_step, waits), key=lambda wait: (wait.number, wait.step_name)):
+        names = wait.signals or ()
+        if taken := next((each for each in unread if each.signal_name in names and each.sent_at <= wait.until), None):
+            unread.remove(taken)
+        elif name in names and str(wait.until) > end:
+            return True
+    return False
 
 
 @transaction()

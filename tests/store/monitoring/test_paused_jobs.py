@@ -1,8 +1,5 @@
 """An operator finds every job that a pause holds up, also after a scheduler has claimed it."""
 
-from datetime import datetime
-from types import SimpleNamespace
-
 import pytest
 from rota import App, Client, UsageError, every
 from rota.cli.render.rows import reason
@@ -102,9 +99,16 @@ def test_the_status_counts_a_woken_run_in_the_state_in_which_it_is_listed(place,
     assert [state for state, count in client.status().runs.items() if count] == [run["state"] for run in client.runs()]
 
 
-def test_a_list_says_that_a_sleeping_run_is_woken_or_paused(place, client, monkeypatch):
-    clock = SimpleNamespace(now=lambda _: datetime.fromisoformat(client.status().now))
-    monkeypatch.setattr("rota.cli.render.rows.datetime", clock)
+def test_a_list_judges_a_timeout_by_the_clock_of_the_store(place, client):
+    flow = _Flow(place.house)
+    flow.wait("wait", "go", seconds=3600)
+    flow.sleep("wait")
+    assert [*map(reason, client.runs())] != ["its wait has ended"]
+    place.house.bed.pass_time(3601)
+    assert [*map(reason, client.runs())] == ["its wait has ended"]
+
+
+def test_a_list_says_that_a_sleeping_run_is_woken_or_paused(place, client):
     job = asleep(_Flow(place.house)).id
     client.signal(job, "go")
     assert [*map(reason, client.runs())] == ["its wait has ended"]

@@ -1,5 +1,7 @@
 """The filter `awaits` selects a run if that signal would end one of its waits."""
 
+import random
+
 import pytest
 from rota import Client
 from rota.sched.model.dead import DeadFilter, Redrive
@@ -38,6 +40,9 @@ def test_a_wait_that_has_timed_out_is_neither_listed_nor_cancelled(place):
         ("ab ab", "ab", ""),
         ("ab a", "b", "a"),
         ("a ab", "b", "a"),
+        ("ab a", "ba", ""),
+        ("ab a", "ab", "a"),
+        ("a a ab", "ab", "a"),
     ],
 )
 def test_each_signal_ends_one_wait(place, waits, sent, awaited):
@@ -87,3 +92,24 @@ def test_two_waits_with_the_same_number_need_two_signals(place):
     flow.wait("after it", "go")
     flow.signal("go")
     assert place.house.find("run", awaits="go")
+
+
+def test_the_filter_agrees_with_the_waits_that_stay_open(place):
+    chance = random.Random(88)
+    for _ in range(25):
+        flow = _Flow(place.house)
+        waits = list(enumerate(chance.sample("abc", chance.randint(1, 2)) for _ in range(chance.randint(2, 4))))
+        for n, names in waits:
+            flow.wait(f"wait {n}", *names, number=n)
+        for name in (sent := chance.choices("abc", k=len(waits))):
+            flow.signal(name)
+        listed = {name for name in "abc" if place.house.find("run", awaits=name, job=flow.id)}
+        left = [names for n, names in waits if flow.wait(f"wait {n}", *names, number=n) == "open"]
+        assert listed == set().union(*left), (waits, sent)
+
+
+def test_a_limit_counts_only_the_runs_that_still_wait(place):
+    first, waiting, last = (asleep(place, ["go"]) for _ in range(3))
+    first.signal("go")
+    last.signal("go")
+    assert [run["job_id"] for run in place.house.find("run", awaits="go", limit=1)] == [waiting.id]

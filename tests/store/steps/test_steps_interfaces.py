@@ -16,6 +16,7 @@ from rota.sched.gateway import commands as amqp
 from rota.sched.gateway import schemas
 from rota.sched.gateway.client import requests
 from rota.sched.model.access import Right
+from rota.sched.store.conformance.steps import _Flow
 
 from tests.store.monitoring.test_filters_in_interfaces import COMMANDS, buttons, rota, top
 from tests.store.monitoring.test_screens import ODD, page, text
@@ -185,3 +186,18 @@ def test_a_message_names_the_run_of_a_schedule(shop):
     assert "Gaps" in text(page(shop.place.url, "/job", "id=daily"))
     send(shop, {"id": f"daily@{shop.client.get(job).runs[0]['scheduled_for']}", "name": "go"})
     assert shop.run() == ["succeeded"]
+
+
+def test_the_console_blames_a_paused_queue_only_for_a_run_that_it_stops(shop, monkeypatch):
+    if shop.place.url.startswith("sqlite"):  # the console opens a store of its own, which needs the same clock
+        monkeypatch.setattr("rota.sched.store.sql.base.Base.adjust", shop.place.store.adjust)
+    running = _Flow(shop.place.house)
+    shop.client.pause_queue(next(shop.client.runs())["queue"])
+    assert "Its queue is paused" not in text(page(shop.place.url, "/runs", "state=running"))
+    running.wait("wait", "go", seconds=3600)
+    running.sleep("wait")
+    listed = text(page(shop.place.url, "/runs", "state=sleeping"))
+    assert [part in listed for part in ("Its queue is paused", "Until:", "its wait has ended")] == [True, True, False]
+    running.signal("go")
+    listed = text(page(shop.place.url, "/runs", "state=sleeping"))
+    assert [part in listed for part in ("Its queue is paused", "Until:", "its wait has ended")] == [True, False, True]

@@ -150,6 +150,7 @@ _EXPRESSIONS = {
     "cancel_reason": f"coalesce(cancel_reason, {CANCELLED_FOR.format('x')})",
     "limits": "limits::jsonb",
     "progress": "(select report from rota.run_progress p where p.fence = x.fence)",
+    "woken": f"({SHOWN_STATE}) = 'sleeping' and retry_at <= clock_timestamp()",
     "late_result": f"""case when (result = '{NO_RESULT}' or goes_on) and {RESULT_MAY_COME} then 'pending'
         when result = '{NO_RESULT}' then 'lost' end""",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
