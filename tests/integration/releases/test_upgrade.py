@@ -6,18 +6,21 @@ import json
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import psycopg
 import pytest
 from app import app
-from rota import Client, Refused, __version__
+from rota import Client, Context, Refused, Submission, __version__
 from rota.sched.store.postgres import versions as schema
 
 from tests import forks, previous, trust
 from tests.conftest import BOUND, ROOT, create_roles, grant_rights
 from tests.integration.conftest import ROTA, fleet_on
 from tests.integration.releases import moved_facts
+from tests.store.steps.test_children import child, settle
+from tests.store.steps.test_steps import Shop
+from tests.store.stores import Place
 from tests.waiting import until
 
 pytestmark = pytest.mark.empty_vhost
@@ -275,3 +278,27 @@ def test_members_refuse_a_schema_that_they_cannot_use(store_url, broker_url, tmp
             assert member.wait(BOUND) == 3
             assert remedy in fleet.log_of(member)
         assert fleet.value("select count(*) from rota.handler") == 0
+
+
+def test_a_client_of_0_5_can_redrive_only_jobs_that_have_no_part_in_a_call(tmp_path, house, store_url):
+    def fails(role: str):
+        raise KeyError(role)
+
+    def flow(ctx: Context):
+        ctx.call_all("both", [fail.call("child"), Submission(fail.call("waiter"), needs=[fail.call("need")])])
+
+    def dead():
+        return {run["args"].get("role", "parent"): run["job_id"] for run in shop.client.dead()}
+
+    old = install("0.5.0", tmp_path / "old") / ".venv" / "bin" / "rota"
+    with closing(Shop(Place(house, store_url))) as shop:
+        fail = child(shop, fails)
+        shop.submit(flow)
+        shop.client.submit(fail.call("batch"), needs=[fail.call("member")])
+        settle(shop)
+        said = {role: forks.run([str(old), "redrive", job, "--store", store_url]) for role, job in dead().items()}
+        refused = {role for role, done in said.items() if done.returncode and "too old to redrive" in done.stderr}
+        assert refused == dead().keys() == {"parent", "child", "need"}
+        assert said["member"].returncode == 0
+        shop.client.redrive(everything=True)
+        assert not dead()
