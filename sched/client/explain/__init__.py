@@ -151,7 +151,7 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
     schedule = (yield from single(store.show(view.id, None, 1))).job if tick else None
     status = known or (yield from single(store.status()))
     view = yield from _judged(store, view)
-    reasons = explain(view, status, target, schedule)
+    reasons = yield from _own_reasons(store, view, status, target, schedule)
     if gates := [gate for run in view.runs[:MOST] for gate in full_gates(run)]:
         running = yield store.find("run", Filter(state="running", limit=SEARCHED))
         reasons += islice(stuck_before(gates, running.rows), MOST)
@@ -161,9 +161,6 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         reasons = [better if each == own else each for each in reasons]
     reasons += yield from _of_members(store, view, status)
     reasons += yield from _of_children(store, view, status)
-    for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
-        member = yield from _judged(store, (yield store.show(job_id, None, 1)))
-        reasons = [with_dead_member(each, member) for each in reasons]
     return view, [each._replace(remedy=str(each.remedy)) for each in reasons]
 
 
@@ -196,12 +193,23 @@ def _waiting_parents(store: Store, view: JobView) -> Plan[list[JobView]]:
     return found
 
 
+def _own_reasons(
+    store: Store, view: JobView, status: StatusView, target: str, schedule: Row | None = None
+) -> Plan[list[Reason]]:
+    """Like `explain`, but offers to redrive a dead member only if that can help."""
+    reasons = explain(view, status, target, schedule)
+    for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
+        member = yield from _judged(store, (yield store.show(job_id, None, 1)))
+        reasons = [with_dead_member(each, member) for each in reasons]
+    return reasons
+
+
 def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: list[Reason]) -> Plan[list[Reason]]:
     """If a job waits behind others with its order key, adds to its reason why the first of these jobs has not ended."""
     if view.order and view.order["ahead"]:
         with suppress(NotFound):
             first = yield from _judged(store, (yield from showing(store, view.order["first"], None, 1)))
-            its = explain(first, status, first.id)[0]
+            its, *_ = yield from _own_reasons(store, first, status, first.id)
             return [with_first(each, first, its) if each.code == "order" else each for each in reasons]
     return reasons
 
@@ -225,7 +233,8 @@ def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Re
     for first in view.needs["open"] if view.needs else ():
         with suppress(NotFound):
             member = yield from _judged(store, (yield from showing(store, (yield _follow(store, first)), None, 1)))
-            reasons = yield from _with_first_job(store, member, status, explain(member, status, member.id))
+            reasons = yield from _own_reasons(store, member, status, member.id)
+            reasons = yield from _with_first_job(store, member, status, reasons)
             found.append(of_member(view, member.id, reasons[0]))
     return found
 
@@ -241,7 +250,8 @@ def _of_children(store: Store, view: JobView, status: StatusView, depth: int = 0
     for job_id in ids[: 1 if depth else MOST]:
         with suppress(NotFound):
             child = yield from _judged(store, (yield from showing(store, job_id, None, 1)))
-            own = yield from _with_first_job(store, child, status, explain(child, status, child.id))
+            own = yield from _own_reasons(store, child, status, child.id)
+            own = yield from _with_first_job(store, child, status, own)
             below = (yield from _of_children(store, child, status, depth + 1)) if depth < FOLLOWED else []
             if child.dead and not below:
                 continue

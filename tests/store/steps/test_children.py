@@ -682,3 +682,20 @@ def test_a_result_reaches_the_parent_unchanged_or_not_at_all(shop, hint, value):
     settle(shop)
     assert shop.calls == [value] * (fits := hint == dict[int, int])
     assert fits or "annotate its type" in death(shop, job)
+
+
+@on_two
+def test_a_job_behind_a_given_up_child_is_offered_the_discard_that_frees_it(shop, day):
+    def flow(ctx: Context):
+        with suppress(ChildFailed):
+            ctx.call("day", day.call(2), needs=[day.call(1)], order_key="k")
+
+    shop.failing = {1}
+    shop.submit(flow)
+    settle(shop)
+    behind = shop.client.submit(day.call(3), order_key="k")
+    _, action, target = shop.client.explain(behind)[0].remedy.split()
+    assert action == "discard"
+    shop.client.discard(target)
+    settle(shop)
+    assert shop.calls == [1, 3]
