@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from rota.sched.base import plain_json
@@ -30,7 +31,7 @@ from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import for_jsonb
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Sequence
 
 MOST_STEPS, MOST_SIGNALS, MOST_AWAITED = 10_000, 10_000, 100
 """The most steps of a run, the most signals of a job, and the most signals that one wait names."""
@@ -232,3 +233,19 @@ def signalled(verdict: Verdict, job_id: str, tick: str | None, signal: NewSignal
     if verdict in refusals:
         raise refusals[verdict]
     return Signalled(job_id, verdict == "duplicate")
+
+
+def deal(waits: Iterable[tuple[Sequence[str], str]], signals: Sequence[tuple[str, str]]) -> list[int | None]:
+    """Lets each wait in turn take the oldest signal that is left for it. Returns the index of each wait's signal.
+
+    waits: the signal names and the end of each open wait, in the order in which they have begun.
+    signals: the name and the time of each unread signal, oldest first.
+    """
+    left = defaultdict[str, deque[int]](deque)
+    for n, (name, _) in enumerate(signals):
+        left[name].append(n)
+    dealt = []
+    for names, until in waits:
+        oldest = min((left[name][0] for name in names if left[name]), default=None)
+        dealt.append(None if oldest is None or signals[oldest][1] > until else left[signals[oldest][0]].popleft())
+    return dealt

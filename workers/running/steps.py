@@ -24,7 +24,7 @@ from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageErro
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend
 from rota.sched.handlers.steps import retry_of
-from rota.sched.model.steps import Step, call_name, check_name, in_turns
+from rota.sched.model.steps import Step, call_name, check_name, deal, in_turns
 from rota.sched.store.common.children import ends_of_calls
 from rota.sched.store.common.steps import first_signals, stored_steps
 from rota.sched.store.transaction import run_now, transaction
@@ -322,19 +322,23 @@ class Steps(StepState):
 
     async def _arranged(self, calls: list[Call]) -> list[Call]:
         """Sorts waits that begin together by the time of their signal, last child or timeout, so that the earliest wins a race."""
-        sent: dict[str, str] = {}
+        sent: list[tuple[str, str]] = []
         ended: dict[str, str] = {}
         waits = [call for call in calls if call.signals is not None]
         with suppress(RotaError):  # the waits themselves report an outage
             if len(waits) > 1 and any(call.signals for call in waits):
-                sent = await self.pools.arun(first_signals(self.store, self.attempt.run.key))
+                sent = await self.pools.arun(first_signals(self.store, self.attempt.run.key, len(waits)))
             if len(waits) > 1 and (ids := [call.row.call_id for call in waits if call.row and call.row.call_id]):
                 ended = await self.pools.arun(ends_of_calls(self.store, ids))
+        asked = ((call.signals or (), (call.row and call.row.until) or "~") for call in waits)
+        dealt = dict(zip(waits, deal(asked, sent), strict=True))
 
-        def due(call: Call) -> str:
+        def due(call: Call) -> tuple[str, int]:
+            if (signal := dealt.get(call)) is not None:
+                return sent[signal][1], signal
             row = call.stored or call.row
-            times = [*map(sent.get, call.signals or ()), row and row.until, row and ended.get(str(row.call_id))]
-            return "" if call.signals is None else min(filter(None, times), default="~")
+            times = [row and row.until, row and ended.get(str(row.call_id))]
+            return "" if call.signals is None else min(filter(None, times), default="~"), len(sent)
 
         return sorted(calls, key=due)
 

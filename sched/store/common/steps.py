@@ -54,8 +54,8 @@ class Stepping(Finding, KeptSteps, Protocol):
     def mark_outcomes(self, key: RunKey) -> Steps[None]:
         """Sets `Policy.outcomes` in a locked run."""
 
-    def first_signals(self, key: RunKey, *, taken: bool = False) -> Steps[dict[str, str]]:
-        """For each name of a run's unread signals, the time at which the oldest was sent. `taken` includes all others."""
+    def first_signals(self, key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:
+        """The names and times of a run's unread signals, oldest first, up to `most` of each name. `taken` includes all others."""
 
     def move_signals(self, key: RunKey, successor: str) -> Steps[None]:
         """Gives the signals that a run has not taken to another job, except those whose keys that job already has.
@@ -166,8 +166,8 @@ def keep_calls(  # noqa: PLR0913 - one request
 
 
 @transaction(reads=True, pinned=True, single=True, again=True)
-def first_signals(store: Stepping, key: RunKey) -> Steps[dict[str, str]]:
-    return (yield from store.first_signals(key))
+def first_signals(store: Stepping, key: RunKey, most: int = 1) -> Steps[list[tuple[str, str]]]:
+    return (yield from store.first_signals(key, most))
 
 
 def with_signals(

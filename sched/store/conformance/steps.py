@@ -88,7 +88,7 @@ class _Flow:
         return sorted(found, key=lambda step: step.number)
 
     def unread(self) -> list[str]:
-        return sorted(self.house.run(_common.first_signals(self.store, self.run.key)))
+        return sorted(name for name, _ in self.house.run(_common.first_signals(self.store, self.run.key)))
 
     def redrive(self, from_step: str | None = None) -> DeadResult:
         how = Redrive("ann@here", from_step=from_step)

@@ -42,7 +42,7 @@ _AWAITS = f"""exists (
       select bool_or(awaits) from dealt) end)"""
 """Whether a wait still needs a signal at the time `end`, after each open wait in turn has taken its oldest unread signal.
 
-Only the first wait `s` for that signal deals the signals out, so the recursion runs at most once for each run.
+The recursion mirrors `rota.sched.model.steps.deal`. It runs only for the first wait `s` for that signal.
 """
 
 

@@ -163,7 +163,7 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     rows: list[Any] = yield Query(sa.select(*columns, *more).where(*where).order_by(*order).limit(limit))
     now = (yield from store.now()) if kind == "run" and rows else ""
     after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
-    rows = yield from passing(rows, which, job=jobs, now=now, limit=which.limit)
+    rows = (yield from passing(rows, which, job=jobs, now=now))[: which.limit]
     late = {row.id: each._asdict() for row, each in (yield from _overdue())} if jobs else {}
     return Page([_shown(kind, row, now, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
 

@@ -23,7 +23,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
 from rota.sched.store.sql.handlers import served
 from rota.sched.store.sql.large_args import args_of, brief, check_packet
-from rota.sched.store.sql.steps import awaits, may_await, steps_of
+from rota.sched.store.sql.steps import awaiting, may_await, steps_of
 from rota.sched.store.sql.submit import job_row
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -148,21 +148,15 @@ def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
     return where if app is None else [*where, columns.queue.in_((yield from served())[app])]
 
 
-def passing(
-    rows: Sequence[Any], which: Selection, *, job: bool = False, now: str = "", limit: int | None = None
-) -> Steps[list[Any]]:
-    """The first rows that `passes` and the filter `awaits` accept. Live runs need `now`.
+def passing(rows: Sequence[Any], which: Selection, *, job: bool = False, now: str = "") -> Steps[list[Any]]:
+    """The rows that `passes` and `awaiting` accept. Live runs need `now`.
 
-    It reads large arguments and waits one row at a time, and only for a filter that needs them.
+    It reads large arguments one row at a time, and only for a filter that needs them.
     """
-    found: list[Any] = []
-    for row in rows:
-        if len(found) == limit:
-            break
-        if passes(row, which, (yield from args_of(row, job=job)) if which.args else "") and (
-            which.awaits is None or (yield from awaits(row, which.awaits, row.ended_at or now))
-        ):
-            found.append(row)
+    found = []
+    for row in rows if which.awaits is None else (yield from awaiting(rows, which.awaits, now)):
+        if passes(row, which, (yield from args_of(row, job=job)) if which.args else ""):
+            found.append(row)  # noqa: PERF401 - a comprehension cannot yield
     return found
 
 

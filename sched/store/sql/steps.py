@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
@@ -10,7 +11,7 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
 from rota.sched.model.children import ChildCall
-from rota.sched.model.steps import EARLIER, KEPT_KEYS, MOST_SIGNALS, SHOWN, SHOWN_BYTES, Step
+from rota.sched.model.steps import EARLIER, KEPT_KEYS, MOST_SIGNALS, SHOWN, SHOWN_BYTES, Step, deal
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, in_portions
 from rota.sched.store.sql.on_conflict import replacements
@@ -34,6 +35,10 @@ _CALLS_THAT_ARE_OVER = _CALLS.where(
     _s.signals.is_not(None),
     ~sa.exists().where(t.need.c.waiter == _s.call_id, t.need.c.outcome.is_(None)),
 )
+_OPEN_WAITS = sa.select(_s.job_id, _s.scheduled_for, _s.signals, _s.until).order_by(_s.number, _s.step_name)
+_OPEN_WAITS = _OPEN_WAITS.where(_s.job_id.in_(KEYS), _s.ended_at.is_(None), _s.signals.is_not(None))
+_UNREAD = sa.select(_g.job_id, _g.scheduled_for, _g.signal_name, _g.sent_at).order_by(_g.sent_at, _g.signal_key)
+_UNREAD = _UNREAD.where(_g.job_id.in_(KEYS), _g.taken_by.is_(None))
 
 
 def _sent_to(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
@@ -127,9 +132,11 @@ def mark_outcomes(key: RunKey) -> Steps[None]:
     yield Query(sa.update(t.run).where(t.of_run(t.run, key)).values(policy=marked))
 
 
-def first_signals(key: RunKey, *, taken: bool = False) -> Steps[dict[str, str]]:
-    oldest = sa.select(_g.signal_name, sa.func.min(_g.sent_at)).where(*_sent_to(key)).group_by(_g.signal_name)
-    return dict((yield Query(oldest if taken else oldest.where(_g.taken_by.is_(None)))))
+def first_signals(key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:
+    n = sa.func.row_number().over(partition_by=_g.signal_name, order_by=(_g.sent_at, _g.signal_key)).label("n")
+    sent = sa.select(_g.signal_name, _g.sent_at, _g.signal_key, n).where(*_sent_to(key))
+    g = (sent if taken else sent.where(_g.taken_by.is_(None))).subquery().c
+    return list((yield Query(sa.select(g.signal_name, g.sent_at).where(g.n <= most).order_by(g.sent_at, g.signal_key))))
 
 
 def move_signals(key: RunKey, successor: str) -> Steps[None]:
@@ -216,23 +223,26 @@ def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps
 
 
 def may_await(columns: Any, name: str) -> sa.ColumnElement[bool]:
-    """Narrows the search for the filter `awaits`. The function `awaits` then judges each run."""
+    """Narrows the search for the filter `awaits`. `awaiting` then judges each run."""
     named = _s.signals.contains(t.json_text(name), autoescape=True)
     return sa.exists().where(t.of_run(t.step, columns), _s.ended_at.is_(None), named)
 
 
-def awaits(run: Any, name: str, end: str) -> Steps[bool]:
-    """Whether a wait still needs a signal at the time `end`, after each open wait in turn has taken its oldest unread signal."""
-    waits = yield Query(sa.select(t.step).where(t.of_run(t.step, run), _s.ended_at.is_(None)))
-    sent = sa.select(_g.signal_name, _g.sent_at).where(*_sent_to(run), _g.taken_by.is_(None), _g.sent_at <= end)
-    unread = list((yield Query(sent.order_by(_g.sent_at, _g.signal_key))))
-    for wait in sorted(map(_step, waits), key=lambda wait: (wait.number, wait.step_name)):
-        names = wait.signals or ()
-        if taken := next((each for each in unread if each.signal_name in names and each.sent_at <= wait.until), None):
-            unread.remove(taken)
-        elif name in names and str(wait.until) > end:
-            return True
-    return False
+def awaiting(runs: Sequence[Any], name: str, now: str) -> Steps[list[Any]]:
+    """The runs with a wait that this signal would end, after their unread signals have ended others."""
+    ids, found = sorted({run.job_id for run in runs}), []
+    waits, unread = defaultdict[RunKey, list[Any]](list), defaultdict[str, list[Any]](list)
+    for row in (yield from in_portions(_OPEN_WAITS, ids)):
+        waits[RunKey(row.job_id, row.scheduled_for)].append((json.loads(row.signals), row.until or ""))
+    for job_id, *signal in (yield from in_portions(_UNREAD, ids)):
+        unread[job_id].append(signal)
+    for run in runs:
+        own, end = waits[RunKey(run.job_id, run.scheduled_for)], run.ended_at or now
+        sent = [(each, at) for tick, each, at in unread[run.job_id] if tick in {None, run.scheduled_for} and at <= end]
+        left = (wait for wait, signal in zip(own, deal(own, sent), strict=True) if signal is None)
+        if any(name in names and until > end for names, until in left):
+            found.append(run)
+    return found
 
 
 @transaction()

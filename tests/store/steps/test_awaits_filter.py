@@ -1,15 +1,18 @@
 """The filter `awaits` selects a run if that signal would end one of its waits."""
 
+import asyncio
 import random
 
 import pytest
-from rota import Client
+from rota import Client, Context
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.store.conformance.steps import _Flow
 
+from tests.store.steps import test_steps
 from tests.store.stores import on_every_store
 
 pytestmark = on_every_store
+shop = test_steps.shop
 
 
 def asleep(place, *waits, seconds=None):
@@ -113,3 +116,24 @@ def test_a_limit_counts_only_the_runs_that_still_wait(place):
     first.signal("go")
     last.signal("go")
     assert [run["job_id"] for run in place.house.find("run", awaits="go", limit=1)] == [waiting.id]
+
+
+@pytest.mark.parametrize("together", [True, False], ids=["together", "one by one"])
+@pytest.mark.parametrize(("waits", "sent", "awaited"), [("a b ab", "aba", ""), ("a bc ab", "abc", "ab")])
+def test_a_resume_deals_the_signals_out_as_the_filter_has_foreseen(shop, waits, sent, awaited, together):
+    async def flow(ctx: Context):
+        await asyncio.gather(*(ctx.await_for(list(names), name=names) for names in waits.split()))
+
+    def listed():
+        return "".join(name for name in "abc" if list(shop.client.runs(awaits=name)))
+
+    job = shop.submit(flow)
+    shop.run()
+    for name in sent:
+        if not together:
+            shop.run()
+        shop.client.signal(job, name)
+    foreseen = listed()
+    shop.run()
+    assert foreseen == listed() == awaited
+    assert bool(shop.client.get(job).history) == (not awaited)

@@ -133,7 +133,10 @@ MARK_OUTCOMES = f"""update rota.run set policy = coalesce(policy, '{{}}') || '{{
 _UNREAD = _OPEN_SIGNAL.format("%(id)s", "%(tick)s")
 _SENT_TO = "g.job_id = %(id)s and coalesce(g.scheduled_for = %(tick)s, true)"
 FIRST_SIGNALS = f"""
-select signal_name, {tick("min(sent_at)")} from rota.signal g where {_SENT_TO} and (taken_by is null or %(taken)s) group by signal_name
+select signal_name, {tick("g.sent_at")} from (
+  select signal_name, sent_at, key, row_number() over (partition by signal_name order by sent_at, key) as n
+  from rota.signal g where {_SENT_TO} and (taken_by is null or %(taken)s)) g
+where n <= %(most)s order by g.sent_at, key
 """
 MOVE_SIGNALS = f"""
 with copied as (
@@ -242,8 +245,8 @@ def mark_outcomes(key: RunKey) -> Steps[None]:
     yield Query(MARK_OUTCOMES, _run(key))
 
 
-def first_signals(key: RunKey, *, taken: bool = False) -> Steps[dict[str, str]]:
-    return dict((yield Query(FIRST_SIGNALS, {**_run(key), "taken": taken})))
+def first_signals(key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:
+    return list((yield Query(FIRST_SIGNALS, {**_run(key), "most": most, "taken": taken})))
 
 
 def move_signals(key: RunKey, successor: str) -> Steps[None]:
