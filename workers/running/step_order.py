@@ -106,7 +106,7 @@ class Order:
 
     calls: its calls in progress.
     fired: is called with the label of each timer that fires after the replay.
-    arrange: sorts new calls that begin together.
+    arrange: sorts new calls that begin together. Those that it leaves out stay in line until its last one has returned.
     """
 
     def __init__(
@@ -116,7 +116,7 @@ class Order:
         fired: Callable[[str], object],
         arrange: Callable[[list[Call]], Awaitable[list[Call]]],
     ) -> None:
-        self._branches, self._fired, self._arrange = tasks, fired, arrange
+        self._branches, self._calls, self._fired, self._arrange = tasks, calls, fired, arrange
         self.timeouts = Timeouts(tasks, partial(_running_steps, calls))
         self._loop: Any = asyncio.get_running_loop()
         self._todo: OrderedDict[str, Step] | None = None
@@ -275,13 +275,18 @@ class Order:
 
     async def _admit(self, chosen: Callable[[Call], bool]) -> None:
         """Lets calls begin that have no stored outcome."""
-        turns = {call: turn for *_, call, turn in sorted(self._line) if chosen(call)}
+        turns = {each[2]: each for each in sorted(self._line) if chosen(each[2])}
         self._line = sorted(each for each in self._line if each[2] not in turns)
         while any(call.cancelled for call in self.settling):  # noqa: ASYNC110 - each would wait for this at its own pace
             await asyncio.sleep(LOOK_SECONDS / 5)
-        for call in await self._arrange(list(turns)):
-            if not turns[call].done():
-                turns[call].set_result(None)
+        admitted = await self._arrange([call for call, each in turns.items() if not each[-1].done()])
+        for call in admitted:
+            if not (turn := turns.pop(call)[-1]).done():
+                turn.set_result(None)
+        if rest := [each for each in turns.values() if not each[-1].done()]:
+            self._line, until = sorted([*self._line, *rest]), time.monotonic() + branches.PATIENCE
+            while admitted[-1] in self._calls and time.monotonic() < until:  # noqa: ASYNC110 - it has no event
+                await asyncio.sleep(LOOK_SECONDS / 5)
 
     async def _has_to_wait(self, stored: Step | None) -> bool:
         """Waits a moment, and returns True, if the handler may not yet be where it was when it first got this outcome.

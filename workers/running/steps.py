@@ -50,6 +50,8 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
 
+_SINGLY = 100
+"""With more waits, a resume arranges them only once, because each further time costs a read for all of them."""
 _LATE = (
     "step {!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "
     "submit the successor in the last step, or after it"
@@ -321,7 +323,11 @@ class Steps(StepState):
         return self.stored
 
     async def _arranged(self, calls: list[Call]) -> list[Call]:
-        """Sorts waits that begin together by the time of their signal, last child or timeout, so that the earliest wins a race."""
+        """Sorts waits that begin together by the time of their signal, last child or timeout, so that the earliest wins a race.
+
+        If several signals have come, the list ends with the wait for the first. The handler may react to that signal by
+        beginning or cancelling waits, so the rest is arranged afterwards.
+        """
         sent: list[tuple[str, str]] = []
         ended: dict[str, str] = {}
         waits = [call for call in calls if call.signals is not None]
@@ -330,7 +336,8 @@ class Steps(StepState):
                 sent = await self.pools.arun(first_signals(self.store, self.attempt.run.key, len(waits)))
             if len(waits) > 1 and (ids := [call.row.call_id for call in waits if call.row and call.row.call_id]):
                 ended = await self.pools.arun(ends_of_calls(self.store, ids))
-        asked = ((call.signals or (), (call.row and call.row.until) or "~") for call in waits)
+        waits.sort(key=lambda call: call.stored.number if call.stored else math.inf)
+        asked = ((call.signals or (), (call.stored and call.stored.until) or "~") for call in waits)
         dealt = dict(zip(waits, deal(asked, sent), strict=True))
 
         def due(call: Call) -> tuple[str, int]:
@@ -340,7 +347,9 @@ class Steps(StepState):
             times = [row and row.until, row and ended.get(str(row.call_id))]
             return "" if call.signals is None else min(filter(None, times), default="~"), len(sent)
 
-        return sorted(calls, key=due)
+        calls, first = sorted(calls, key=due), len(calls) - len(waits)
+        singly = len(sent) > 1 and len(waits) <= _SINGLY and waits[0].stored and dealt[calls[first]] is not None
+        return calls[: first + 1] if singly else calls
 
     def _deliver(self, call: Call) -> Work[None]:
         """Waits until the handler may get the outcome of a call."""

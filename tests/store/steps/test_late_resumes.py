@@ -1,0 +1,69 @@
+"""A run that resumes late sees its signals and timeouts in the order in which they came."""
+
+import asyncio
+
+import pytest
+from rota import Context
+
+from tests.store.steps import test_steps
+from tests.store.stores import POSTGRES, on
+
+pytestmark = on(POSTGRES, "sqlite")
+shop = test_steps.shop
+
+
+async def winner(*racers):
+    tasks = [*map(asyncio.create_task, racers)]
+    await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    return [task.cancel() for task in tasks].index(False)
+
+
+async def in_a_row(ctx):
+    async def approvals():
+        for n in range(3):
+            await ctx.await_for("a", name=f"approval {n}")
+
+    return await winner(approvals(), ctx.asleep("deadline", 60))
+
+
+async def two_races(ctx):
+    first = winner(ctx.await_for("b"), ctx.await_for("a", name="loser"))
+    return await asyncio.gather(first, winner(ctx.await_for("a"), ctx.asleep("deadline", 60)))
+
+
+async def own_timeout(ctx):
+    return await winner(ctx.await_for("a", timeout=60, default=None), ctx.await_for("b"))
+
+
+@pytest.mark.parametrize(
+    ("race", "events", "won"),
+    [(in_a_row, "aaa-", 0), (in_a_row, "aa-a", 1), (two_races, "ba-", [0, 0]), (own_timeout, "-ba", 0)],
+)
+def test_the_earliest_wins_also_in_the_replay(shop, race, events, won):
+    async def flow(ctx: Context):
+        shop.calls.append(await race(ctx))
+        await ctx.asleep("rest", 600)
+
+    job = shop.submit(flow)
+    shop.run()
+    for event in events:
+        if event == "-":
+            shop.house.bed.pass_time(61)
+        else:
+            shop.client.signal(job, event)
+    assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
+    assert shop.calls == [won, won]
+
+
+def test_a_wait_keeps_its_signal_if_a_deploy_puts_another_before_it(shop):
+    waits = ["a"]
+
+    async def flow(ctx: Context):
+        await asyncio.gather(*(ctx.await_for(list(names), name=names) for names in waits))
+
+    job = shop.submit(flow)
+    shop.run()
+    waits.insert(0, "ab")
+    for name in "ab":
+        shop.client.signal(job, name)
+    assert shop.run() == ["succeeded"]
