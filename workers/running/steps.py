@@ -348,7 +348,7 @@ class Steps(StepState):
             return "" if call.signals is None else min(filter(None, times), default="~"), len(sent)
 
         calls, first = sorted(calls, key=due), len(calls) - len(waits)
-        singly = len(sent) > 1 and len(waits) <= _SINGLY and waits[0].stored and dealt[calls[first]] is not None
+        singly = len(sent) > 1 and len(waits) <= _SINGLY and dealt[calls[first]] is not None
         return calls[: first + 1] if singly else calls
 
     def _deliver(self, call: Call) -> Work[None]:

@@ -67,3 +67,24 @@ def test_a_wait_keeps_its_signal_if_a_deploy_puts_another_before_it(shop):
     for name in "ab":
         shop.client.signal(job, name)
     assert shop.run() == ["succeeded"]
+
+
+def test_new_waits_also_get_the_signals_in_their_order(shop):
+    async def flow(ctx: Context):
+        async def read(box):
+            while True:
+                box.append(await ctx.await_for("i", name=f"item {len(boxes)} {len(box)}"))
+
+        boxes = []
+        for n in range(2):
+            boxes.append([])
+            await winner(read(boxes[n]), ctx.await_for("c", name=f"close {n}"), ctx.asleep(f"deadline {n}", 60))
+        shop.calls.append(boxes)
+        await ctx.asleep("rest", 600)
+
+    job = shop.submit(flow)
+    shop.run()
+    for n, name in enumerate("iiiciiic"):
+        shop.client.signal(job, name, n)
+    assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
+    assert shop.calls == [[[0, 1, 2], [4, 5, 6]]] * 2
