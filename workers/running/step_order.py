@@ -188,7 +188,7 @@ class Order:
                 turn = self._join_line(call)
                 await _absorbing(call, turn, call.absorbs) if call.absorbs else await turn
         except asyncio.CancelledError:
-            if (call.signals is None or call.outcome) and self._delay_cancel(call):
+            if call.signals is None and self._delay_cancel(call):
                 await _absorbing(call, self._join_line(call), math.inf)
             raise
         finally:

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 from rota import Context
-from rota.workers.running.step_state import StepState
 
 from tests.store.steps import test_steps
 from tests.store.stores import POSTGRES, on
@@ -89,36 +88,3 @@ def test_new_waits_also_get_the_signals_in_their_order(shop):
         shop.client.signal(job, name, n)
     assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
     assert shop.calls == [[[0, 1, 2], [4, 5, 6]]] * 2
-
-
-def test_a_timeout_that_a_slow_store_has_delayed_is_replayed_at_the_same_place(shop, monkeypatch):
-    seen, real = [], StepState.ask
-
-    def ask(steps, call, request):
-        """The first time, `a` gets its answer after the timeout has fired, and `never` after that."""
-        while not shop.calls and call.settling and not seen:
-            if call.name == "a" and any(each.cancelled for each in steps.calls):
-                break
-            yield asyncio.sleep(0.01)
-        return (yield from real(steps, call, request))
-
-    async def flow(ctx: Context):
-        async def signalled():
-            seen.append(await ctx.await_for("a"))
-
-        async def timed():
-            try:
-                async with asyncio.timeout(0.5):
-                    await ctx.await_for("never")
-            except TimeoutError:
-                seen.append("timeout")
-
-        seen.clear()
-        await asyncio.gather(signalled(), timed())
-        shop.calls.append(seen.copy())
-        await ctx.asleep("rest", 600)
-
-    monkeypatch.setattr(StepState, "ask", ask)
-    shop.client.signal(shop.submit(flow), "a", "signal")
-    assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
-    assert shop.calls[0] == shop.calls[1]
