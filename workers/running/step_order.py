@@ -143,7 +143,7 @@ class Order:
         self._inserted: set[Call] = set()
         """The new steps that run before the replay is over."""
         self._replaying: set[Call] = set()
-        """The calls that may return their stored outcomes, and have not done so yet."""
+        """The calls that may return their stored outcomes, and have not done so yet. Also those of `expect`."""
         self._latest: Step | None = None
         self._since, self._patience = time.monotonic(), branches.PATIENCE
         """When `_latest` was replayed, and how much longer the replay may wait for tasks that work."""
@@ -176,8 +176,13 @@ class Order:
             return True
         return self._place(call) <= self._places[next(iter(self._todo))] or (self._live and not call.outcome)
 
+    def expect(self, call: Call) -> None:
+        """Keeps others from overtaking a call that has to yield before its `begin`."""
+        self._replaying.add(call)
+
     async def begin(self, call: Call) -> None:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
+        self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
         try:
@@ -472,13 +477,20 @@ class Order:
     # The end of a call.
 
     async def deliver(self, call: Call) -> None:
-        """Waits until the calls with earlier turns have returned, and until the handler has reacted to them."""
+        """Waits until the calls with earlier turns have returned, and until the handler has reacted to them.
+
+        A cancelled wait also returns first, even if the store delays it, because a replay cancels it at once. Only a
+        step with writes does not wait for that, so that the handler learns of its commit.
+        """
         if next(iter(self.settling)) is not call:
             call.first = asyncio.Event()
             await call.first.wait()
         before = self.firings if self._alone is call and not self._timers and len(self._branches.calls) == 1 else -1
         while before < (before := self.firings):
             await self._branches.settle()
+            if not call.writes and any(each is not call and _is_cancelled_wait(each) for each in self.settling):
+                await asyncio.sleep(LOOK_SECONDS / 5)
+                before = -1
 
     def leave(self, call: Call) -> None:
         """Gives up a call's turn."""
@@ -509,6 +521,10 @@ def _is_sleep(label: Label) -> bool:
 
 def _running_steps(calls: set[Call]) -> list[bool]:
     return [call.settling for call in calls if call.order and call.signals is None and call.number]
+
+
+def _is_cancelled_wait(call: Call) -> bool:
+    return call.signals is not None and bool(call.cancelled)
 
 
 def _is_new_step(call: Call) -> bool:

@@ -129,6 +129,7 @@ def begin_retry(steps: StepState, call: Call, order: Order) -> Work[None]:
     """
     tasks = steps.branches
     assert tasks is not None
+    order.expect(call)
     held = yield tasks.held_by_caller()
     lent = [] if is_only_holder(tasks, held) else list(_semaphores(held))
     for each in lent:

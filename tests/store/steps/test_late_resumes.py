@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 from rota import Context
+from rota.workers.running.branches import Branches
+from rota.workers.running.step_state import StepState
 
 from tests.store.steps import test_steps
 from tests.store.stores import POSTGRES, on
@@ -88,3 +90,63 @@ def test_new_waits_also_get_the_signals_in_their_order(shop):
         shop.client.signal(job, name, n)
     assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
     assert shop.calls == [[[0, 1, 2], [4, 5, 6]]] * 2
+
+
+def test_a_timeout_that_a_slow_store_has_delayed_is_replayed_at_the_same_place(shop, monkeypatch):
+    seen, real = [], StepState.ask
+
+    def ask(steps, call, request):
+        """The first time, `a` gets its answer after the timeout has fired, and `never` after that."""
+        if call.settling and not shop.calls:
+            while not (seen or any(each.cancelled for each in steps.calls)):
+                yield asyncio.sleep(0.01)
+            yield asyncio.sleep(0.2 * (call.name == "never"))
+        return (yield from real(steps, call, request))
+
+    async def flow(ctx: Context):
+        async def signalled():
+            seen.append(await ctx.await_for("a"))
+
+        async def timed():
+            try:
+                async with asyncio.timeout(0.5):
+                    await ctx.await_for("never")
+            except TimeoutError:
+                seen.append("timeout")
+
+        seen.clear()
+        await asyncio.gather(signalled(), timed())
+        shop.calls.append(seen.copy())
+        await ctx.asleep("rest", 600)
+
+    monkeypatch.setattr(StepState, "ask", ask)
+    shop.client.signal(shop.submit(flow), "a", "signal")
+    assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
+    assert shop.calls[0] == shop.calls[1]
+
+
+def test_a_new_signal_does_not_overtake_the_replay_of_a_step_that_has_failed_once(shop, monkeypatch):
+    errors, real = [OSError("once")], Branches.held_by_caller
+
+    async def slowly(tasks):
+        for _ in range(2000):
+            await asyncio.sleep(0)
+        return await real(tasks)
+
+    def ship():
+        if errors:
+            raise errors.pop()
+        return "shipped"
+
+    async def flow(ctx: Context):
+        async def note(outcome):
+            shop.calls.append(await outcome)
+
+        shop.calls.clear()
+        await asyncio.gather(note(ctx.astep("ship", ship)), note(ctx.await_for("stop")))
+
+    job = shop.submit(flow)
+    assert [*shop.run(), *shop.run(600), *shop.calls] == ["retry", "sleep", "shipped"]
+    monkeypatch.setattr(Branches, "held_by_caller", slowly)
+    shop.client.signal(job, "stop", "stopped")
+    assert [*shop.run(), *shop.calls] == ["succeeded", "shipped", "stopped"]
