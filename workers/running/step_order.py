@@ -479,8 +479,8 @@ class Order:
     async def deliver(self, call: Call) -> None:
         """Waits until the calls with earlier turns have returned, and until the handler has reacted to them.
 
-        A cancelled wait also returns first, even if the store delays it, because a replay cancels it at once. Only a
-        step with writes does not wait for that, so that the handler learns of its commit.
+        A cancelled wait also returns first, even if the store delays it, because a replay cancels it at once. But no
+        outcome waits for that while a step commits writes, so that the handler learns of that commit.
         """
         if next(iter(self.settling)) is not call:
             call.first = asyncio.Event()
@@ -488,7 +488,8 @@ class Order:
         before = self.firings if self._alone is call and not self._timers and len(self._branches.calls) == 1 else -1
         while before < (before := self.firings):
             await self._branches.settle()
-            if not call.writes and any(each is not call and _is_cancelled_wait(each) for each in self.settling):
+            delayed = any(each is not call and _is_cancelled_wait(each) for each in self.settling)
+            if delayed and not any(each.writes for each in self.settling):
                 await asyncio.sleep(LOOK_SECONDS / 5)
                 before = -1
 
@@ -520,7 +521,9 @@ def _is_sleep(label: Label) -> bool:
 
 
 def _running_steps(calls: set[Call]) -> list[bool]:
-    return [call.settling for call in calls if call.order and call.signals is None and call.number]
+    """A cancelled wait that the store delays counts as a commit, because a replay cancels it before any timeout."""
+    delayed = [True for call in calls if call.order and call.settling and _is_cancelled_wait(call)]
+    return [call.settling for call in calls if call.order and call.signals is None and call.number] + delayed
 
 
 def _is_cancelled_wait(call: Call) -> bool:

@@ -150,3 +150,29 @@ def test_a_new_signal_does_not_overtake_the_replay_of_a_step_that_has_failed_onc
     monkeypatch.setattr(Branches, "held_by_caller", slowly)
     shop.client.signal(job, "stop", "stopped")
     assert [*shop.run(), *shop.calls] == ["succeeded", "shipped", "stopped"]
+
+
+def test_a_timeout_does_not_overtake_a_cancelled_wait_that_the_store_delays(shop, monkeypatch):
+    real = StepState.ask
+
+    def ask(steps, call, request):
+        if call.name == "never" and call.settling and not shop.calls:
+            yield asyncio.sleep(1)
+        return (yield from real(steps, call, request))
+
+    async def flow(ctx: Context):
+        try:
+            async with asyncio.timeout(0.8), asyncio.TaskGroup() as group:
+                other = group.create_task(ctx.await_for("never"))
+                await ctx.await_for("paid")
+                other.cancel()
+        except TimeoutError:
+            await ctx.astep("refund", shop.calls.append, "refund")
+        else:
+            await ctx.astep("ship", shop.calls.append, "ship")
+        await ctx.asleep("rest", 600)
+
+    monkeypatch.setattr(StepState, "ask", ask)
+    shop.client.signal(shop.submit(flow), "paid")
+    assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
+    assert shop.calls in (["ship"], ["refund"])
