@@ -16,8 +16,9 @@ CORRECTED = {
     "0.5.0": {
         # Its scheduler never noticed a job whose queue has no row. The housekeeping now stores that queue.
         "tests/integration/odd_rows.py": ("""    "queue is unknown": {"queue": "'nowhere'"},\n""", ""),
-        # On a busy machine, the limit passed before the task had begun. Today's test has the same longer limit.
+        # On a busy machine, these limits passed before their tasks had begun. Today's tests have the same longer ones.
         "tests/integration/celery_tasks/test_celery.py": ("time_limit=2), shop.crash", "time_limit=6), shop.crash"),
+        "tests/integration/celery_tasks/celery_app.py": ("soft_time_limit=2", "soft_time_limit=6"),
     },
 }
 """For each release, the faulty text in its tests, and what `make test-upgrade` puts in its place."""

@@ -52,7 +52,7 @@ def look(self):
     return [request.headers["shop"], request.argsrepr, request.properties["delivery_mode"], request.delivery_info]
 
 
-@shared_task(name="shop.soft", soft_time_limit=2)
+@shared_task(name="shop.soft", soft_time_limit=6)
 def soft():
     try:
         time.sleep(600)
