@@ -479,8 +479,8 @@ class Order:
     async def deliver(self, call: Call) -> None:
         """Waits until the calls with earlier turns have returned, and until the handler has reacted to them.
 
-        A cancelled wait also returns first, even if the store delays it, because a replay cancels it at once. But no
-        outcome waits for that while a step commits writes, so that the handler learns of that commit.
+        A cancelled wait also returns first, even if the store delays it, because a replay cancels it at once. But
+        while a step commits writes, outcomes return without this delay. Otherwise the handler could cancel that step.
         """
         if next(iter(self.settling)) is not call:
             call.first = asyncio.Event()
