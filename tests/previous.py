@@ -19,6 +19,11 @@ CORRECTED = {
         # On a busy machine, these limits passed before their tasks had begun. Today's tests have the same longer ones.
         "tests/integration/celery_tasks/test_celery.py": ("time_limit=2), shop.crash", "time_limit=6), shop.crash"),
         "tests/integration/celery_tasks/celery_app.py": ("soft_time_limit=2", "soft_time_limit=6"),
+        # The scheduler may restore the binding before doctor looks.
+        "tests/integration/cli/test_doctor.py": (
+            'assert "dead letters" in problems(),',
+            'assert any(broker.queue_unbind("rota.dead", "rota.dead", "") and "dead letters" in problems() for _ in "12"),',
+        ),
     },
 }
 """For each release, the faulty text in its tests, and what `make test-upgrade` puts in its place."""

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import mmap
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+    from pathlib import Path
 
 BOUND = 120.0
 """Seconds after which a condition that a test waits for counts as hung. It is generous, because a busy machine is slow."""
@@ -25,6 +28,16 @@ def until(
     while not (found := done()):
         time.sleep(next(pauses))
     return found
+
+
+def read_log(path: Path) -> str:
+    """Reads a log that a process is writing. Linux shows one write page by page, so a read can end inside a record."""
+    data = path.read_bytes()
+    if data and len(data) % mmap.PAGESIZE == 0:
+        with suppress(TimeoutError):  # the record happens to end there
+            until(lambda: path.stat().st_size != len(data), bound=1)
+            return read_log(path)
+    return data.decode(errors="replace")
 
 
 async def until_async(

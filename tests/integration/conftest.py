@@ -18,7 +18,7 @@ from tests import forks, trust
 from tests.conftest import BOUND, NEXT
 from tests.forks import ROTA
 from tests.store.conftest import house  # noqa: F401 - a fixture
-from tests.waiting import until
+from tests.waiting import read_log, until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -96,7 +96,7 @@ class Fleet:
 
     def log_of(self, member: forks.Process) -> str:
         """The log of a member."""
-        return self._log_paths[member.pid].read_text(errors="replace")
+        return read_log(self._log_paths[member.pid])
 
     def freeze(self, member: forks.Process) -> None:
         """Freezes a member until it has been declared dead."""

@@ -240,8 +240,8 @@ def test_doctor_finds_each_of_twelve_seeded_faults_and_nothing_else(fleet, monke
         fleet.until("rota.parked", lambda: "rota.parked" in problems())
         fleet.rota("parked", "drop", "--all")
         healthy("rota.parked")
-        broker.queue_unbind("rota.dead", "rota.dead", "")
-        assert "dead letters" in problems(), "doctor restores the binding"
+        # The scheduler restores the binding twice a minute, so it may once be faster than doctor.
+        assert any(broker.queue_unbind("rota.dead", "rota.dead", "") and "dead letters" in problems() for _ in range(2))
         healthy("dead letters")
     scheduler, worker = fleet.members
     worker.terminate()

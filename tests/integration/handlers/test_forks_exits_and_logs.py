@@ -18,7 +18,7 @@ from tests.conftest import BOUND
 from tests.forks import ROTA
 from tests.integration.conftest import Fleet
 from tests.integration.handlers.ordinary_app import SHAPES
-from tests.waiting import until
+from tests.waiting import read_log, until
 
 
 class Shop(Fleet):
@@ -42,7 +42,7 @@ class Shop(Fleet):
         return self.client.wait(self.submit(name, **args), BOUND)
 
     def logged(self):
-        return self.app_log.read_text() if self.app_log.exists() else ""
+        return read_log(self.app_log) if self.app_log.exists() else ""
 
     def death(self, job):
         """Waits until a run is logged as dead. Returns the log from there on."""
