@@ -192,7 +192,8 @@ class StepAttempt:
                 self._refuse(
                     f"step {self.step!r} has returned while a ctx.transaction() was still open: leave it first"
                 )
-            while not self._take_turn():
+            ended = time.monotonic()
+            while not self._take_turn(time.monotonic() - ended):
                 yield (asyncio.sleep if self.awaited else time.sleep)(LOOK_SECONDS / 5)
             self.step_end = self.steps.end_of(self.call, text, time.monotonic() - began)
         except BaseException as error:
@@ -203,15 +204,17 @@ class StepAttempt:
             raise
         return text if (yield from self._commit()) else ""
 
-    def _take_turn(self) -> bool:
-        """Lets the commit begin. Returns False while a timeout may be about to cancel the step."""
-        call, tasks = self.call, self.steps.branches
+    def _take_turn(self, waited: float) -> bool:
+        """Lets the commit begin. Returns False while a timeout or the winner of a race may be about to cancel the step."""
+        call, tasks, writes = self.call, self.steps.branches, bool(self.pending or self.block)
         with TURN:
             refuse_if_over(self, self.pools)  # type: ignore[arg-type]
             if call.order and call.order.timeouts.firing:
                 return False
+            if writes and call.order and waited < call.order.turns.delay_of_commit(locks=bool(self.block)):
+                return False
+            call.writes = writes
             self.steps.take_turn(call)
-        call.writes = bool(self.pending or self.block)
         if call.writes and call.order and tasks and call.task is not tasks.main:
             tasks.loop.call_soon_threadsafe(call.order.watch_commit, call, context=Context())
         return True

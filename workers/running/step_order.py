@@ -26,6 +26,7 @@ from rota.sched.base.durations import seconds_between
 from rota.workers.running import branches
 from rota.workers.running.branches import HOPS, LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
+from rota.workers.running.step_turns import Racer, Turns
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -56,6 +57,7 @@ class Call:
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     settling: it has taken a turn, and has not returned.
     writes: it has begun to commit writes or jobs with its result.
+    free: the unused turns before its own (`step_turns.py`).
     first: set once the calls with earlier turns have returned.
     order: None unless the call is one of an async handler's tasks.
     """
@@ -74,6 +76,7 @@ class Call:
     turn: int = 0
     settling: bool = False
     writes: bool = False
+    free: range = range(0)
     absorbs: int = 0
     inserted: bool = False
     first: asyncio.Event | None = None
@@ -147,8 +150,7 @@ class Order:
         self._latest: Step | None = None
         self._since, self._patience = time.monotonic(), branches.PATIENCE
         """When `_latest` was replayed, and how much longer the replay may wait for tasks that work."""
-        self.settling: dict[Call, None] = {}
-        """The calls that have taken a turn and have not returned, by their turns."""
+        self.turns = Turns(tasks, calls)
         self.firings = 0
 
     def replay(self, outcomes: Sequence[Step]) -> None:
@@ -186,8 +188,10 @@ class Order:
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
         try:
-            while self.timeouts.pending and not call.outcome:
-                await asyncio.wait([self.timeouts.pending])
+            while not call.outcome and (
+                (due := self.timeouts.pending) or (self.turns.overtaken and _is_new_step(call))
+            ):
+                await (asyncio.wait([due]) if due else asyncio.sleep(LOOK_SECONDS / 5))
             self._alone = call if not self._line and self._quiet() and self._is_next(call) else None
             if not self._alone:
                 turn = self._join_line(call)
@@ -282,7 +286,7 @@ class Order:
         """Lets calls begin that have no stored outcome."""
         turns = {each[2]: each for each in sorted(self._line) if chosen(each[2])}
         self._line = sorted(each for each in self._line if each[2] not in turns)
-        while any(call.cancelled for call in self.settling):  # noqa: ASYNC110 - each would wait for this at its own pace
+        while any(call.cancelled for call in self.turns.line):  # noqa: ASYNC110 - each would wait for this at its own pace
             await asyncio.sleep(LOOK_SECONDS / 5)
         admitted = await self._arrange([call for call, each in turns.items() if not each[-1].done()])
         for call in admitted:
@@ -482,22 +486,17 @@ class Order:
         A cancelled wait also returns first, even if the store delays it, because a replay cancels it at once. But
         while a step commits writes, outcomes return without this delay. Otherwise the handler could cancel that step.
         """
-        if next(iter(self.settling)) is not call:
-            call.first = asyncio.Event()
-            await call.first.wait()
-        before = self.firings if self._alone is call and not self._timers and len(self._branches.calls) == 1 else -1
-        while before < (before := self.firings):
+        line = self.turns.line
+        alone = self._alone is call and not self._timers and len(self._branches.calls) == 1
+        before = self.firings if alone else -1
+        while before < self.firings or not self.turns.let_return(call):
+            await self.turns.until_first(call)
+            before = self.firings
             await self._branches.settle()
-            delayed = any(each is not call and _is_cancelled_wait(each) for each in self.settling)
-            if delayed and not any(each.writes for each in self.settling):
+            delayed = any(each is not call and _is_cancelled_wait(each) for each in line)
+            if delayed and not any(each.writes for each in line):
                 await asyncio.sleep(LOOK_SECONDS / 5)
                 before = -1
-
-    def leave(self, call: Call) -> None:
-        """Gives up a call's turn."""
-        self.settling.pop(call, None)
-        if (first := next(iter(self.settling), None)) and first.first:
-            first.first.set()
 
 
 async def _absorbing(call: Call, turn: asyncio.Future[None], most: float) -> None:
@@ -526,7 +525,7 @@ def _running_steps(calls: set[Call]) -> list[bool]:
     return [call.settling for call in calls if call.order and call.signals is None and call.number] + delayed
 
 
-def _is_cancelled_wait(call: Call) -> bool:
+def _is_cancelled_wait(call: Racer) -> bool:
     return call.signals is not None and bool(call.cancelled)
 
 

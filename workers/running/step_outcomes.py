@@ -59,8 +59,8 @@ def fired(steps: StepState, label: str) -> Failure:
 
 def go_on(steps: StepState, call: Call) -> Work[bool]:
     """Stores the failures that the handler has acted on by making this call. Returns whether there were any."""
-    if call.order and call.order.settling:
-        yield from steps.await_cancelled(call, call.order.settling.keys)
+    if call.order and call.order.turns.line:
+        yield from steps.await_cancelled(call, call.order.turns.line.copy)
     if not (steps.failures.pending and steps.failures.known_to(call.task)):
         return False
     yield from steps.locked(call, _store_failures(steps, call))

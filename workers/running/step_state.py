@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from rota.workers.commits.connection_pools import Pools
     from rota.workers.running.branches import Branches
     from rota.workers.running.step_order import Call
+    from rota.workers.running.step_turns import Racer
 
 IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
 """The `StepAttempt` whose function is running in this thread or task."""
@@ -142,7 +143,7 @@ class StepState:
         if time.monotonic() > self._deadline:
             raise self.refuse(attempt.timed_out(), self.failures.blame(TimeoutError()))
 
-    def await_cancelled(self, me: Call, calls: Callable[[], Iterable[Call]]) -> Work[None]:
+    def await_cancelled(self, me: Call, calls: Callable[[], Iterable[Racer]]) -> Work[None]:
         """Waits until those of `calls` have returned that the handler has just cancelled."""
         while not me.cancelled and any(call.cancelled for call in list(calls())):
             yield asyncio.sleep(LOOK_SECONDS / 5)
@@ -150,16 +151,14 @@ class StepState:
     def take_turn(self, call: Call) -> None:
         """Gives a call its place in the order of outcomes. The caller holds TURN."""
         if not call.settling:
-            self._turn += 1
-            call.turn = self.seen if call.inserted else self._turn
-            call.settling = True
-            if call.order:
-                call.order.settling[call] = None
+            call.turn = call.order.turns.take(call, self._turn, self.seen) if call.order else self._turn + 1
+            self._turn, call.settling = max(self._turn, call.turn), True
 
     def give_up_turn(self, call: Call) -> None:
-        if call.settling and call.order:
-            call.order.leave(call)
-        call.settling = False
+        with TURN:
+            if call.settling and call.order:
+                call.order.turns.leave(call)
+            call.settling = call.writes = False
 
     def new_number(self, call: Call) -> int:
         with TURN:

@@ -255,7 +255,7 @@ class Steps(StepState):
         with TURN:
             self.calls.discard(call)
             self.changes += 1
-            self.give_up_turn(call)
+        self.give_up_turn(call)
         if tasks:
             tasks.calls.discard(call.task)
 

@@ -1,0 +1,121 @@
+"""A step that commits writes does not lose a race to a call that has none."""
+
+import asyncio
+import time
+from contextvars import Context as Variables
+
+import pytest
+import sqlalchemy as sa
+from rota import Context
+from rota.workers.commits.step_commits import StepCommits
+from rota.workers.running.step_state import StepState
+
+from tests.store.steps import test_steps
+from tests.store.steps.test_late_resumes import winner
+from tests.store.stores import POSTGRES, on
+from tests.waiting import until, until_async
+
+pytestmark = on(POSTGRES, "sqlite")
+shop = test_steps.shop
+
+
+@pytest.fixture
+def slow(monkeypatch):
+    """Delays the store's answers to the call `slow`. The list has an entry once such an answer is on its way."""
+    asked, ask, store = [], StepState.ask, StepCommits.store
+
+    def ask_slowly(steps, call, request):
+        answer = yield from ask(steps, call, request)
+        if call.name == "slow" and call.settling:
+            asked.append(1)
+            yield asyncio.sleep(0.3)
+        return answer
+
+    def store_slowly(commits, attempt, end):
+        new = store(commits, attempt, end)
+        if end.reason == "slow":
+            asked.append(1)
+        time.sleep({"slow": 0.3, "ship": 0.4}.get(end.reason, 0))
+        return new
+
+    monkeypatch.setattr(StepState, "ask", ask_slowly)
+    monkeypatch.setattr(StepCommits, "store", store_slowly)
+    return asked
+
+
+def race(shop, rival, ready, way="thread"):
+    """Races a shipment, which commits once it is `ready`, against a rival that leads to a refund."""
+
+    def thread(ctx):
+        until(ready)
+        ctx.write(test_steps.INSERT, {"id": 0})
+
+    async def transaction(ctx):
+        await until_async(ready)
+        async with ctx.transaction() as connection:
+            await connection.execute(sa.text(test_steps.INSERT), {"id": 0})
+
+    async def flow(ctx: Context):
+        shop.calls.append(
+            won := await winner(ctx.astep("ship", thread if way == "thread" else transaction, ctx), rival(ctx))
+        )
+        if won:
+            await ctx.astep("refund", ctx.write, test_steps.INSERT, {"id": 1})
+        await ctx.asleep("rest", 600)
+
+    shop.client.signal(shop.submit(flow), "stop")
+    assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
+    assert shop.place.charges() * 2 == shop.calls, "only the winner has an effect, and it wins the replay, too"
+
+
+RIVALS = {
+    "signal": lambda ctx: ctx.await_for("stop", name="slow"),
+    "sleep": lambda ctx: ctx.asleep("slow", 0),
+    "step": lambda ctx: ctx.astep("slow", int),
+}
+
+
+@pytest.mark.parametrize("way", ["thread", "transaction"])
+@pytest.mark.parametrize("rival", RIVALS)
+def test_a_commit_overtakes_an_outcome_that_is_still_on_its_way(shop, slow, rival, way):
+    race(shop, RIVALS[rival], lambda: slow, way)
+
+
+def test_no_commit_begins_while_the_handler_reacts_to_an_outcome(shop):
+    got = []
+
+    async def rival(ctx):
+        got.append(await ctx.await_for("stop"))
+        asyncio.get_running_loop().call_soon(time.sleep, 0.3, context=Variables())
+
+    race(shop, rival, lambda: got)
+
+
+def test_no_commit_begins_while_the_winner_awaits_its_cancelled_wait(shop, slow):
+    got = []
+
+    async def rival(ctx):
+        async with asyncio.TaskGroup() as group:
+            other = group.create_task(ctx.await_for("never", name="slow"))
+            got.append(await ctx.await_for("stop"))
+            other.cancel()
+
+    race(shop, rival, lambda: got)
+
+
+def test_a_loop_of_commits_overtakes_a_signal_only_once(shop, slow):
+    async def charge(ctx, n):
+        await until_async(lambda: slow)
+        ctx.write(test_steps.INSERT, {"id": n})
+
+    async def flow(ctx: Context):
+        async def loop():
+            for n in range(100):
+                await ctx.astep(f"item {n}", charge, ctx, n)
+                shop.calls.append(n)
+
+        await winner(loop(), RIVALS["signal"](ctx))
+
+    shop.client.signal(shop.submit(flow), "stop")
+    assert shop.run() == ["succeeded"]
+    assert shop.place.charges() == shop.calls in ([], [0])
