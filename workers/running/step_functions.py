@@ -193,7 +193,7 @@ class StepAttempt:
                     f"step {self.step!r} has returned while a ctx.transaction() was still open: leave it first"
                 )
             ended = time.monotonic()
-            while not self._take_turn(time.monotonic() - ended):
+            while not self._take_turn(ended):
                 yield (asyncio.sleep if self.awaited else time.sleep)(LOOK_SECONDS / 5)
             self.step_end = self.steps.end_of(self.call, text, time.monotonic() - began)
         except BaseException as error:
@@ -204,14 +204,14 @@ class StepAttempt:
             raise
         return text if (yield from self._commit()) else ""
 
-    def _take_turn(self, waited: float) -> bool:
+    def _take_turn(self, ended: float) -> bool:
         """Lets the commit begin. Returns False while a timeout or the winner of a race may be about to cancel the step."""
         call, tasks, writes = self.call, self.steps.branches, bool(self.pending or self.block)
         with TURN:
             refuse_if_over(self, self.pools)  # type: ignore[arg-type]
             if call.order and call.order.timeouts.firing:
                 return False
-            if writes and call.order and waited < call.order.turns.delay_of_commit(locks=bool(self.block)):
+            if writes and call.order and call.order.turns.holds_back(ended, locks=bool(self.block)):
                 return False
             call.writes = writes
             self.steps.take_turn(call)

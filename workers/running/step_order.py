@@ -26,7 +26,7 @@ from rota.sched.base.durations import seconds_between
 from rota.workers.running import branches
 from rota.workers.running.branches import HOPS, LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
-from rota.workers.running.step_turns import Racer, Turns
+from rota.workers.running.step_turns import Turns
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -85,7 +85,7 @@ class Call:
 
     def __post_init__(self) -> None:
         self._cancels = self.task.cancelling() if self.task else 0
-        self.began = time.monotonic()
+        self.began = self.turn_at = time.monotonic()
 
     @property
     def cancelled(self) -> int:
@@ -294,7 +294,9 @@ class Order:
                 turn.set_result(None)
         if rest := [each for each in turns.values() if not each[-1].done()]:
             self._line, until = sorted([*self._line, *rest]), time.monotonic() + branches.PATIENCE
-            while admitted[-1] in self._calls and time.monotonic() < until:  # noqa: ASYNC110 - it has no event
+            while admitted[-1] in self._calls and time.monotonic() < until:
+                if admitted[-1].turn and not admitted[-1].settling:  # another wait has taken its signal
+                    break
                 await asyncio.sleep(LOOK_SECONDS / 5)
 
     async def _has_to_wait(self, stored: Step | None) -> bool:
@@ -493,7 +495,7 @@ class Order:
             await self.turns.until_first(call)
             before = self.firings
             await self._branches.settle()
-            delayed = any(each is not call and _is_cancelled_wait(each) for each in line)
+            delayed = any(each is not call and _is_cancelled_wait(each) for each in self._calls.copy())
             if delayed and not any(each.writes for each in line):
                 await asyncio.sleep(LOOK_SECONDS / 5)
                 before = -1
@@ -521,11 +523,11 @@ def _is_sleep(label: Label) -> bool:
 
 def _running_steps(calls: set[Call]) -> list[bool]:
     """A cancelled wait that the store delays counts as a commit, because a replay cancels it before any timeout."""
-    delayed = [True for call in calls if call.order and call.settling and _is_cancelled_wait(call)]
+    delayed = [True for call in calls if call.order and _is_cancelled_wait(call)]
     return [call.settling for call in calls if call.order and call.signals is None and call.number] + delayed
 
 
-def _is_cancelled_wait(call: Racer) -> bool:
+def _is_cancelled_wait(call: Call) -> bool:
     return call.signals is not None and bool(call.cancelled)
 
 

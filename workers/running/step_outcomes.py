@@ -30,6 +30,7 @@ log = logging.getLogger("rota.workers.steps")
 
 def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     """Notes that a call was cancelled. A wait gives back the signal that it may just have taken."""
+    steps.outrun.update(call.signals or ())
     if call.writes and call.settling:
         log.warning("run %s has cancelled step %r too late to stop its commit", steps.attempt.run.key, call.name)
     if call.signals and call.settling and not steps.attempt.lost:

@@ -73,6 +73,8 @@ class StepState:
         """The first step or wait that has begun after the job has replaced itself."""
         self.cancelled_results: list[str] = []
         """The steps with a stored result whose calls were cancelled in this attempt."""
+        self.outrun: set[str] = set()
+        """The signals of cancelled waits. They go before new steps, because they could otherwise lose each race."""
         self.to_await: list[tuple[object, Any]] = []
         """The names and coroutines of the steps and waits that the handler has to await."""
         self.occurrences: Counter[str] = Counter()

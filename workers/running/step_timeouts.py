@@ -37,26 +37,28 @@ class Timeouts:
         """Whether a cancel may be on its way to a step. It becomes true only under TURN."""
 
     def fire(self, callback: Callable[[], None]) -> None:
-        if self._due or not self._begin_firing():
-            self._due.append(partial(copy_context().run, callback))
-        else:
-            callback()
-        self.pending = self.pending or self._tasks.loop.create_task(self._fire_later(), context=Context())
+        self._due.append(partial(copy_context().run, callback))
+        if not self.pending:
+            self._begin_firing()
+            self.pending = self._tasks.loop.create_task(self._fire_later(), context=Context())
 
     def _begin_firing(self, *, late: bool = False) -> bool:
         with TURN:
             steps = self._steps()
-            self.firing |= not any(steps) or (late and not all(steps))
+            self.firing = not any(steps) or (late and not all(steps))
         return self.firing
 
     async def _fire_later(self) -> None:
+        """Fires each timeout only after the handler has reacted to the event before it, as a replay does."""
         limit = time.monotonic() + LOCK_SECONDS
         try:
-            while not self._begin_firing(late=time.monotonic() > limit):  # noqa: ASYNC110 - threads begin commits, too
-                await asyncio.sleep(LOOK_SECONDS)
-            await self._tasks.settle()
-            while self._due:
-                self._tasks.loop.call_soon(self._due.pop(0))
+            while True:
                 await self._tasks.settle()
+                if not self._due:
+                    return
+                if self._begin_firing(late=time.monotonic() > limit):
+                    self._tasks.loop.call_soon(self._due.pop(0))
+                else:
+                    await asyncio.sleep(LOOK_SECONDS)
         finally:
             self.pending, self.firing = None, False

@@ -8,6 +8,7 @@ A commit cannot simply wait for that call, because its open transaction may hold
 from __future__ import annotations
 
 import asyncio
+import time
 from contextvars import Context
 from typing import TYPE_CHECKING, Protocol
 
@@ -21,8 +22,8 @@ if TYPE_CHECKING:
 
 _SPARE, _HIGHEST = 8, 2**30
 """The free turns for steps that have yet to begin, and the turn above which none stay free. Postgres stores 32 bits."""
-_HEAD_START = 0.05
-"""The seconds for which a commit lets a wait ask the store, so that a signal which has already come usually wins."""
+_HEAD_START, _HEAD_START_WITH_LOCKS = 1.0, 0.05
+"""The seconds for which a commit lets an earlier wait ask the store, so that a signal which has already come wins."""
 _HELD, _HELD_WITH_LOCKS = 5.0, 1.0
 """The seconds after which a commit begins although a cancel may be on its way."""
 
@@ -34,6 +35,7 @@ class Racer(Protocol):
     writes: bool
     inserted: bool
     free: range
+    turn_at: float
     first: asyncio.Event | None
 
     @property
@@ -60,7 +62,7 @@ class Turns:
             self.overtaken.add(rival)
             return turn
         room = 0 if call.writes or call.inserted or highest > _HIGHEST else len(self._calls) + _SPARE
-        call.free = range(highest + 1, highest + 1 + room)
+        call.free, call.turn_at = range(highest + 1, highest + 1 + room), time.monotonic()
         self.line.append(call)
         return seen if call.inserted else call.free.stop
 
@@ -77,12 +79,13 @@ class Turns:
     def _awaits_cancel(self) -> bool:
         return any(call.cancelled and not call.writes for call in self.line)
 
-    def delay_of_commit(self, *, locks: bool) -> float:
-        """The most seconds for which a step holds back its writes in the present state. The caller holds TURN."""
-        rival = self._rival()
+    def holds_back(self, since: float, *, locks: bool) -> bool:
+        """Whether a step whose function has returned at `since` must not commit writes yet. The caller holds TURN."""
+        rival, waited = self._rival(), time.monotonic() - since
         if (self._reaction and not self._reaction.done()) or self._awaits_cancel() or (rival and not rival.free):
-            return _HELD_WITH_LOCKS if locks else _HELD
-        return _HEAD_START if any(call.signals is not None for call in self.line) else 0
+            return waited < (_HELD_WITH_LOCKS if locks else _HELD)
+        asking = any(call.signals is not None and call.turn_at < since for call in self.line)
+        return asking and waited < (_HEAD_START_WITH_LOCKS if locks else _HEAD_START)
 
     async def until_first(self, call: Racer) -> None:
         while self.line[0] is not call:

@@ -266,9 +266,13 @@ class Steps(StepState):
         if rename and call.name not in stored:
             call.name = rename(call)
         if call.order and call.name in self._used:
-            yield from self.await_cancelled(
-                call, lambda: [each for each in self.calls.copy() if each.name == call.name]
-            )
+
+            def namesakes() -> list[Call]:
+                return [each for each in self.calls.copy() if each.name == call.name]
+
+            if all(each.signals for each in namesakes()):  # a cancelled step may first need its place in the replay
+                call.order.expect(call)
+            yield from self.await_cancelled(call, namesakes)
         with TURN:
             if call.name in self._used:
                 remedy = "make each name unique, for example with the id of its item"
@@ -331,8 +335,9 @@ class Steps(StepState):
         sent: list[tuple[str, str]] = []
         ended: dict[str, str] = {}
         waits = [call for call in calls if call.signals is not None]
+        urgent = {call for call in waits if len(waits) < len(calls) and self.outrun.intersection(call.signals or ())}
         with suppress(RotaError):  # the waits themselves report an outage
-            if len(waits) > 1 and any(call.signals for call in waits):
+            if urgent or (len(waits) > 1 and any(call.signals for call in waits)):
                 sent = await self.pools.arun(first_signals(self.store, self.attempt.run.key, len(waits)))
             if len(waits) > 1 and (ids := [call.row.call_id for call in waits if call.row and call.row.call_id]):
                 ended = await self.pools.arun(ends_of_calls(self.store, ids))
@@ -348,6 +353,8 @@ class Steps(StepState):
             return "" if call.signals is None else min(filter(None, times), default="~"), len(sent)
 
         calls, first = sorted(calls, key=due), len(calls) - len(waits)
+        if any(dealt[call] is not None for call in urgent) and len(waits) <= _SINGLY:
+            return [calls[first]]
         singly = len(sent) > 1 and len(waits) <= _SINGLY and dealt[calls[first]] is not None
         return calls[: first + 1] if singly else calls
 

@@ -119,3 +119,53 @@ def test_a_loop_of_commits_overtakes_a_signal_only_once(shop, slow):
     shop.client.signal(shop.submit(flow), "stop")
     assert shop.run() == ["succeeded"]
     assert shop.place.charges() == shop.calls in ([], [0])
+
+
+@pytest.mark.parametrize("rests", [False, True])
+def test_a_signal_that_has_come_loses_at_most_one_race(shop, slow, rests):
+    async def charge(ctx, n):
+        shop.charge(ctx, n)
+
+    async def flow(ctx: Context):
+        for n in range(3):
+            if await winner(ctx.astep(f"item {n}", charge, ctx, n), RIVALS["signal"](ctx)):
+                break
+            if rests:
+                await ctx.asleep(f"rest {n}", 600)
+
+    shop.client.signal(shop.submit(flow), "stop")
+    assert [*shop.run(), *shop.run(601)][-1] == "succeeded"
+    assert shop.place.charges() == shop.calls == [0]
+
+
+def test_a_timeout_that_has_waited_for_a_commit_also_waits_for_the_cancelled_loser(shop, slow, monkeypatch):
+    ask = StepState.ask
+
+    def ask_later(steps, call, request):
+        while call.name == "slow" and call.settling and not call.cancelled:
+            yield asyncio.sleep(0.01)
+        return (yield from ask(steps, call, request))
+
+    async def flow(ctx: Context):
+        try:
+            async with asyncio.timeout(0.3), asyncio.TaskGroup() as group:
+                ship = group.create_task(ctx.astep("ship", nothing))
+                stop = group.create_task(RIVALS["signal"](ctx))
+                await ship
+                for _ in range(5):  # other runs keep the event loop busy
+                    asyncio.get_running_loop().call_soon(time.sleep, 0.01, context=Variables())
+                    await asyncio.sleep(0)
+                stop.cancel()
+        except TimeoutError:
+            shop.calls.append("late")
+        else:
+            shop.calls.append("in time")
+        await ctx.asleep("rest", 600)
+
+    async def nothing():
+        pass
+
+    monkeypatch.setattr(StepState, "ask", ask_later)
+    shop.submit(flow)
+    assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
+    assert shop.calls[0] == shop.calls[1]
