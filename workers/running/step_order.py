@@ -425,6 +425,17 @@ class Order:
             callback(*args)
             self._note_event("after a timer")
 
+    def after_missed_timeout(self) -> str | None:
+        """The next stored step, if it has followed a timeout that the handler has started again, and left in time."""
+        rows = iter((self._todo or {}).values())
+        if not (timer := next(rows, None)) or not timer.is_timer:
+            return None
+        name, kind, number, *_ = json.loads(str(timer.result))
+        pending = any(label[1] == kind and not each[0].cancelled() for label, each in self._timers.items())
+        if kind == _SLEEP or pending or number > self._labels[name, kind]:
+            return None
+        return next((row.call_of or row.step_name for row in rows if not row.is_timer), None)
+
     def _row_of(self, label: Label) -> Step | None:
         """The row of a timer that is still to be replayed."""
         timers = (row for row in islice((self._todo or {}).values(), _LOOKED) if row.is_timer)

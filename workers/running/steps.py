@@ -52,6 +52,10 @@ if TYPE_CHECKING:
 
 _SINGLY = 100
 """With more waits, a resume arranges them only once, because each further time costs a read for all of them."""
+_MISSED = (
+    "a timeout has led the handler to step {0!r} before. Now the work has ended in time, and the handler goes on to step {1!r}: "
+    "move the work inside the timeout into a step. To take the new path anyway, redrive the run with --from-step {0!r}"
+)
 _LATE = (
     "step {!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "
     "submit the successor in the last step, or after it"
@@ -176,6 +180,8 @@ class Steps(StepState):
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
                 yield from self.detours.check(call, handled)
+                if call.inserted and call.order and (skipped := call.order.after_missed_timeout()):
+                    raise NoRetry(_MISSED.format(skipped, call.name))
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
@@ -342,20 +348,21 @@ class Steps(StepState):
             if len(waits) > 1 and (ids := [call.row.call_id for call in waits if call.row and call.row.call_id]):
                 ended = await self.pools.arun(ends_of_calls(self.store, ids))
         waits.sort(key=lambda call: call.stored.number if call.stored else math.inf)
-        asked = ((call.signals or (), (call.stored and call.stored.until) or "~") for call in waits)
-        dealt = dict(zip(waits, deal(asked, sent), strict=True))
+        takers = [call for call in waits if not call.outcome]  # the others are stored as cancelled
+        asked = ((call.signals or (), (call.stored and call.stored.until) or "~") for call in takers)
+        dealt = dict(zip(takers, deal(asked, sent), strict=True))
 
         def due(call: Call) -> tuple[str, int]:
             if (signal := dealt.get(call)) is not None:
                 return sent[signal][1], signal
-            row = call.stored or call.row
+            row = None if call.outcome else call.stored or call.row
             times = [row and row.until, row and ended.get(str(row.call_id))]
             return "" if call.signals is None else min(filter(None, times), default="~"), len(sent)
 
         calls, first = sorted(calls, key=due), len(calls) - len(waits)
-        if any(dealt[call] is not None for call in urgent) and len(waits) <= _SINGLY:
+        if any(dealt.get(call) is not None for call in urgent) and len(waits) <= _SINGLY:
             return [calls[first]]
-        singly = len(sent) > 1 and len(waits) <= _SINGLY and dealt[calls[first]] is not None
+        singly = len(sent) > 1 and len(waits) <= _SINGLY and dealt.get(calls[first]) is not None
         return calls[: first + 1] if singly else calls
 
     def _deliver(self, call: Call) -> Work[None]:

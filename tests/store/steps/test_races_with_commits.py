@@ -13,7 +13,7 @@ from rota.workers.running.step_state import StepState
 from tests.store.steps import test_steps
 from tests.store.steps.test_late_resumes import winner
 from tests.store.stores import POSTGRES, on
-from tests.waiting import until, until_async
+from tests.waiting import BOUND, until, until_async
 
 pytestmark = on(POSTGRES, "sqlite")
 shop = test_steps.shop
@@ -169,3 +169,22 @@ def test_a_timeout_that_has_waited_for_a_commit_also_waits_for_the_cancelled_los
     shop.submit(flow)
     assert [*shop.run(), *shop.run(601)] == ["sleep", "succeeded"]
     assert shop.calls[0] == shop.calls[1]
+
+
+def test_a_replay_keeps_no_signal_for_a_wait_that_is_stored_as_cancelled(shop, monkeypatch):
+    monkeypatch.setattr("rota.workers.running.branches.PATIENCE", 2 * BOUND)
+    names = ["pack"]
+
+    async def flow(ctx: Context):
+        async def item(n):
+            for name in names:
+                await ctx.astep(f"{name} {n}", int)
+
+        shop.calls.append([await winner(item(n), ctx.await_for("stop", name=f"stop {n}")) for n in range(3)])
+        await ctx.await_for("stop")
+
+    job = shop.submit(flow, timeout=BOUND)
+    shop.run()
+    names.insert(0, "check")  # a deploy
+    shop.client.signal(job, "stop")
+    assert (shop.run(), shop.calls) == (["succeeded"], [[0, 0, 0]] * 2)

@@ -139,3 +139,28 @@ def test_a_resume_fires_the_timeout_of_a_library_whose_deadline_cannot_be_set(st
     box, _ = start(flow)
     box.advance("1h")
     assert outcomes(box) == ["sleep", "succeeded"]
+
+
+@pytest.mark.parametrize("way", ["timeout", "anyio"])
+@pytest.mark.parametrize(("in_time", "end"), [("ship", "dead"), ("refund", "succeeded")])
+def test_a_resume_that_misses_a_timeout_takes_no_other_step(start, way, in_time, end):
+    effects = []
+
+    async def flow(ctx: Context):
+        async def work():
+            await ctx.astep("charge", int)
+            if not effects:  # a cache that is warm at the resume
+                await asyncio.Event().wait()
+
+        await ctx.astep("begin", int)
+        then = "refund"
+        with suppress(TimeoutError):
+            await limited(way, 0.3, work())
+            then = in_time
+        await ctx.astep(then, effects.append, then)
+        await ctx.asleep("rest", 60)
+
+    box, job = start(flow)
+    charged = any(step["step_name"] == "charge" and step["result"] == 0 for step in box.client.get(job).steps)
+    box.advance("1h")  # on a busy machine, the timeout has cancelled `charge`, and does so again
+    assert (effects, outcomes(box)) == (["refund"], ["sleep", end if charged else "succeeded"])
