@@ -430,9 +430,8 @@ class Order:
         rows = iter((self._todo or {}).values())
         if not (timer := next(rows, None)) or not timer.is_timer:
             return None
-        name, kind, number, *_ = json.loads(str(timer.result))
-        pending = any(label[1] == kind and not each[0].cancelled() for label, each in self._timers.items())
-        if kind == _SLEEP or pending or number > self._labels[name, kind]:
+        name, kind, number, _, length = json.loads(str(timer.result))
+        if kind == _SLEEP or self._pending(kind, length)[1] or number > self._labels[name, kind]:
             return None
         return next((row.call_of or row.step_name for row in rows if not row.is_timer), None)
 
@@ -466,22 +465,28 @@ class Order:
             self._release(_is_sleep if time.monotonic() - self._since < branches.PATIENCE else bool)
             await asyncio.sleep(LOOK_SECONDS)
 
+    def _pending(self, kind: str, stored: float) -> tuple[list[Label], list[Label]]:
+        """The pending timers of a kind, and those of them that may be a stored timer of that length."""
+        live = {label: each[2] for label, each in self._timers.items() if label[1] == kind and not each[0].cancelled()}
+        alike = [label for label, length in live.items() if abs(length - stored) <= 0.1 + stored / 4]
+        late = [each.args[0] for each in self._held if each.args[0] in live]  # a busy loop has seen them late
+        return list(live), alike or late
+
     def _fire_next(self) -> bool:
         """Fires the timer of the earliest stored row. Returns False if that is no timer, or the handler does not have it."""
         if not self._todo or not (row := next(iter(self._todo.values()))).is_timer:
             return False
         name, kind, number, among, stored = json.loads(str(row.result))
-        live = {label: each[2] for label, each in self._timers.items() if label[1] == kind and not each[0].cancelled()}
-        alike = [label for label, length in live.items() if abs(length - stored) <= 0.1 + stored / 4]
-        alike = alike or [each.args[0] for each in self._held if each.args[0] in live]  # a busy loop has seen it late
+        live, alike = self._pending(kind, stored)
         if (label := (name, kind, number)) not in live or not (among == self._labels[name, kind] or label in alike):
             busy = (look := self._branches.look()).working or look.locked
             if kind == _SLEEP and (number <= self._labels[name, kind] or not busy):  # it has ended by itself
                 return bool(self._todo.pop(row.step_name))
             if len(alike) != 1 or self._inserted:
                 return False
-            if busy and name not in self._passed and not self._fired_between_calls():
-                return False  # a task may still be on its way to the right timer
+            added = any(call.name == alike[0][0] and not (call.stored or call.row) for *_, call, _ in self._line)
+            if name not in self._passed and (added or (busy and not self._fired_between_calls())):
+                return False  # a task may still be on its way to the right timer, perhaps through a step of a deploy
             label = alike[0]  # another step has seen it first this time
         del self._todo[row.step_name]
         timer, callback, _ = self._timers[label]

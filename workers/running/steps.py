@@ -54,7 +54,7 @@ _SINGLY = 100
 """With more waits, a resume arranges them only once, because each further time costs a read for all of them."""
 _MISSED = (
     "a timeout has led the handler to step {0!r} before. Now the work has ended in time, and the handler goes on to step {1!r}: "
-    "move the work inside the timeout into a step. To take the new path anyway, redrive the run with --from-step {0!r}"
+    "move the work inside the timeout into a step, and redrive the run without --from-step"
 )
 _LATE = (
     "step {!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "

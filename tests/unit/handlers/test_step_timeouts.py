@@ -154,13 +154,34 @@ def test_a_resume_that_misses_a_timeout_takes_no_other_step(start, way, in_time,
 
         await ctx.astep("begin", int)
         then = "refund"
-        with suppress(TimeoutError):
-            await limited(way, 0.3, work())
-            then = in_time
-        await ctx.astep(then, effects.append, then)
+        async with asyncio.timeout(BOUND):
+            with suppress(TimeoutError):
+                await limited(way, 0.3, work())
+                then = in_time
+            await ctx.astep(then, effects.append, then)
         await ctx.asleep("rest", 60)
 
     box, job = start(flow)
     charged = any(step["step_name"] == "charge" and step["result"] == 0 for step in box.client.get(job).steps)
     box.advance("1h")  # on a busy machine, the timeout has cancelled `charge`, and does so again
     assert (effects, outcomes(box)) == (["refund"], ["sleep", end if charged else "succeeded"])
+
+
+def test_a_step_that_a_deploy_adds_does_not_get_the_stored_timeout_of_the_next_one(start):
+    steps, begun = {"slow": BOUND}, []
+
+    async def work(name):
+        begun.append(name)
+        await asyncio.sleep(steps[name])
+
+    async def flow(ctx: Context):
+        await ctx.astep("begin", int)
+        for name in sorted(steps):
+            with suppress(TimeoutError):
+                await limited("timeout", 1, ctx.astep(name, work, name))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    steps["added"] = 0
+    box.advance("1h")
+    assert (begun, outcomes(box)) == (["slow", "added"], ["sleep", "succeeded"])
