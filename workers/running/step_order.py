@@ -29,7 +29,7 @@ from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_turns import Turns
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from rota.sched.model.policy import Retry
     from rota.sched.model.steps import Step
@@ -141,6 +141,8 @@ class Order:
         """The latest begin, return or firing. It labels a timer that no step's begin has seen."""
         self._passed: set[str] = set()
         """The begins and returns so far. A timer that one of them has labelled the first time exists by now."""
+        self._victims: dict[int, set[str]] = {}
+        """The steps that are stored as cancelled, by the number of the latest row then, such as that of a timeout."""
         self._live = False
         """Whether the latest call had no outcome to return, so that timers have to fire by themselves."""
         self._inserted: set[Call] = set()
@@ -153,7 +155,10 @@ class Order:
         self.turns = Turns(tasks, calls)
         self.firings = 0
 
-    def replay(self, outcomes: Sequence[Step]) -> None:
+    def replay(self, outcomes: Sequence[Step], rows: Iterable[Step]) -> None:
+        for row in rows:
+            if row.ended_at and not row.is_timer and (after := _after(row)):
+                self._victims.setdefault(after[0], set()).add(str(row.call_of))
         self._todo = OrderedDict((step.step_name, step) for step in outcomes)
         self._places = {name: n for n, name in enumerate(self._todo)}
 
@@ -428,7 +433,7 @@ class Order:
     def after_missed_timeout(self) -> str | None:
         """The next stored step, if it has followed a timeout that the handler has started again, and left in time."""
         rows = iter((self._todo or {}).values())
-        if not (timer := next(rows, None)) or not timer.is_timer:
+        if not (timer := next(rows, None)) or not timer.is_timer or self._lies_ahead(timer):
             return None
         name, kind, number, _, length = json.loads(str(timer.result))
         if kind == _SLEEP or self._pending(kind, length)[1] or number > self._labels[name, kind]:
@@ -465,6 +470,10 @@ class Order:
             self._release(_is_sleep if time.monotonic() - self._since < branches.PATIENCE else bool)
             await asyncio.sleep(LOOK_SECONDS)
 
+    def _lies_ahead(self, timer: Step) -> bool:
+        """Whether a stored timer has cancelled steps, of which the replay has reached none yet."""
+        return timer.number in self._victims and self._victims[timer.number].isdisjoint(self._passed)
+
     def _pending(self, kind: str, stored: float) -> tuple[list[Label], list[Label]]:
         """The pending timers of a kind, and those of them that may be a stored timer of that length."""
         live = {label: each[2] for label, each in self._timers.items() if label[1] == kind and not each[0].cancelled()}
@@ -478,14 +487,18 @@ class Order:
             return False
         name, kind, number, among, stored = json.loads(str(row.result))
         live, alike = self._pending(kind, stored)
+        later = {
+            call.name for call in self._calls.copy() if not (own := call.stored or call.row) or own.number > row.number
+        }
+        if later and self._lies_ahead(row):
+            return False  # a deploy has put a step before those that it has cancelled, perhaps with a similar timer
         if (label := (name, kind, number)) not in live or not (among == self._labels[name, kind] or label in alike):
             busy = (look := self._branches.look()).working or look.locked
             if kind == _SLEEP and (number <= self._labels[name, kind] or not busy):  # it has ended by itself
                 return bool(self._todo.pop(row.step_name))
             if len(alike) != 1 or self._inserted:
                 return False
-            added = any(call.name == alike[0][0] and not (call.stored or call.row) for *_, call, _ in self._line)
-            if name not in self._passed and (added or (busy and not self._fired_between_calls())):
+            if name not in self._passed and (alike[0][0] in later or (busy and not self._fired_between_calls())):
                 return False  # a task may still be on its way to the right timer, perhaps through a step of a deploy
             label = alike[0]  # another step has seen it first this time
         del self._todo[row.step_name]

@@ -251,7 +251,8 @@ class Steps(StepState):
                 self._order = Order(tasks, self.calls, partial(step_outcomes.fired, self), self._arranged)
                 if self.stored is not None:
                     rows = in_turns(self.stored.values())
-                    self._order.replay([row for row in rows if not self.seen or row.seen_at + row.is_timer > self.seen])
+                    rows = [row for row in rows if not self.seen or row.seen_at + row.is_timer > self.seen]
+                    self._order.replay(rows, self.stored.values())
             call.order = self._order
             tasks.calls.add(call.task)
             self.parking.note(call.task)
@@ -329,7 +330,7 @@ class Steps(StepState):
             self.stored = stored
             self._unsettled = Unsettled.of(self.stored, self.number)
             if self._order:
-                self._order.replay(in_turns(rows))
+                self._order.replay(in_turns(rows), rows)
         return self.stored
 
     async def _arranged(self, calls: list[Call]) -> list[Call]:

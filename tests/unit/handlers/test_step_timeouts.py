@@ -167,21 +167,29 @@ def test_a_resume_that_misses_a_timeout_takes_no_other_step(start, way, in_time,
     assert (effects, outcomes(box)) == (["refund"], ["sleep", end if charged else "succeeded"])
 
 
-def test_a_step_that_a_deploy_adds_does_not_get_the_stored_timeout_of_the_next_one(start):
-    steps, begun = {"slow": BOUND}, []
+@pytest.mark.parametrize(("failures", "siblings"), [(0, 0), (1, 0), (0, 1)])
+def test_a_step_that_a_deploy_adds_does_not_get_the_stored_timeout_of_the_next_one(start, failures, siblings):
+    steps, errors, late = {"slow": BOUND}, [OSError("once")] * failures, set()
 
     async def work(name):
-        begun.append(name)
         await asyncio.sleep(steps[name])
+        if errors:
+            raise errors.pop()
 
     async def flow(ctx: Context):
+        async def order():
+            for name in sorted(steps):
+                try:
+                    await limited("wait_for", BOUND if siblings and name == "added" else 2, ctx.astep(name, work, name))
+                except TimeoutError:
+                    late.add(name)
+
         await ctx.astep("begin", int)
-        for name in sorted(steps):
-            with suppress(TimeoutError):
-                await limited("timeout", 1, ctx.astep(name, work, name))
+        await asyncio.gather(order(), *(ctx.astep("mail", int) for _ in range(siblings)))
         await ctx.asleep("rest", 60)
+        await ctx.asleep("more rest", 60)
 
     box, _ = start(flow)
     steps["added"] = 0
     box.advance("1h")
-    assert (begun, outcomes(box)) == (["slow", "added"], ["sleep", "succeeded"])
+    assert (late, outcomes(box)[-1]) == ({"slow"}, "succeeded")
