@@ -143,6 +143,8 @@ class Order:
         """The begins and returns so far. A timer that one of them has labelled the first time exists by now."""
         self._victims: dict[int, set[str]] = {}
         """The steps that are stored as cancelled, by the number of the latest row then, such as that of a timeout."""
+        self._spared: dict[int, set[str]] = {}
+        """The new steps that may run before a stored timer, by its number. Any further one may lie on another path."""
         self._live = False
         """Whether the latest call had no outcome to return, so that timers have to fire by themselves."""
         self._inserted: set[Call] = set()
@@ -430,15 +432,18 @@ class Order:
             callback(*args)
             self._note_event("after a timer")
 
-    def after_missed_timeout(self) -> str | None:
-        """The next stored step, if it has followed a timeout that the handler has started again, and left in time."""
+    def after_missed_timeout(self, call: Call) -> str | None:
+        """The next stored step, if it has followed a timeout that the handler may have passed on its way to this call."""
         rows = iter((self._todo or {}).values())
-        if not (timer := next(rows, None)) or not timer.is_timer or self._lies_ahead(timer):
+        if not (timer := next(rows, None)) or not timer.is_timer:
             return None
         name, kind, number, _, length = json.loads(str(timer.result))
-        if kind == _SLEEP or self._pending(kind, length)[1] or number > self._labels[name, kind]:
-            return None
-        return next((row.call_of or row.step_name for row in rows if not row.is_timer), None)
+        if spared := self._spared.get(timer.number):
+            missed = not (call.name in spared or call.stored or call.row)
+        else:
+            missed = number <= self._labels[name, kind] and not self._pending(kind, length)[1]
+        after = (row.call_of or row.step_name for row in rows if not row.is_timer)
+        return next(after, None) if missed and kind != _SLEEP else None
 
     def _row_of(self, label: Label) -> Step | None:
         """The row of a timer that is still to be replayed."""
@@ -470,9 +475,14 @@ class Order:
             self._release(_is_sleep if time.monotonic() - self._since < branches.PATIENCE else bool)
             await asyncio.sleep(LOOK_SECONDS)
 
-    def _lies_ahead(self, timer: Step) -> bool:
-        """Whether a stored timer has cancelled steps, of which the replay has reached none yet."""
-        return timer.number in self._victims and self._victims[timer.number].isdisjoint(self._passed)
+    def _spares(self, timer: Step, first_seen_by: str, label: Label) -> bool:
+        """Whether the pending timer `label` may only resemble a stored one, and belong to a step that a deploy has added."""
+        calls = self._calls.copy()
+        later = {call.name for call in calls if not (own := call.stored or call.row) or own.number > timer.number}
+        ahead = timer.number in self._victims and self._victims[timer.number].isdisjoint(self._passed)
+        if spares := bool(later) and (ahead or (first_seen_by not in self._passed and label[0] in later)):
+            self._spared.setdefault(timer.number, later)
+        return spares
 
     def _pending(self, kind: str, stored: float) -> tuple[list[Label], list[Label]]:
         """The pending timers of a kind, and those of them that may be a stored timer of that length."""
@@ -487,20 +497,17 @@ class Order:
             return False
         name, kind, number, among, stored = json.loads(str(row.result))
         live, alike = self._pending(kind, stored)
-        later = {
-            call.name for call in self._calls.copy() if not (own := call.stored or call.row) or own.number > row.number
-        }
-        if later and self._lies_ahead(row):
-            return False  # a deploy has put a step before those that it has cancelled, perhaps with a similar timer
         if (label := (name, kind, number)) not in live or not (among == self._labels[name, kind] or label in alike):
             busy = (look := self._branches.look()).working or look.locked
             if kind == _SLEEP and (number <= self._labels[name, kind] or not busy):  # it has ended by itself
                 return bool(self._todo.pop(row.step_name))
             if len(alike) != 1 or self._inserted:
                 return False
-            if name not in self._passed and (alike[0][0] in later or (busy and not self._fired_between_calls())):
-                return False  # a task may still be on its way to the right timer, perhaps through a step of a deploy
+            if busy and name not in self._passed and not self._fired_between_calls():
+                return False  # a task may still be on its way to the right timer
             label = alike[0]  # another step has seen it first this time
+        if self._spares(row, name, label):
+            return False
         del self._todo[row.step_name]
         timer, callback, _ = self._timers[label]
         if type(scope := getattr(callback, "__self__", None)).__name__ == "CancelScope":  # anyio's checks the clock

@@ -53,8 +53,8 @@ if TYPE_CHECKING:
 _SINGLY = 100
 """With more waits, a resume arranges them only once, because each further time costs a read for all of them."""
 _MISSED = (
-    "a timeout has led the handler to step {0!r} before. Now the work has ended in time, and the handler goes on to step {1!r}: "
-    "move the work inside the timeout into a step, and redrive the run without --from-step"
+    "a timeout has led the handler to step {0!r} before, but now it goes on to step {1!r} without that timeout: take back a "
+    "deploy that has changed the steps there, or move other work inside the timeout into a step. Then redrive without --from-step"
 )
 _LATE = (
     "step {!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "
@@ -180,7 +180,7 @@ class Steps(StepState):
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
                 yield from self.detours.check(call, handled)
-                if call.inserted and call.order and (skipped := call.order.after_missed_timeout()):
+                if call.inserted and call.order and (skipped := call.order.after_missed_timeout(call)):
                     raise NoRetry(_MISSED.format(skipped, call.name))
                 if self.successors:
                     yield from self._notice_hand_over(call)

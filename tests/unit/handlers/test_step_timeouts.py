@@ -193,3 +193,29 @@ def test_a_step_that_a_deploy_adds_does_not_get_the_stored_timeout_of_the_next_o
     steps["added"] = 0
     box.advance("1h")
     assert (late, outcomes(box)[-1]) == ({"slow"}, "succeeded")
+
+
+@pytest.mark.parametrize("deployed", [["charge"], ["charge", "check"], ["charge", "check", "ship"]], ids=str)
+def test_a_resume_that_never_reaches_the_step_which_has_timed_out_does_not_ship(start, deployed):
+    names, effects = ["charge", "slow"], []
+
+    async def work(name):
+        await asyncio.sleep(BOUND * (name == "slow"))
+        effects.append(name)
+
+    async def flow(ctx: Context):
+        await ctx.astep("begin", int)
+        try:
+            async with asyncio.timeout(2):
+                for name in names:
+                    await ctx.astep(name, work, name)
+        except TimeoutError:
+            await ctx.astep("refund", work, "refund")
+        else:
+            await ctx.astep("then ship", work, "ship")
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    names[:] = deployed
+    box.advance("1h")
+    assert ({*effects} - {"check"}, outcomes(box)) == ({"charge", "refund"}, ["sleep", "dead"])
