@@ -23,6 +23,7 @@ from itertools import count, islice, takewhile
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import seconds_between
+from rota.sched.handlers.exceptions import NoRetry
 from rota.workers.running import branches
 from rota.workers.running.branches import HOPS, LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
@@ -39,6 +40,10 @@ _LOOKED = 100
 """A replay checks its tasks before each outcome only while at most this many calls are in line."""
 _SLEEP = "_set_result_unless_cancelled"
 """The callback of the timer of `asyncio.sleep`."""
+_STRANGER = (
+    "step {!r} is new where a timeout has cancelled another step before, and Rota cannot tell whether that timeout holds for "
+    "it: take back a deploy that has changed the steps there, or move the code that chooses them into a step. Then redrive the run"
+)
 Label = tuple[str, str, int]
 """Identifies a timer: the event before it, the name of its callback, and its number among the timers with both."""
 
@@ -143,8 +148,8 @@ class Order:
         """The begins and returns so far. A timer that one of them has labelled the first time exists by now."""
         self._victims: dict[int, set[str]] = {}
         """The steps that are stored as cancelled, by the number of the latest row then, such as that of a timeout."""
-        self._spared: dict[int, set[str]] = {}
-        """The new steps that may run before a stored timer, by its number. Any further one may lie on another path."""
+        self._strangers: set[Call] = set()
+        """The new calls that the timer which was just replayed must not cancel, because it may be another timer."""
         self._live = False
         """Whether the latest call had no outcome to return, so that timers have to fire by themselves."""
         self._inserted: set[Call] = set()
@@ -189,7 +194,7 @@ class Order:
         """Keeps others from overtaking a call that has to yield before its `begin`."""
         self._replaying.add(call)
 
-    async def begin(self, call: Call) -> None:
+    async def begin(self, call: Call) -> None:  # noqa: C901 - each way into the replay
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
@@ -204,6 +209,9 @@ class Order:
                 turn = self._join_line(call)
                 await _absorbing(call, turn, call.absorbs) if call.absorbs else await turn
         except asyncio.CancelledError:
+            if call in self._strangers and call.task:
+                call.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # the run reports it
+                raise NoRetry(_STRANGER.format(call.name)) from None
             if call.signals is None and self._delay_cancel(call):
                 await _absorbing(call, self._join_line(call), math.inf)
             raise
@@ -251,6 +259,7 @@ class Order:
         try:
             while self._line or self._awaits_timer():
                 await self._settle()
+                self._strangers = set()
                 self._note_timers_since_event()
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
@@ -432,16 +441,13 @@ class Order:
             callback(*args)
             self._note_event("after a timer")
 
-    def after_missed_timeout(self, call: Call) -> str | None:
-        """The next stored step, if it has followed a timeout that the handler may have passed on its way to this call."""
+    def after_missed_timeout(self) -> str | None:
+        """The next stored step, if it has followed a timeout that the handler has started again, and left in time."""
         rows = iter((self._todo or {}).values())
         if not (timer := next(rows, None)) or not timer.is_timer:
             return None
         name, kind, number, _, length = json.loads(str(timer.result))
-        if spared := self._spared.get(timer.number):
-            missed = not (call.name in spared or call.stored or call.row)
-        else:
-            missed = number <= self._labels[name, kind] and not self._pending(kind, length)[1]
+        missed = number <= self._labels[name, kind] and not self._pending(kind, length)[1]
         after = (row.call_of or row.step_name for row in rows if not row.is_timer)
         return next(after, None) if missed and kind != _SLEEP else None
 
@@ -475,14 +481,14 @@ class Order:
             self._release(_is_sleep if time.monotonic() - self._since < branches.PATIENCE else bool)
             await asyncio.sleep(LOOK_SECONDS)
 
-    def _spares(self, timer: Step, first_seen_by: str, label: Label) -> bool:
-        """Whether the pending timer `label` may only resemble a stored one, and belong to a step that a deploy has added."""
-        calls = self._calls.copy()
-        later = {call.name for call in calls if not (own := call.stored or call.row) or own.number > timer.number}
-        ahead = timer.number in self._victims and self._victims[timer.number].isdisjoint(self._passed)
-        if spares := bool(later) and (ahead or (first_seen_by not in self._passed and label[0] in later)):
-            self._spared.setdefault(timer.number, later)
-        return spares
+    def _note_strangers(self, timer: Step, *, familiar: bool) -> None:
+        """A timer that has not reached the steps which it first cancelled may belong to a step that a deploy has added.
+
+        familiar: the step that first saw the timer has seen it again, and has returned. So later calls did not bring it.
+        """
+        if timer.number in self._victims and self._victims[timer.number].isdisjoint(self._passed):
+            new = (call for *_, call, _ in self._line if not (call.stored or call.row))
+            self._strangers = {call for call in new if not (familiar and call.after_turn >= timer.seen_at)}
 
     def _pending(self, kind: str, stored: float) -> tuple[list[Label], list[Label]]:
         """The pending timers of a kind, and those of them that may be a stored timer of that length."""
@@ -506,8 +512,7 @@ class Order:
             if busy and name not in self._passed and not self._fired_between_calls():
                 return False  # a task may still be on its way to the right timer
             label = alike[0]  # another step has seen it first this time
-        if self._spares(row, name, label):
-            return False
+        self._note_strangers(row, familiar=label[0] == name and f"after {name}" in self._passed)
         del self._todo[row.step_name]
         timer, callback, _ = self._timers[label]
         if type(scope := getattr(callback, "__self__", None)).__name__ == "CancelScope":  # anyio's checks the clock

@@ -180,7 +180,7 @@ class Steps(StepState):
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
                 yield from self.detours.check(call, handled)
-                if call.inserted and call.order and (skipped := call.order.after_missed_timeout(call)):
+                if call.inserted and call.order and (skipped := call.order.after_missed_timeout()):
                     raise NoRetry(_MISSED.format(skipped, call.name))
                 if self.successors:
                     yield from self._notice_hand_over(call)

@@ -167,36 +167,34 @@ def test_a_resume_that_misses_a_timeout_takes_no_other_step(start, way, in_time,
     assert (effects, outcomes(box)) == (["refund"], ["sleep", end if charged else "succeeded"])
 
 
-@pytest.mark.parametrize(("failures", "siblings"), [(0, 0), (1, 0), (0, 1)])
-def test_a_step_that_a_deploy_adds_does_not_get_the_stored_timeout_of_the_next_one(start, failures, siblings):
-    steps, errors, late = {"slow": BOUND}, [OSError("once")] * failures, set()
-
-    async def work(name):
-        await asyncio.sleep(steps[name])
-        if errors:
-            raise errors.pop()
+@pytest.mark.parametrize("siblings", [0, 1])
+def test_a_step_that_a_deploy_adds_does_not_get_the_stored_timeout_of_the_next_one(start, siblings):
+    steps, late = {"slow": BOUND}, set()
 
     async def flow(ctx: Context):
         async def order():
             for name in sorted(steps):
                 try:
-                    await limited("wait_for", BOUND if siblings and name == "added" else 2, ctx.astep(name, work, name))
+                    await limited("wait_for", 2, ctx.astep(name, asyncio.sleep, steps[name]))
                 except TimeoutError:
-                    late.add(name)
+                    await ctx.astep(f"undo {name}", late.add, name)
 
         await ctx.astep("begin", int)
         await asyncio.gather(order(), *(ctx.astep("mail", int) for _ in range(siblings)))
         await ctx.asleep("rest", 60)
-        await ctx.asleep("more rest", 60)
 
-    box, _ = start(flow)
+    box, job = start(flow)
     steps["added"] = 0
+    box.advance("1h")
+    assert (late, outcomes(box)[-1]) == ({"slow"}, "dead")
+    del steps["added"]
+    box.client.redrive(job)
     box.advance("1h")
     assert (late, outcomes(box)[-1]) == ({"slow"}, "succeeded")
 
 
-@pytest.mark.parametrize("deployed", [["charge"], ["charge", "check"], ["charge", "check", "ship"]], ids=str)
-def test_a_resume_that_never_reaches_the_step_which_has_timed_out_does_not_ship(start, deployed):
+@pytest.mark.parametrize(("deployed", "end"), [(["charge"], "dead"), (["charge", "ship"], "succeeded")])
+def test_a_resume_that_never_reaches_the_step_which_has_timed_out_does_not_ship(start, deployed, end):
     names, effects = ["charge", "slow"], []
 
     async def work(name):
@@ -218,4 +216,4 @@ def test_a_resume_that_never_reaches_the_step_which_has_timed_out_does_not_ship(
     box, _ = start(flow)
     names[:] = deployed
     box.advance("1h")
-    assert ({*effects} - {"check"}, outcomes(box)) == ({"charge", "refund"}, ["sleep", "dead"])
+    assert (effects, outcomes(box)) == (["charge", "refund"], ["sleep", end])
