@@ -481,12 +481,18 @@ class Order:
             self._release(_is_sleep if time.monotonic() - self._since < branches.PATIENCE else bool)
             await asyncio.sleep(LOOK_SECONDS)
 
-    def _note_strangers(self, timer: Step, *, familiar: bool) -> None:
-        """A timer that has not reached the steps which it first cancelled may belong to a step that a deploy has added.
+    def _note_strangers(self, timer: Step, first_seen_by: str, label: Label) -> None:
+        """A timer that has not reached the steps which it first covered may belong to a step that a deploy has added.
 
-        familiar: the step that first saw the timer has seen it again, and has returned. So later calls did not bring it.
+        That is unlikely if another task may still reach them, or if the step that saw the timer first has returned again.
         """
-        if timer.number in self._victims and self._victims[timer.number].isdisjoint(self._passed):
+        covered = self._victims.get(timer.number) or {first_seen_by} & self._places.keys()
+        if (
+            covered
+            and covered.isdisjoint(self._passed)
+            and not ((look := self._branches.look()).working or look.locked)
+        ):
+            familiar = label[0] == first_seen_by and f"after {first_seen_by}" in self._passed
             new = (call for *_, call, _ in self._line if not (call.stored or call.row))
             self._strangers = {call for call in new if not (familiar and call.after_turn >= timer.seen_at)}
 
@@ -507,12 +513,18 @@ class Order:
             busy = (look := self._branches.look()).working or look.locked
             if kind == _SLEEP and (number <= self._labels[name, kind] or not busy):  # it has ended by itself
                 return bool(self._todo.pop(row.step_name))
+            if (
+                kind != _SLEEP
+                and not (alike or look.working)
+                and name in self._victims.get(row.number, set()) & self._passed
+            ):
+                alike = live  # it ran when that step began, but a faster task has seen it first, with more time left
             if len(alike) != 1 or self._inserted:
                 return False
             if busy and name not in self._passed and not self._fired_between_calls():
                 return False  # a task may still be on its way to the right timer
             label = alike[0]  # another step has seen it first this time
-        self._note_strangers(row, familiar=label[0] == name and f"after {name}" in self._passed)
+        self._note_strangers(row, name, label)
         del self._todo[row.step_name]
         timer, callback, _ = self._timers[label]
         if type(scope := getattr(callback, "__self__", None)).__name__ == "CancelScope":  # anyio's checks the clock

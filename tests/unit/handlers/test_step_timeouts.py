@@ -217,3 +217,29 @@ def test_a_resume_that_never_reaches_the_step_which_has_timed_out_does_not_ship(
     names[:] = deployed
     box.advance("1h")
     assert (effects, outcomes(box)) == (["charge", "refund"], ["sleep", end])
+
+
+@pytest.mark.parametrize("slots", [1, 2])
+def test_a_task_that_is_faster_at_the_resume_begins_no_step_inside_a_stored_timeout(start, slots):
+    effects = []
+
+    async def flow(ctx: Context):
+        async def book(name):
+            first = "b" if effects else "a"
+            if name != first and not effects:
+                await asyncio.Event().wait()
+            if name != first or (slots == 2 and not effects):
+                await asyncio.to_thread(time.sleep, 0.1 if effects else 1)
+            async with limit:
+                await (ctx.astep("a", asyncio.sleep, BOUND) if name == "a" else ctx.astep("b", effects.append, "b"))
+
+        limit = asyncio.Semaphore(slots)
+        await ctx.astep("begin", int)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.gather(book("a"), book("b")), 3)
+        await ctx.astep("refund", effects.append, "refund")
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (effects, outcomes(box)) == (["refund"], ["sleep", "succeeded"])
