@@ -266,7 +266,7 @@ class Order:
                 if not self._line:
                     await self._fire_between_calls()
                     continue
-                if await self._awaits_victim() or self._fire_next():
+                if self._fire_next():
                     continue
                 if not self._outcome_is_due():
                     self._release(_is_sleep)
@@ -481,17 +481,6 @@ class Order:
             self._release(_is_sleep if time.monotonic() - self._since < branches.PATIENCE else bool)
             await asyncio.sleep(LOOK_SECONDS)
 
-    async def _awaits_victim(self) -> bool:
-        """Waits a moment, and returns True, if a task may be on its way to the steps that the next timer has cancelled."""
-        row = next(iter((self._todo or {}).values()), None)
-        victims = row and row.is_timer and self._patience > 0 and self._victims.get(row.number)
-        if not victims or victims <= self._passed or self._branches.ended or not self._branches.look().working:
-            return False
-        self._patience -= LOOK_SECONDS
-        self._release(_is_sleep)
-        await asyncio.sleep(LOOK_SECONDS)
-        return True
-
     def _note_strangers(self, timer: Step, first_seen_by: str, label: Label) -> None:
         """A timer that has not reached the steps which it first covered may belong to a step that a deploy has added.
 
@@ -524,8 +513,11 @@ class Order:
             busy = (look := self._branches.look()).working or look.locked
             if kind == _SLEEP and (number <= self._labels[name, kind] or not busy):  # it has ended by itself
                 return bool(self._todo.pop(row.step_name))
-            reached = name in self._victims.get(row.number, ()) and (name in self._passed or look.locked)
-            if kind != _SLEEP and reached and not (alike or look.working):
+            if (
+                kind != _SLEEP
+                and not (alike or look.working)
+                and name in self._victims.get(row.number, set()) & self._passed
+            ):
                 alike = live  # it ran when that step began, but a faster task has seen it first, with more time left
             if len(alike) != 1 or self._inserted:
                 return False
