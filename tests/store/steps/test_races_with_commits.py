@@ -103,7 +103,16 @@ def test_no_commit_begins_while_the_winner_awaits_its_cancelled_wait(shop, slow)
     race(shop, rival, lambda: got)
 
 
-def test_a_loop_of_commits_overtakes_a_signal_only_once(shop, slow):
+def test_a_commit_without_locks_lets_an_earlier_signal_win(shop, slow, monkeypatch):
+    for limit in ("_HEAD_START", "_HELD"):
+        monkeypatch.setattr(f"rota.workers.running.step_turns.{limit}", BOUND)
+    race(shop, RIVALS["signal"], lambda: slow)
+    assert shop.calls == [1, 1]
+
+
+def test_a_loop_of_commits_overtakes_a_signal_only_once(shop, slow, monkeypatch):
+    monkeypatch.setattr("rota.workers.running.step_turns._HEAD_START", 0)
+
     async def charge(ctx, n):
         await until_async(lambda: slow)
         ctx.write(test_steps.INSERT, {"id": n})
