@@ -62,6 +62,7 @@ class Call:
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     settling: it has taken a turn, and has not returned.
     writes: it has begun to commit writes or jobs with its result.
+    turn_at: when it has last joined the end of the line of turns, on the monotonic clock.
     free: the unused turns before its own (`step_turns.py`).
     first: set once the calls with earlier turns have returned.
     order: None unless the call is one of an async handler's tasks.
@@ -497,7 +498,7 @@ class Order:
             self._strangers = {call for call in new if not (familiar and call.after_turn >= timer.seen_at)}
 
     def _pending(self, kind: str, stored: float) -> tuple[list[Label], list[Label]]:
-        """The pending timers of a kind, and those of them that may be a stored timer of that length."""
+        """Returns all pending timers of a kind, and the ones whose length may match the `stored` seconds."""
         live = {label: each[2] for label, each in self._timers.items() if label[1] == kind and not each[0].cancelled()}
         alike = [label for label, length in live.items() if abs(length - stored) <= 0.1 + stored / 4]
         late = [each.args[0] for each in self._held if each.args[0] in live]  # a busy loop has seen them late

@@ -29,7 +29,7 @@ _HELD, _HELD_WITH_LOCKS = 5.0, 1.0
 
 
 class Racer(Protocol):
-    """What the line needs of a `Call` (`step_order.py`)."""
+    """The fields of a `Call` (`step_order.py`) that decide its place in line."""
 
     signals: Sequence[str] | None
     writes: bool
