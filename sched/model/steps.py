@@ -125,7 +125,13 @@ def repeated(steps: Collection[Step], name: str) -> list[str]:
         for step in steps
         if first and step.number > first.number and (step.after_turn is None or step.after_turn >= first.seen_at)
     ]
-    return sorted({step.step_name for step in (*own, *later)})
+    causes = [step for step in steps if step.is_timer and _has_led_to(json.loads(str(step.result)), name)]
+    return sorted({step.step_name for step in (*own, *later, *(causes if own else ()))})
+
+
+def _has_led_to(timer: object, name: str) -> bool:
+    """Whether a timeout around work outside the steps has come just before a step. A redrive from there decides anew."""
+    return isinstance(timer, dict) and timer["then"] == name and timer["alone"]
 
 
 class Wait(NamedTuple):

@@ -146,6 +146,7 @@ class Attempt:
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
+    trees: the tasks and timers of the event loops that a sync handler runs itself (`task_tree.py`).
     failed_step: what the handler's error has to do with its steps.
     log: the lines that the handler has logged. None until there is a line.
     provisional: set if Celery runs the handler, and has work left after the handler's transaction. The transaction then
@@ -183,6 +184,7 @@ class Attempt:
     acted: bool = False
     halt: Halt | None = None
     steps: Any = None
+    trees: tuple[Any, ...] = ()
     failed_step: FailedStep | None = None
 
     step = None

@@ -4,8 +4,7 @@ A run that sleeps ends its attempt, so it may sleep only if that cuts off no wor
 a task waits for. So `Branches.look` knows a few ways of waiting for other tasks, and takes everything else for work. A
 wrong guess therefore keeps a wait in the worker, and changes no result.
 
-The run's tasks and timers are those whose context variables have its `Branches`. Only a loop that hides its timers
-is changed, so that it reports them.
+The run's tasks and timers are those whose context variables have its `Branches`.
 """
 
 from __future__ import annotations
@@ -14,16 +13,18 @@ import asyncio
 import gc
 import inspect
 from contextvars import Context, ContextVar, copy_context
-from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from functools import cache, cached_property, partial
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import run_awaited
+from rota.workers.running.task_tree import Tree
 from rota.workers.runtime.left_tasks import variables_of
+from rota.workers.runtime.left_threads import around, wrap
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
+    from collections.abc import Awaitable, Callable, Collection, Iterator
     from types import FrameType
 
     from rota.sched.store.transaction import Work
@@ -69,26 +70,15 @@ class Branches:
         self.main, self._ctx, self.loop = None if ctx else asyncio.current_task(), ctx, asyncio.get_running_loop()
         self.calls: set[asyncio.Task[Any] | None] = set()
         """The tasks that are inside a step or a wait."""
-        self.noted: set[_Timer] = set()
-        if _timers(self.loop) is None and type(self.loop.call_at) is not partial:
-            _note_timers(self.loop)
+        watch_loops(cast("Any", type(self.loop)))
         BRANCHES.set(self)
 
     def _has(self, variables: Any) -> bool:
         return variables.get(BRANCHES, self._ctx and variables.get(CURRENT) is self._ctx and self) is self
 
-    def timers(self) -> list[Any]:
-        """The pending timers that the handler has started outside steps."""
-        if (scheduled := _timers(self.loop)) is None:
-            return list(self.noted)
-        return self._own(scheduled) + self.expired()
-
-    def expired(self) -> list[Any]:
-        """The timeouts whose deadline had passed at their start. asyncio queues each as a callback, and not as a timer."""
-        return self._own(filter(_is_timeout, tuple(getattr(self.loop, "_ready", ()))))
-
-    def _own(self, handles: Iterable[Any]) -> list[Any]:
-        return [each for each in handles if self._has(each._context) and not each.cancelled()]  # noqa: SLF001
+    @cached_property
+    def tree(self) -> Tree:
+        return _own_tree(self._ctx, self.loop) if self._ctx else Tree(self.loop)
 
     async def settle(self) -> None:
         """Yields until the run's tasks have reacted to the latest event, but not for ever."""
@@ -122,16 +112,9 @@ class Branches:
         tasks = frozenset(
             task for task in (*found, *self.calls) if task and (task in self.calls or not _is_of_client(task))
         )
-        working, locked, timed = None, False, bool(self.timers())
-        for task in tasks:
-            if task in self.calls:
-                continue
-            frames = [frame for _, frame in _chain(task) if frame and frame.f_code.co_name != "wait"]
-            if _function(frames[-1] if frames else None).startswith("acquire") and not _is_ready(task):
-                locked = True
-            elif not _awaits_only(task, frames, tasks):
-                working = task
-        return Look(tasks, working, locked, timed)
+        outside = tasks - self.calls
+        working = next((task for task in outside if is_working(task, tasks)), None)
+        return Look(tasks, working, any(map(is_locked, outside)), bool(self.tree.pending))
 
     def holders(self) -> Iterator[asyncio.Task[Any]]:
         """The other tasks, without those that wait for a lock or semaphore. Those inside steps come first."""
@@ -204,50 +187,66 @@ async def outlasting(work: Awaitable[T], abandon: Callable[[], bool] = lambda: F
     return future.result()
 
 
-class _Timer:
-    """A timer of a handler on a loop that does not show its own, with the members of asyncio's that Rota uses."""
-
-    handle: Any = None
-
-    def __init__(self, among: set[_Timer], when: float, callback: Callable[..., Any], args: tuple[Any, ...]) -> None:
-        self._among, self.when, self._callback, self._args = among, partial(float, when), callback, args
-        among.add(self)
-
-    def run(self) -> None:
-        self._among.discard(self)
-        self._callback(*self._args)
-
-    def cancel(self) -> None:
-        self._among.discard(self)
-        if self.handle is not None:
-            self.handle.cancel()
-        self.handle = None
-
-    def cancelled(self) -> bool:
-        return self.handle is None
+def _own_tree(ctx: Any, loop: asyncio.AbstractEventLoop) -> Tree:
+    """The tree of a loop that a sync handler runs itself."""
+    attempt = ctx._whole  # noqa: SLF001 - it is no part of `Context`
+    if not (tree := next((each for each in attempt.trees if each.loop is loop), None)):
+        tree = Tree(loop, str(attempt.steps.seen if attempt.steps else 0))
+        attempt.trees = (*(each for each in attempt.trees if not each.loop.is_closed()), tree)
+    return tree
 
 
-def _timers(loop: Any) -> list[Any] | None:
-    return getattr(loop, "_scheduled", None)
+def _tree(loop: asyncio.AbstractEventLoop, variables: Context | None) -> Tree | None:
+    """The tree to which a new task or timer belongs. None outside a handler, and inside a step."""
+    if (ctx := CURRENT.get() if variables is None else variables.get(CURRENT)) is None:
+        return None
+    if BRANCHES in (variables := copy_context() if variables is None else variables):
+        tasks = variables[BRANCHES]
+        return tasks.tree if tasks and tasks.loop is loop and not tasks.ended else None
+    attempt = getattr(ctx, "_attempt", None)
+    return _own_tree(ctx, loop) if attempt and not (attempt.step or attempt.over or attempt.handler.hosted) else None
 
 
-def _is_timeout(handle: Any) -> bool:
-    owner = getattr(handle._callback, "__self__", None)  # noqa: SLF001
-    return type(owner) is asyncio.Timeout and not hasattr(handle, "when")
+def _create_task(create: Callable[..., Any], loop: Any, coro: Any, **options: Any) -> Any:
+    if tree := _tree(loop, options.get("context")):
+        return tree.start_task(partial(create, loop, coro, **options), coro)
+    return create(loop, coro, **options)
 
 
-def _note_timers(loop: Any) -> None:
-    """Makes a loop such as uvloop tell each handler's `Branches` about its timers."""
-    call_at, call_later = loop.call_at, loop.call_later
+def _call_at(start: Callable[..., Any], loop: Any, when: float, callback: Any, *args: Any, context: Any = None) -> Any:
+    if tree := _tree(loop, context):
+        return tree.start_timer(partial(start, loop, when), when, callback, args, context)
+    return start(loop, when, callback, *args, context=context)
 
-    def start(way: Any, time: float, callback: Any, *args: Any, context: Context | None = None) -> Any:
-        if (branches := BRANCHES.get()) is None:
-            return way(time, callback, *args, context=context)
-        timer = _Timer(branches.noted, time if way is call_at else loop.time() + time, callback, args)
-        timer.handle = Context().run(way, time, timer.run, context=context or copy_context())
-        return timer
 
-    loop.call_at, loop.call_later = partial(start, call_at), partial(start, call_later)
+def _call_later(
+    start: Callable[..., Any], loop: Any, delay: float, callback: Any, *args: Any, context: Any = None
+) -> Any:
+    if tree := _tree(loop, context):
+        return tree.start_timer(partial(start, loop, delay), loop.time() + delay, callback, args, context)
+    return start(loop, delay, callback, *args, context=context)
+
+
+def _after_reschedule(_: None, timeout: Any) -> None:
+    """Asyncio queues a timeout whose deadline has passed as a callback, and not as a timer."""
+    handle = timeout._timeout_handler  # noqa: SLF001
+    if handle and not hasattr(handle, "when") and (tree := _tree(loop := asyncio.get_running_loop(), None)):
+        handle.cancel()
+        timeout._timeout_handler = tree.start_timer(loop.call_soon, timeout.when(), timeout._on_timeout, (), None)  # noqa: SLF001
+
+
+@cache
+def watch_loops(kind: type) -> None:
+    """Makes the event loops of a class, such as that of uvloop, report the tasks and timers of handlers."""
+    if kind is asyncio.BaseEventLoop:
+        wrap(asyncio.Timeout, "reschedule", _after_reschedule)
+    else:
+        watch_loops(asyncio.BaseEventLoop)
+        if issubclass(kind, asyncio.BaseEventLoop):
+            return
+        around(kind, "call_later", _call_later)
+    around(kind, "call_at", _call_at)
+    around(kind, "create_task", _create_task)
 
 
 def _chain(task: asyncio.Task[Any]) -> Iterator[tuple[Any, FrameType | None]]:
@@ -293,18 +292,42 @@ def _is_ready(task: Any) -> bool:
     return (awaited := getattr(task, "_fut_waiter", None)) is None or awaited.done()
 
 
-def _awaits_only(task: Any, frames: list[FrameType], tasks: Collection[object]) -> bool:
-    """Whether a task surely waits for nothing but some of `tasks`."""
-    if _is_ready(task):
+def _frames(task: asyncio.Task[Any]) -> list[FrameType]:
+    return [frame for _, frame in _chain(task) if frame and frame.f_code.co_name != "wait"]
+
+
+def is_locked(task: Any) -> bool:
+    return not _is_ready(task) and any(_function(frame).startswith("acquire") for frame in _frames(task)[-1:])
+
+
+def is_working(task: Any, tasks: Collection[object]) -> bool:
+    """Whether a task may do anything but wait for a lock or for some of `tasks`."""
+    if _is_of_client(task) or is_locked(task):
         return False
-    awaited = [task._fut_waiter]  # noqa: SLF001
+    return _is_ready(task) or not all(each in tasks for each in _awaited(task, tasks))
+
+
+def awaited_tasks(task: Any, tasks: Collection[object]) -> set[asyncio.Task[Any]]:
+    """A task, those of `tasks` that it awaits, and so on."""
+    found, left = set(), [task] if task and not task.done() else []
+    while left:
+        found.add(task := left.pop())
+        left += (
+            [] if _is_ready(task) else [each for each in _awaited(task, tasks) if each in tasks and each not in found]
+        )
+    return found
+
+
+def _awaited(task: Any, tasks: Collection[object]) -> Iterator[Any]:
+    """The unfinished tasks and other futures for which a suspended task waits."""
+    awaited, frames = [task._fut_waiter], _frames(task)  # noqa: SLF001
     if len(frames) > 1 and (_function(frames[-2]), _function(frames[-1])) == ("_wait_for_one", "get"):
         frames = frames[:-1]
     names = frames[-1].f_locals if frames else {}
     match _function(frames[-1] if frames else None):
         case "_wait":
             awaited = list(names.get("fs", awaited))
-        case "wait_for" if "waiter" in names:  # Python 3.11
+        case "wait_for" | "_cancel_and_wait" if "waiter" in names:  # Python 3.11
             awaited = [names.get("fut")]
         case "_wait_for_one":
             awaited = list(
@@ -312,7 +335,7 @@ def _awaits_only(task: Any, frames: list[FrameType], tasks: Collection[object]) 
             )
         case "__aexit__" | "_aexit":
             awaited = list(getattr(names.get("self"), "_tasks", awaited))
-    return all(_comes_from(each, tasks) for each in awaited)
+    return (source for each in awaited for source in _sources(each))
 
 
 def _to_complete(queue: object, tasks: Collection[Any]) -> Any:
@@ -322,13 +345,13 @@ def _to_complete(queue: object, tasks: Collection[Any]) -> Any:
     return next((each.get("todo") for each in closures if each.get("done") is queue), None)
 
 
-def _comes_from(future: Any, tasks: Collection[object]) -> bool:
-    """Whether a future is done, is one of `tasks`, or gathers or shields only such futures."""
-    if future in tasks or (asyncio.isfuture(future) and future.done()):
-        return True
+def _sources(future: Any) -> list[Any]:
+    """The unfinished futures that a future gathers or shields, or else that future itself."""
+    if asyncio.isfuture(future) and future.done():
+        return []
     if children := getattr(future, "_children", None):
-        return all(_comes_from(each, tasks) for each in children)
+        return [source for each in children for source in _sources(each)]
     for callback, _ in getattr(future, "_callbacks", None) or ():
         if getattr(callback, "__qualname__", "") == "shield.<locals>._outer_done_callback":
-            return _comes_from(inspect.getclosurevars(callback).nonlocals.get("inner"), tasks)
-    return False
+            return _sources(inspect.getclosurevars(callback).nonlocals.get("inner"))
+    return [future]

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import decimal
 import sys
-from asyncio import CancelledError
+from asyncio import BaseEventLoop, CancelledError
 from contextlib import AsyncExitStack, ExitStack
 from contextvars import Context as Variables
 from contextvars import ContextVar, copy_context
@@ -24,7 +24,7 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
-from rota.workers.running.branches import Branches
+from rota.workers.running.branches import Branches, watch_loops
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left
 from rota.workers.runtime.run_threads import RunThread
@@ -50,6 +50,7 @@ class StartVariables:
     """
 
     def __init__(self, variables: Variables, wait: Wait) -> None:
+        watch_loops(sys.modules["uvloop"].Loop if "uvloop" in sys.modules else BaseEventLoop)
         self._variables = variables.copy()
         self._variables.run(_WAIT.set, wait)
         self._decimal = next((each for each in variables.values() if type(each) is decimal.Context), None)

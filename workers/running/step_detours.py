@@ -152,7 +152,7 @@ class Detours:
             self.before_effect()
 
     def before_effect(self) -> None:
-        if error := self.left_out():
+        if error := self.left_out() or self._steps.doubts.left_out():
             raise self._steps.refuse(error)
 
     def _in_thread(self, call: Call) -> bool:

@@ -11,7 +11,7 @@ import inspect
 import json
 import time
 from contextlib import suppress
-from contextvars import Context, copy_context
+from contextvars import copy_context
 from functools import lru_cache, partial
 from operator import attrgetter
 from types import FunctionType
@@ -206,7 +206,7 @@ class StepAttempt:
 
     def _take_turn(self, ended: float) -> bool:
         """Lets the commit begin. Returns False while a timeout or the winner of a race may be about to cancel the step."""
-        call, tasks, writes = self.call, self.steps.branches, bool(self.pending or self.block)
+        call, writes = self.call, bool(self.pending or self.block)
         with TURN:
             refuse_if_over(self, self.pools)  # type: ignore[arg-type]
             if call.order and call.order.timeouts.firing:
@@ -215,8 +215,6 @@ class StepAttempt:
                 return False
             call.writes = writes
             self.steps.take_turn(call)
-        if call.writes and call.order and tasks and call.task is not tasks.main:
-            tasks.loop.call_soon_threadsafe(call.order.watch_commit, call, context=Context())
         return True
 
     def _close(self, error: BaseException | None) -> Any:

@@ -14,7 +14,7 @@ from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend,
 from rota.sched.model.policy import Retry
 from rota.sched.model.steps import SHOWN_BYTES, Step, timer_name
 from rota.sched.store.common.steps import stored_steps
-from rota.workers.attempts.attempt import FailedStep
+from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.attempts.judge_attempt import describe
 from rota.workers.commits.transaction import TURN
 from rota.workers.running.step_failures import Failure
@@ -128,7 +128,9 @@ def _packed(failure: Failure, then: str) -> Step:
     row, step, error = failure.row, failure.step, failure.error
     assert row is not None
     if error is None:
-        return row
+        fields = json.loads(str(row.result))
+        named = isinstance(fields, dict) and then != OUTSIDE
+        return row._replace(result=json.dumps(fields | {"then": then})) if named else row
     data = failure.data | {"then": then, "last": step.last, "retries": step.retry is not None}
     # The result is not masked. Padding hides it, because clients show no result above SHOWN_BYTES.
     return row._replace(result=json.dumps(data).ljust(SHOWN_BYTES + 1))

@@ -24,6 +24,7 @@ from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
 from rota.workers.running.branches import LOOK_SECONDS, outlasting
+from rota.workers.running.step_doubts import Doubts
 from rota.workers.running.step_failures import Failures
 
 if TYPE_CHECKING:
@@ -78,6 +79,7 @@ class StepState:
         self.to_await: list[tuple[object, Any]] = []
         """The names and coroutines of the steps and waits that the handler has to await."""
         self.occurrences: Counter[str] = Counter()
+        self.doubts = Doubts(self.occurrences, lambda: self.seen)
         self.changes = 0
         """The number of calls that have begun or ended."""
         self.failures = Failures()

@@ -68,7 +68,7 @@ class Threads:
 
     def replay(self, rows: Sequence[Step]) -> None:
         self._turns = sorted((row.turn, str(row.ended_at)) for row in rows if row.turn and not row.is_timer)
-        for row in (row for row in rows if row.is_timer):
+        for row in (row for row in rows if row.is_timer and str(row.result).startswith("[")):
             name, kind, count, _, age = json.loads(str(row.result))
             if kind == _OVERTAKES:
                 self._overtakers.append((row.seen_at, name, age))

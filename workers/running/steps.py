@@ -31,7 +31,7 @@ from rota.sched.store.transaction import run_now, transaction
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import describe, judge, summary_of, unsure
 from rota.workers.commits.transaction import TURN, refuse_if_over
-from rota.workers.running import step_outcomes
+from rota.workers.running import branches, step_outcomes
 from rota.workers.running.branches import BRANCHES, Branches
 from rota.workers.running.step_detours import Detours
 from rota.workers.running.step_failures import Failure, reads_errors
@@ -52,10 +52,6 @@ if TYPE_CHECKING:
 
 _SINGLY = 100
 """With more waits, a resume arranges them only once, because each further time costs a read for all of them."""
-_MISSED = (
-    "a timeout has led the handler to step {0!r} before, but now it goes on to step {1!r} without that timeout: take back a "
-    "deploy that has changed the steps there, or move other work inside the timeout into a step. Then redrive without --from-step"
-)
 _LATE = (
     "step {!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "
     "submit the successor in the last step, or after it"
@@ -112,7 +108,11 @@ class Steps(StepState):
         """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
         returned = self.attempt.halt is None and error is None
         if returned and (
-            strayed := self.threads.left_out() or self.strayed() or self.overtaken() or self.detours.left_out()
+            strayed := self.threads.left_out()
+            or self.strayed()
+            or self.overtaken()
+            or self.detours.left_out()
+            or self.doubts.left_out()
         ):
             self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
         self.attempt.had_failed_step = bool(self.errors)
@@ -180,8 +180,8 @@ class Steps(StepState):
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
                 yield from self.detours.check(call, handled)
-                if call.inserted and call.order and (skipped := call.order.after_missed_timeout()):
-                    raise NoRetry(_MISSED.format(skipped, call.name))
+                if self.stored and not (call.stored or call.row):
+                    yield from self._check_doubts(call)
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
@@ -212,6 +212,20 @@ class Steps(StepState):
                 with suppress(ValueError):  # the garbage collector closes a forgotten generator in any context
                     BRANCHES.reset(outside)
         return value
+
+    def _check_doubts(self, call: Call) -> Work[None]:
+        """Refuses a new call after a doubt, unless the handler's other tasks come back to their stored calls."""
+        tasks, limit = self.tasks_of(call), time.monotonic() + branches.PATIENCE
+        if tasks and call.inserted and self.doubts.has_cancels:
+            look = yield tasks.look_from_outside()
+            if prevented := self.doubts.prevented(call.name, locked=look.locked):
+                raise prevented
+        while self.doubts.left_out():
+            busy = tasks and (yield tasks.look_from_outside()).working
+            if (error := self.doubts.left_out()) and not (busy and time.monotonic() < limit):
+                raise error
+            yield asyncio.sleep(branches.LOOK_SECONDS)
+            self.refuse_if_late(call)
 
     def _own_loop(self) -> Branches | None:
         """Returns the branches of an event loop that a sync handler runs. None while another of its loops is running."""
@@ -248,15 +262,15 @@ class Steps(StepState):
         if tasks:
             if self._order is None:
                 self.branches = tasks
-                self._order = Order(tasks, self.calls, partial(step_outcomes.fired, self), self._arranged)
+                self._order = Order(tasks, self.calls, self.doubts, partial(step_outcomes.fired, self), self._arranged)
                 if self.stored is not None:
                     rows = in_turns(self.stored.values())
                     rows = [row for row in rows if not self.seen or row.seen_at + row.is_timer > self.seen]
-                    self._order.replay(rows, self.stored.values())
+                    self._order.replay(rows)
             call.order = self._order
             tasks.calls.add(call.task)
             self.parking.note(call.task)
-            self._order.note_timers(call.name)
+            self._order.timers.note_race()
 
     def _leave(self, call: Call, tasks: Branches | None) -> None:
         with TURN:
@@ -325,12 +339,13 @@ class Steps(StepState):
             old = (step for step in rows if step.turn is None and step.ended_at and not self._retried)
             self._after_gaps = [step.step_name for step in old if step.number - 1 not in numbers]
             self.threads.replay(rows)
+            self.doubts.replay(rows)
             stored = {step.step_name: step for step in rows}
             self.detours.replay(stored)
             self.stored = stored
             self._unsettled = Unsettled.of(self.stored, self.number)
             if self._order:
-                self._order.replay(in_turns(rows), rows)
+                self._order.replay(in_turns(rows))
         return self.stored
 
     async def _arranged(self, calls: list[Call]) -> list[Call]:

@@ -1090,7 +1090,7 @@ def test_the_timeout_that_follows_a_fired_one_belongs_to_its_own_step(start):
         timers = connection.scalars(
             sa.text("select result from rota_step where step_name like ' timer%' order by number")
         )
-        assert [json.loads(each)[0] for each in timers] == ["A", "B"]
+        assert [json.loads(each)["running"] for each in timers] == [["A"], ["B"]]
 
 
 @pytest.mark.parametrize("way", ["timeout", "wait_for", "anyio"])

@@ -219,8 +219,8 @@ def test_a_resume_that_never_reaches_the_step_which_has_timed_out_does_not_ship(
     assert (effects, outcomes(box)) == (["charge", "refund"], ["sleep", end])
 
 
-@pytest.mark.parametrize("slots", [1, 2])
-def test_a_task_that_is_faster_at_the_resume_begins_no_step_inside_a_stored_timeout(start, slots):
+@pytest.mark.parametrize(("slots", "slow"), [(1, False), (1, True), (2, True)])
+def test_a_task_that_is_faster_at_the_resume_begins_no_step_inside_a_stored_timeout(start, slots, slow):
     effects = []
 
     async def flow(ctx: Context):
@@ -228,7 +228,7 @@ def test_a_task_that_is_faster_at_the_resume_begins_no_step_inside_a_stored_time
             first = "b" if effects else "a"
             if name != first and not effects:
                 await asyncio.Event().wait()
-            if name != first or (slots == 2 and not effects):
+            if name != first or (slow and not effects):
                 await asyncio.to_thread(time.sleep, 0.1 if effects else 1)
             async with limit:
                 await (ctx.astep("a", asyncio.sleep, BOUND) if name == "a" else ctx.astep("b", effects.append, "b"))
@@ -243,3 +243,27 @@ def test_a_task_that_is_faster_at_the_resume_begins_no_step_inside_a_stored_time
     box, _ = start(flow)
     box.advance("1h")
     assert (effects, outcomes(box)) == (["refund"], ["sleep", "succeeded"])
+
+
+def test_a_stored_timeout_waits_for_its_own_step_instead_of_cancelling_a_faster_sibling(start):
+    seen = []
+
+    async def flow(ctx: Context):
+        over = asyncio.Event()
+
+        async def book(name, work, *args):
+            if name == "a" and seen:
+                await asyncio.to_thread(time.sleep, 0.3)
+            elif name == "b" and not seen:
+                await over.wait()
+            with suppress(TimeoutError):
+                return await asyncio.wait_for(ctx.astep(name, work, *args), 2)
+            return over.set()
+
+        await ctx.astep("begin", int)
+        seen.append(await asyncio.gather(book("a", asyncio.sleep, BOUND), book("b", int)))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (seen, outcomes(box)) == ([[None, 0]] * 2, ["sleep", "succeeded"])

@@ -11,6 +11,7 @@ from enum import StrEnum
 
 import anyio
 import pytest
+import uvloop
 from rota import App, Context, NoSignal, Retry, UsageError
 from rota.testing import Sandbox
 from rota.workers.running import branches, step_state, step_waits
@@ -656,11 +657,10 @@ async def polled_task(ctx, deployed):
     return looks
 
 
-@pytest.fixture(params=["asyncio", "a loop that hides its timers"])
+@pytest.fixture(params=["asyncio", "uvloop"])
 def any_loop(request, monkeypatch):
-    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
-        if request.param != "asyncio":  # Rota changes such a loop, so no other test may get it
-            monkeypatch.setattr(branches, "_timers", lambda _: None)
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        if request.param == "uvloop":
             monkeypatch.setattr(event_loop, "take", lambda: runner)
             monkeypatch.setattr(event_loop, "give_back", lambda _: None)
         yield

@@ -1,0 +1,187 @@
+"""Keeps a resume on its stored path if Rota is not sure that each timeout has fired as it did before.
+
+Usually a resume may begin new steps and leave out stored ones, because deploys do that. But a missed timeout looks the
+same: the handler ships the order that it has refunded. So after a doubt, the handler has to come back to all later stored
+steps before it does anything new. A wrong guess of `step_timers.py` thus fails the run, and takes no second path.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.errors import Refused
+from rota.sched.handlers.exceptions import NoRetry
+from rota.workers.running.task_tree import SLEEP, TIMEOUT
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+
+    from rota.sched.model.steps import Step
+    from rota.workers.running.task_tree import Timer
+
+_REMEDY = (
+    "move the work that the handler does outside its steps into steps, or take back a deploy that has changed the steps"
+)
+
+
+class Firing(NamedTuple):
+    """The result of a timer's row. The first four fields are as in `task_tree.py`.
+
+    running, total: some of the steps and waits that its task was awaiting, and their number.
+    places: for these and for `first`, its place among the timeouts around that step, and their number.
+    busy: the functions of the tasks that were working outside the steps.
+    alone: it has raced with no step, so a resume lets it take its time.
+    then: the call that has stored it.
+    row, turn: the name and the turn of its row.
+    """
+
+    kind: str
+    key: int
+    path: int = 0
+    length: float = 0
+    running: Sequence[str] = ()
+    total: int = 0
+    first: str | None = None
+    places: Mapping[str, Sequence[int]] | None = None
+    busy: Sequence[str] = ()
+    alone: bool = False
+    then: str = ""
+    row: str = ""
+    turn: int = 0
+
+    def has(self, running: Sequence[str]) -> bool:
+        return len(running) == self.total and [*running[: len(self.running)]] == [*self.running]
+
+    def is_like(self, timer: Timer) -> bool:
+        return (timer.branch.path, timer.kind) == (self.path, self.kind) and self.is_as_long(timer.length)
+
+    def is_as_long(self, seconds: float) -> bool:
+        return math.isclose(seconds, self.length, rel_tol=0.05, abs_tol=0.02)
+
+
+class Doubts:
+    """The stored timers of one attempt. `reached` has the names of its calls, and `seen` returns its latest turn."""
+
+    timers: Any = None
+    """The `Timers` of the latest event loop."""
+
+    def __init__(self, reached: Collection[str], seen: Callable[[], int]) -> None:
+        self._reached, self._seen = reached, seen
+        self.firings: dict[str, Firing] = {}
+        self.by_key: dict[int, Firing] = {}
+        """The stored timers that have not fired again, by their rows and by their keys."""
+        self._owed: list[tuple[float, str]] = []
+        """The stored calls that were not cancelled, sorted by their turns."""
+        self._ended: set[str] = set()
+        self._cancelled: set[str] = set()
+        self._begun: set[str] = set()
+        """The calls that a timer's row names. They are not new, even if a crash has left them without a row."""
+        self._unsure = self._anew = math.inf
+        """The earliest turn at which Rota has guessed a timeout, and at which one has fired that had not fired before."""
+
+    def replay(self, rows: Sequence[Step]) -> None:
+        for row in sorted(rows, key=lambda row: row.number):
+            name = row.call_of or row.step_name
+            if row.is_timer:
+                if isinstance(fields := json.loads(str(row.result)), dict):  # the others are of threads
+                    self._add(Firing(**fields)._replace(row=row.step_name, turn=row.seen_at))
+            elif row.ended_at and row.call_of and row.error is None:
+                self._cancelled.add(name)
+            elif row.ended_at:
+                self._ended.add(name)
+                self._owed.append((row.seen_at, name))
+        known = self._ended | self._cancelled
+        unfinished = {row.call_of or row.step_name for row in rows if not row.is_timer}
+        unfinished |= {each.then for each in self.firings.values() if each.then}
+        self._owed = sorted([*self._owed, *((math.inf, name) for name in unfinished - known)])
+
+    def _add(self, firing: Firing) -> None:
+        self.firings[firing.row] = firing
+        self.by_key.setdefault(firing.key, firing)
+        self._begun.update(firing.running)
+
+    @property
+    def has_cancels(self) -> bool:
+        return bool(self.firings or self._cancelled)
+
+    def has_ended(self, names: Iterable[str]) -> bool:
+        return not self._ended.isdisjoint(names)
+
+    def _next_owed(self, turn: float) -> str | None:
+        """The first stored call after a turn to which the handler has not come back."""
+        return (
+            next((name for at, name in self._owed if at > turn and name not in self._reached), None)
+            if self._owes(turn)
+            else None
+        )
+
+    def _owes(self, turn: float) -> bool:
+        while self._owed and self._owed[-1][1] in self._reached:
+            self._owed.pop()
+        return bool(self._owed) and self._owed[-1][0] > turn
+
+    def is_replaying(self) -> bool:
+        """Whether the handler has not come back to a later stored outcome yet."""
+        ended = (at for at, name in reversed(self._owed) if at < math.inf and name not in self._reached)
+        return self._owes(self._seen()) and next(ended, 0) > self._seen()
+
+    def _matters(self, firing: Firing) -> bool:
+        """A library's timer may be for something else, such as an idle connection."""
+        return firing.kind == TIMEOUT or (firing.kind != SLEEP and not self._cancelled.isdisjoint(firing.running))
+
+    def replayed(self, firing: Firing, *, sure: bool) -> None:
+        del self.firings[firing.row]
+        if self.by_key.get(firing.key) is firing:
+            del self.by_key[firing.key]
+        if not sure and self._matters(firing):
+            self._unsure = min(self._unsure, firing.turn)
+
+    def fired_anew(self, running: Sequence[str] = ()) -> None:
+        if self._cancelled.isdisjoint(running):
+            self._anew = min(self._anew, self._seen())
+
+    def fired_alone(self, key: int, *, sure: bool) -> bool:
+        """Notes a timeout that has raced with no step. Returns whether the run has been at that place before."""
+        if firing := self.by_key.get(key):
+            self.replayed(firing, sure=sure and firing.alone)
+            return True
+        self.fired_anew()
+        return self._owes(self._seen())
+
+    def left_out(self) -> Exception | None:
+        """The error for a resume that does something new after a doubt, and has left out a stored call."""
+        if not self._owes(-1):
+            return None
+        missed = (each.turn for each in self.firings.values() if self._matters(each) and self._is_missed(each))
+        if name := self._next_owed(min(self._unsure, next(missed, math.inf))):
+            return NoRetry(
+                f"the handler has gone on to step {name!r} after a timeout of asyncio, but takes another path in this resume, "
+                f"and Rota is not sure that the timeout has fired in the same way: {_REMEDY}. Then redrive without --from-step"
+            )
+        if name := self._next_owed(self._anew):
+            return Refused(
+                f"a timeout of asyncio has fired in this resume, but the run has already gone on to step {name!r} without it: {_REMEDY}"
+            )
+        return None
+
+    def _is_missed(self, firing: Firing) -> bool:
+        return not self.timers or (not firing.places and self._seen() >= firing.turn) or self.timers.is_missed(firing)
+
+    def prevented(self, step: str, *, locked: bool) -> NoRetry | None:
+        """The error for a new step that a stored timeout or race may have kept from beginning. `locked` is as in `Look`."""
+        if step in self._begun:
+            return None
+        cutting = (
+            each for each in self.firings.values() if not (each.running and self._cancelled.isdisjoint(each.running))
+        )
+        if any(
+            self._matters(each) and self.timers.may_cover(each, step, is_next=self._seen() >= each.turn)
+            for each in cutting
+        ) or (locked and any(name not in self._reached for name in self._cancelled - self._begun)):
+            return NoRetry(
+                f"step {step!r} is new where a timeout or a race has cancelled other work before, and Rota cannot tell whether "
+                f"that holds for this step, too: {_REMEDY}. Then redrive without --from-step"
+            )
+        return None

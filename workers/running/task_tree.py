@@ -1,0 +1,182 @@
+"""Names each task and timer of a handler when it is created, so that a resume can recognise it (`step_timers.py`).
+
+A name depends only on what its own task and that task's creators have done. So it stays the same if tasks overtake each other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import math
+from contextvars import Context, copy_context
+from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary, ref
+from zlib import crc32
+
+from rota.sched.handlers.callables import is_of_app
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+SLEEP, TIMEOUT = "sleep", "timeout"
+"""The kinds of timers: `asyncio.sleep`, and the others that the app starts. A library's timer has its callback's name."""
+_GO_BETWEENS = ("asyncio.", "anyio.", "async_timeout", "contextlib", "rota.workers.")
+_MOST_UNSEEN, _MOST_ENDED = 100, 100_000
+
+
+def _name(*parts: object) -> int:
+    return crc32(repr(parts).encode())
+
+
+class Branch:
+    """A task of a handler.
+
+    path: names it by its function and its number among its creator's tasks. A deploy that adds steps keeps this name.
+    """
+
+    task: Callable[[], asyncio.Task[Any] | None] = type(None)
+    call: str | None = None
+    """The step or wait that it is in."""
+
+    def __init__(self, parent: Branch | None, function: str) -> None:
+        self.parent, self.function = parent, function
+        self.timers: dict[Timer, None] = {}
+        self._since_call: dict[str, int] = {}
+        self._children: dict[str, int] = {}
+        self.path = self._anchor = _name(function)
+        if parent:
+            self.path, self._anchor = parent.next_path(function), parent.next_key(function)
+
+    def next_path(self, function: str) -> int:
+        self._children[function] = number = self._children.get(function, 0) + 1
+        return _name(self.path, function, number)
+
+    def next_key(self, kind: str) -> int:
+        """Names a new timer or task by its number since this task's latest step."""
+        self._since_call[kind] = number = self._since_call.get(kind, 0) + 1
+        return _name(self._anchor, kind, number)
+
+    def begin(self, name: str, occurrence: int) -> None:
+        self.call, self._anchor, self._since_call = name, _name(name, occurrence), {}
+
+    def timeouts(self) -> Iterator[Timer]:
+        """The pending timeouts of this task and of its creators, from the inside out."""
+        branch: Branch | None = self
+        while branch:
+            yield from (each for each in reversed(branch.timers) if each.kind != SLEEP)
+            branch = branch.parent
+
+
+class Timer(asyncio.TimerHandle):
+    """A timer that a handler has started outside its steps. It stays pending until Rota lets it fire."""
+
+    __hash__, __eq__ = object.__hash__, object.__eq__
+    handle: asyncio.Handle
+    first: str | None = None
+    """The first step that has begun in its task, or in a task of that one, while it was pending."""
+    races = due = False
+    """Whether it has been pending together with a step or with such a timer, and whether its time has come."""
+
+    def __init__(self, tree: Tree, when: float, callback: Any, args: tuple[Any, ...], context: Context | None) -> None:
+        super().__init__(when, callback, args, tree.loop, context := context or copy_context())
+        self._tree, self.branch, self.kind = tree, tree.current(), _kind(callback)
+        self.key, self.length = self.branch.next_key(self.kind), when - tree.loop.time()
+        self._call: tuple[Any, tuple[Any, ...], Context] | None = (callback, args, context)
+        tree.pending[self] = self.branch.timers[self] = None
+
+    def ring(self) -> None:
+        self.due, tree = True, self._tree
+        if tree.listener:
+            tree.listener.due(self)
+        else:
+            tree.note_unseen(self)
+            self.fire()
+
+    def restart(self) -> None:
+        self.due, self.handle = False, self._tree.loop.call_later(self.length, self.ring, context=Context())
+
+    def fire(self) -> None:
+        if self._call:
+            callback, args, context = self._call
+            self._end()
+            try:
+                if type(scope := getattr(callback, "__self__", None)).__name__ == "CancelScope":
+                    self._pass_deadline(scope)
+                context.run(callback, *args)
+            except Exception as error:  # noqa: BLE001 - as the loop does
+                self._tree.loop.call_exception_handler({"message": f"Exception in {callback!r}", "exception": error})
+
+    def _pass_deadline(self, scope: Any) -> None:
+        """Anyio's callback checks the clock."""
+        if self._tree.loop.time() < scope.deadline:
+            scope.deadline = -math.inf
+
+    def cancel(self) -> None:
+        asyncio.Handle.cancel(self)
+        if self._call:
+            self._end()
+
+    def _end(self) -> None:
+        self._call, tree = None, self._tree
+        self.handle.cancel()
+        del tree.pending[self], self.branch.timers[self]
+        if len(tree.ended) < _MOST_ENDED:
+            tree.ended.add(self.key)
+
+
+class Tree:
+    """The tasks and timers that one attempt has in one event loop. `name` tells the loops of a sync handler apart."""
+
+    listener: Any = None
+    """The attempt's `Timers`, from its first step on."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, name: str = "") -> None:
+        self.loop, self._name = loop, name
+        self.branches: WeakKeyDictionary[asyncio.Task[Any], Branch] = WeakKeyDictionary()
+        self.pending: dict[Timer, None] = {}
+        self.ended: set[int] = set()
+        """The keys of the timers that have fired or were cancelled."""
+        self.unseen: list[Timer] = []
+        """The app's timeouts that have fired since the latest step, without a race against one."""
+        self._newborn: Branch | None = None
+
+    def current(self) -> Branch:
+        if (task := asyncio.current_task(self.loop)) is None:
+            return Branch(None, "a callback")
+        return self.branches.get(task) or self._adopt(task, self._newborn or Branch(None, self._name))
+
+    def _adopt(self, task: asyncio.Task[Any], branch: Branch) -> Branch:
+        self.branches[task], branch.task = branch, ref(task)
+        return branch
+
+    def start_task(self, create: Callable[[], asyncio.Task[Any]], coroutine: object) -> asyncio.Task[Any]:
+        if asyncio.current_task(self.loop) is None and not self.branches:  # the main task of `asyncio.run`
+            return create()
+        self._newborn = branch = Branch(self.current(), getattr(coroutine, "__name__", ""))
+        try:
+            self._adopt(task := create(), branch)  # an eager task has already begun
+        finally:
+            self._newborn = None
+        return task
+
+    def start_timer(self, start: Callable[..., asyncio.Handle], when: float, *call: Any) -> Timer:
+        timer = Timer(self, when, *call)
+        timer.handle = start(timer.ring, context=Context())
+        if self.listener:
+            self.listener.started(timer)
+        return timer
+
+    def note_unseen(self, timer: Timer) -> None:
+        if timer.kind == TIMEOUT and len(self.unseen) < _MOST_UNSEEN:
+            self.unseen.append(timer)
+
+
+def _kind(callback: object) -> str:
+    if (name := getattr(callback, "__name__", "")) == "_set_result_unless_cancelled":
+        return SLEEP
+    frame = inspect.currentframe()
+    while frame and (module := frame.f_globals.get("__name__", "")).startswith(_GO_BETWEENS):
+        if module in {"asyncio.events", "asyncio.runners"}:  # `wait_for` is a task of its own
+            return TIMEOUT
+        frame = frame.f_back
+    return TIMEOUT if frame is None or (is_of_app(frame.f_code) and not module.startswith("rota.")) else f"{name}()"
