@@ -16,6 +16,7 @@ from contextvars import Context, ContextVar, copy_context
 from functools import cache, cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 
+from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import run_awaited
@@ -298,6 +299,14 @@ def _frames(task: asyncio.Task[Any]) -> list[FrameType]:
 
 def is_locked(task: Any) -> bool:
     return not _is_ready(task) and any(_function(frame).startswith("acquire") for frame in _frames(task)[-1:])
+
+
+def is_idle(task: Any) -> bool:
+    """Whether a task waits for an event or a queue of the app. Libraries also use those to wait for a socket."""
+    frames = [] if _is_ready(task) else [frame for _, frame in _chain(task) if frame]
+    caller = next((frame for frame in reversed(frames) if not _module(frame).startswith("asyncio.")), None)
+    waits = any(_module(frame) in {"asyncio.locks", "asyncio.queues"} for frame in frames[-1:])
+    return waits and (caller is None or is_of_app(caller.f_code))
 
 
 def is_working(task: Any, tasks: Collection[object]) -> bool:

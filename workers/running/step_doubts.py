@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
 from rota.sched.handlers.exceptions import NoRetry
-from rota.workers.running.task_tree import SLEEP, TIMEOUT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -31,7 +30,9 @@ class Firing(NamedTuple):
 
     running, total: some of the steps and waits that its task was awaiting, and their number.
     places: for these and for `first`, its place among the timeouts around that step, and their number.
-    busy: the functions of the tasks that were working outside the steps.
+    works: it has cut into work outside the steps.
+    busy: the number of all tasks that were doing such work, by their functions. None if the run had too many tasks.
+    deadline: as `Timer.is_deadline`.
     alone: it has raced with no step, so a resume lets it take its time.
     then: the call that has stored it.
     row, turn: the name and the turn of its row.
@@ -45,11 +46,18 @@ class Firing(NamedTuple):
     total: int = 0
     first: str | None = None
     places: Mapping[str, Sequence[int]] | None = None
-    busy: Sequence[str] = ()
+    works: bool = False
+    busy: Mapping[str, int] | None = None
+    deadline: bool = False
     alone: bool = False
     then: str = ""
     row: str = ""
     turn: int = 0
+
+    @property
+    def is_pause(self) -> bool:
+        """Whether it is a sleep, or a timeout around nothing but an event or a queue, as in a heartbeat."""
+        return not (self.places or self.works or self.alone)
 
     def has(self, running: Sequence[str]) -> bool:
         return len(running) == self.total and [*running[: len(self.running)]] == [*self.running]
@@ -129,7 +137,7 @@ class Doubts:
 
     def _matters(self, firing: Firing) -> bool:
         """A library's timer may be for something else, such as an idle connection."""
-        return firing.kind == TIMEOUT or (firing.kind != SLEEP and not self._cancelled.isdisjoint(firing.running))
+        return firing.deadline or not self._cancelled.isdisjoint(firing.running)
 
     def replayed(self, firing: Firing, *, sure: bool) -> None:
         del self.firings[firing.row]
@@ -167,7 +175,8 @@ class Doubts:
         return None
 
     def _is_missed(self, firing: Firing) -> bool:
-        return not self.timers or (not firing.places and self._seen() >= firing.turn) or self.timers.is_missed(firing)
+        passed = not firing.places and self._seen() >= firing.turn + firing.is_pause
+        return not self.timers or passed or self.timers.is_missed(firing)
 
     def prevented(self, step: str, *, locked: bool) -> NoRetry | None:
         """The error for a new step that a stored timeout or race may have kept from beginning. `locked` is as in `Look`."""

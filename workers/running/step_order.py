@@ -26,7 +26,6 @@ from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
-from rota.workers.running.task_tree import SLEEP
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -35,7 +34,7 @@ if TYPE_CHECKING:
     from rota.sched.model.steps import Step
     from rota.workers.running.branches import Branches
     from rota.workers.running.step_doubts import Doubts, Firing
-    from rota.workers.running.task_tree import Branch, Timer
+    from rota.workers.running.task_tree import Branch
 
 _LOOKED = 100
 """A replay checks its tasks before each outcome only while at most this many calls are in line."""
@@ -257,11 +256,10 @@ class Order:
                 if await self._replay_timer():
                     continue
                 if not self._line:  # after a deploy, the awaited call may never come
-                    self.timers.release(timeouts=time.monotonic() - self._since > branches.PATIENCE)
+                    late = time.monotonic() - self._since > branches.PATIENCE
+                    self.timers.release_all() if late else self.timers.release()
                     await asyncio.sleep(LOOK_SECONDS * self._awaits_timer())
                     continue
-                if not self._outcome_is_due():
-                    self.timers.release()
                 first = self._line[0][2]
                 stored = first.outcome if self._place(first) < math.inf else None
                 if await self._has_to_wait(stored) or self._fire_ahead(self._place(first)):
@@ -280,6 +278,8 @@ class Order:
 
     def _free_giver(self) -> None:
         self._giver = None
+        if self._branches.ended:  # a timer may serve other runs, too
+            self.timers.release_all()
         if self._loop.is_running() and any(not turn.done() for *_, turn in self._line):
             self.tend()  # a sync handler's `asyncio.run` has cancelled all tasks, and waits for them
 
@@ -348,22 +348,15 @@ class Order:
 
     # Timers.
 
-    def holds(self, timer: Timer) -> bool:
-        """Whether a timer has to wait, because it would overtake an outcome that it has not overtaken the first time."""
-        if self._live or self._branches.ended or (self._todo is not None and not self._todo):
-            return False
-        return timer.kind != SLEEP or self._outcome_is_due() or any(self._next_timers())
+    def holds(self) -> bool:
+        """Whether timers have to wait, because they would overtake an outcome that they have not overtaken the first time."""
+        return not (self._live or self._branches.ended) and (self._todo is None or bool(self._todo))
 
     def note_firing(self, row: str | None) -> None:
         self._alone = None
         self._overdue.pop(str(row), None)
         if self._todo:
             self._todo.pop(str(row), None)
-
-    def _outcome_is_due(self) -> bool:
-        """Whether the next row is an outcome for which a call waits. A sleep that had ended before it would have an earlier row."""
-        first = self._line[0][2].outcome if self._line else None
-        return first is not None and self._is_first(first)
 
     def _next_timers(self) -> Iterator[Firing]:
         """The stored timers before the next outcome."""

@@ -12,10 +12,10 @@ from __future__ import annotations
 import json
 from collections import Counter
 from functools import partial
-from itertools import islice, takewhile
+from itertools import takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
-from rota.workers.running.branches import awaited_tasks, is_locked, is_working
+from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_working
 from rota.workers.running.step_doubts import Firing
 from rota.workers.running.task_tree import SLEEP, TIMEOUT
 
@@ -33,13 +33,15 @@ if TYPE_CHECKING:
 
         timeouts: Timeouts
 
-        def holds(self, timer: Timer) -> bool: ...
+        def holds(self) -> bool: ...
         def tend(self) -> None: ...
         def note_firing(self, row: str | None) -> None: ...
 
 
 _LISTED = 20
-"""A row names at most this many steps, and this many working tasks."""
+"""A row names at most this many steps."""
+_MOST_TASKS = 100
+"""With more tasks, a row does not say which ones work, because that takes a look at each."""
 
 
 class Found(NamedTuple):
@@ -58,7 +60,12 @@ class Timers:
         self._tree.listener = doubts.timers = self
         self._where: dict[str, Branch] = {}
         """The task of each step that has begun."""
-        self.held: list[Timer] = []
+        self.held: dict[Timer, None] = {}
+        self._clock = 0.0
+        self._paused: float | None = None
+        """Since when the replay keeps new steps from beginning."""
+        for timer in self.pending:
+            timer.rank = timer.length
         self.firings = 0
 
     # What the handler does.
@@ -71,18 +78,20 @@ class Timers:
         """Notes that the current task has come to a step or wait."""
         (branch := self._tree.current()).begin(name, occurrence)
         self._where[name] = branch
+        if not self._paused and self._replay.holds():
+            self._paused = self._tree.loop.time()
         for timer in branch.timeouts() if self.pending else ():
             timer.first = timer.first or name
         while self._tree.unseen:
             timer = self._tree.unseen.pop(0)
             if not self._doubts.fired_alone(timer.key, sure=timer.branch.parent is None):
-                self._store(json.dumps(Firing(timer.kind, timer.key, alone=True)._asdict()))
+                self._store(json.dumps(Firing(timer.kind, timer.key, deadline=True, alone=True)._asdict()))
         return branch
 
     def started(self, timer: Timer) -> None:
-        past = timer.length <= 0 and self._replay.holds(timer)  # it would fire before its step can begin
-        stored = (firing := self._doubts.by_key.get(timer.key)) and not firing.alone
-        if self._tasks.calls or past or stored or next(iter(self.pending)).races:
+        timer.rank, firing = self._clock + timer.length, self._doubts.by_key.get(timer.key)
+        past = timer.length <= 0 and self._replay.holds()  # it would fire before its step can begin
+        if self._tasks.calls or (not firing.alone if firing else past) or next(iter(self.pending)).races:
             self.note_race()
             self._replay.tend()
 
@@ -91,32 +100,49 @@ class Timers:
         self._replay.timeouts.fire(due) if timer.races and timer.kind != SLEEP else due()
 
     def _fire_or_hold(self, timer: Timer) -> None:
-        if timer not in self.pending:
+        if timer not in self.pending or not timer.due:
             return
-        alone = (firing := self._doubts.by_key.get(timer.key)) and firing.alone
-        if not timer.races or (
-            (alone or timer.kind not in {SLEEP, TIMEOUT}) and not self._running(timer) and not timer.first
-        ):
+        if self._tasks.ended or self._is_alone(timer):
             self._tree.note_unseen(timer)
             timer.fire()
-        elif self._replay.holds(timer):
-            self.held.append(timer)
+        elif self._replay.holds():
+            self.held[timer] = None
             self._replay.tend()
         else:
             self._fire_in_its_time(timer)
 
-    def release(self, *, timeouts: bool = False) -> None:
-        for timer in [each for each in self.held if timeouts or each.kind == SLEEP or each not in self.pending]:
-            self.held.remove(timer)
-            if timer in self.pending:
-                self._fire_in_its_time(timer)
+    def _is_alone(self, timer: Timer) -> bool:
+        """Whether a timer is only a part of some work outside the steps."""
+        alone = firing.alone if (firing := self._doubts.by_key.get(timer.key)) else timer.kind not in {SLEEP, TIMEOUT}
+        return not timer.races or (alone and not (timer.first or self._running(timer)))
+
+    def release(self) -> None:
+        """Ends the earliest sleep if nothing else can bring a task to its stored step. A deploy may have added that sleep."""
+        self.held = {each: None for each in self.held if each in self.pending}
+        self._let_go([each for each in self.held if each.kind == SLEEP and not each.of_app])
+        if self.held and not any(self._working()):
+            sleeps = [each for each in self.pending if each.kind == SLEEP or (each.due and each.kind != TIMEOUT)]
+            first = min((each.rank + each.length / 10 for each in sleeps), default=0)
+            self._let_go([each for each in sleeps if each in self.held and each.rank <= first])
+
+    def release_all(self) -> None:
+        self._let_go([*self.held])
+
+    def _let_go(self, timers: list[Timer]) -> None:
+        for timer in timers:
+            del self.held[timer]
+            if timer.due and timer in self.pending:
+                self._clock = max(self._clock, timer.rank)
+                timer.fire() if self._tasks.ended else self._fire_in_its_time(timer)
 
     def go_live(self) -> None:
-        """Restarts the timeouts whose time the replay has used up, because their new steps could not begin meanwhile."""
-        for timer in [each for each in self.held if each.kind != SLEEP and each.length > 0 and each in self.pending]:
-            self.held.remove(timer)
-            timer.restart()
-        self.release(timeouts=True)
+        """Gives the timers the time that the replay has taken, because their new steps could not begin meanwhile."""
+        if since := self._paused:
+            self._paused = None
+            for timer in (each for each in self.pending if each.kind in {SLEEP, TIMEOUT}):
+                timer.give_back(since)
+        if self.held:
+            self.release_all()
 
     def _fire_in_its_time(self, timer: Timer) -> None:
         self.firings += 1
@@ -125,21 +151,30 @@ class Timers:
             self.fire(firing, found)
             return
         running = self._running(timer)
-        if timer.kind == TIMEOUT and not (running and _any_locked(self._outside())):
+        replays = self._doubts.is_replaying()
+        decides = timer.is_deadline or (replays and self._overtakes_child(timer))
+        if decides and not (replays and running and _any_locked(self._outside())):
             self._doubts.fired_anew(running)
-        if running or not self._doubts.is_replaying():
+        if running or not replays:
             self._store(json.dumps(self._describe(timer, running)._asdict()))
         timer.fire()
         self._replay.note_firing(None)
+
+    def _overtakes_child(self, timer: Timer) -> bool:
+        """Whether a sleeper has started a task that still waits for its stored outcome."""
+        waiting = (each for each in map(self._tree.branches.get, filter(None, self._tasks.calls)) if each and each.call)
+        own = (str(each.call) for each in waiting if timer.branch in each.lineage())
+        return timer.kind == SLEEP and self._doubts.has_ended(own)
 
     def _describe(self, timer: Timer, running: list[str]) -> Firing:
         places = {}
         for name in filter(None, (*running[:_LISTED], timer.first)):
             around = self._around(name, timer.kind)
             places[name] = (around.index(timer) if timer in around else -1, len(around))
-        busy = [each.function for each in islice(self._working(), _LISTED)]
-        inside = running[:_LISTED], len(running), timer.first, places
-        return Firing(timer.kind, timer.key, timer.branch.path, timer.length, *inside, busy)
+        many = max(len(self.pending), len(self._tasks.calls)) > _MOST_TASKS or len(self._outside()) > _MOST_TASKS
+        busy = None if many else Counter(each.function for each in self._working())
+        inside = running[:_LISTED], len(running), timer.first, places, any(self._working(self._inside(timer)))
+        return Firing(timer.kind, timer.key, timer.branch.path, timer.length, *inside, busy, timer.is_deadline)
 
     # The state of the tasks.
 
@@ -162,14 +197,16 @@ class Timers:
     def _working(self, among: Iterable[Branch] | None = None) -> Iterator[Branch]:
         """The tasks that go on without the replay. That leaves out those in a sleep which the replay ends."""
         for branch in self._outside() if among is None else among:
-            if not (branch.call or _sleeps(branch)) and is_working(branch.task(), self._tree.branches):
+            if not (branch.call or _sleeps(branch) or is_idle(branch.task())) and is_working(
+                branch.task(), self._tree.branches
+            ):
                 yield branch
 
     def lags(self, firing: Firing, found: Found | None) -> bool:
         """Whether a task may still be on its way to where it was when the timer first fired."""
-        if firing.kind != SLEEP and not (found and (found.same or not firing.running)):
+        if not firing.is_pause and not (found and (found.same or not firing.running)):
             return any(self._working())
-        if found and len(firing.busy) == _LISTED:
+        if found and firing.busy is None:
             return False
         return bool(Counter(each.function for each in self._working()) - Counter(firing.busy))
 
@@ -201,17 +238,19 @@ class Timers:
         return None
 
     def _find_by_name(self, firing: Firing) -> Timer | None:
-        if exact := next((each for each in self.pending if each.key == firing.key), None):
+        if exact := self._tree.named.get(firing.key):
             return exact
-        if firing.kind != SLEEP or firing.key in self._tree.ended:
+        if not firing.is_pause or firing.key in self._tree.ended:
             return None
         alike = (each for each in self.pending if firing.is_like(each) and each.key not in self._doubts.by_key)
-        moved = next(alike, None)  # a deploy has added a step before it
+        moved = next(
+            (each for each in alike if not (each.first or any(self._working(self._inside(each))))), None
+        )  # a deploy has added a step before it
         return moved if moved and not self.lags(firing, None) else None
 
     def fire(self, firing: Firing, found: Found) -> None:
         timer = found.timer
-        known = found.same and bool(firing.places or timer.branch.parent is None)
+        known = found.same and not firing.works
         self._doubts.replayed(
             firing, sure=known and not (self.lags(firing, found) or any(self._working(self._inside(timer))))
         )

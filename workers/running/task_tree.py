@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import math
-from contextvars import Context, copy_context
+from contextvars import Context
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, ref
 from zlib import crc32
@@ -19,8 +19,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 SLEEP, TIMEOUT = "sleep", "timeout"
-"""The kinds of timers: `asyncio.sleep`, and the others that the app starts. A library's timer has its callback's name."""
+"""The kinds of timers: `asyncio.sleep`, and the app's timeouts. Any other timer has its callback's name."""
 _GO_BETWEENS = ("asyncio.", "anyio.", "async_timeout", "contextlib", "rota.workers.")
+_LOOPS = {"asyncio.events", "asyncio.runners", "rota.workers.runtime.event_loop"}
+_TIMEOUTS = {"_on_timeout", "_release_waiter", "_handle_timeout", "_timeout"}
+"""The callbacks of the timeouts of asyncio, async_timeout and anyio."""
 _MOST_UNSEEN, _MOST_ENDED = 100, 100_000
 
 
@@ -61,9 +64,12 @@ class Branch:
 
     def timeouts(self) -> Iterator[Timer]:
         """The pending timeouts of this task and of its creators, from the inside out."""
+        return (each for branch in self.lineage() for each in reversed(branch.timers) if each.kind != SLEEP)
+
+    def lineage(self) -> Iterator[Branch]:
         branch: Branch | None = self
         while branch:
-            yield from (each for each in reversed(branch.timers) if each.kind != SLEEP)
+            yield branch
             branch = branch.parent
 
 
@@ -74,15 +80,27 @@ class Timer(asyncio.TimerHandle):
     handle: asyncio.Handle
     first: str | None = None
     """The first step that has begun in its task, or in a task of that one, while it was pending."""
+    rank = 0.0
+    """Its end on a clock that stands still while tasks work (`Timers.release`)."""
     races = due = False
     """Whether it has been pending together with a step or with such a timer, and whether its time has come."""
 
     def __init__(self, tree: Tree, when: float, callback: Any, args: tuple[Any, ...], context: Context | None) -> None:
-        super().__init__(when, callback, args, tree.loop, context := context or copy_context())
-        self._tree, self.branch, self.kind = tree, tree.current(), _kind(callback)
+        super().__init__(when, callback, args, tree.loop, context)
+        self._tree, self.branch, self.of_app = tree, tree.current(), _is_started_by_app()
+        self.kind = _kind(getattr(callback, "__name__", ""), of_app=self.of_app)
         self.key, self.length = self.branch.next_key(self.kind), when - tree.loop.time()
-        self._call: tuple[Any, tuple[Any, ...], Context] | None = (callback, args, context)
+        self._owner, self._end_at = getattr(callback, "__self__", None), when
         tree.pending[self] = self.branch.timers[self] = None
+        tree.named[self.key] = self
+
+    @property
+    def is_deadline(self) -> bool:
+        """Whether the handler's path is likely to depend on it: it is a timeout, or a sleep in a race of `asyncio.wait`."""
+        callbacks = (self.kind == SLEEP and self.of_app and getattr(self.branch.task(), "_callbacks", None)) or ()
+        waits = (each for each, _ in callbacks if getattr(each, "__qualname__", "").startswith("_wait."))
+        ways = (inspect.getclosurevars(each).nonlocals.get("return_when") for each in waits)
+        return self.kind == TIMEOUT or asyncio.FIRST_COMPLETED in ways
 
     def ring(self) -> None:
         self.due, tree = True, self._tree
@@ -92,34 +110,33 @@ class Timer(asyncio.TimerHandle):
             tree.note_unseen(self)
             self.fire()
 
-    def restart(self) -> None:
-        self.due, self.handle = False, self._tree.loop.call_later(self.length, self.ring, context=Context())
+    def give_back(self, since: float) -> None:
+        """Postpones it by the time that has passed `since`."""
+        loop = self._tree.loop
+        if (left := min(self.length, self._end_at - since)) > 0:
+            self.handle.cancel()
+            self.due, self._end_at = False, loop.time() + left
+            self.handle = loop.call_later(left, self.ring, context=Context())
 
     def fire(self) -> None:
-        if self._call:
-            callback, args, context = self._call
+        if self in self._tree.pending:
+            scope: Any = self._owner
             self._end()
-            try:
-                if type(scope := getattr(callback, "__self__", None)).__name__ == "CancelScope":
-                    self._pass_deadline(scope)
-                context.run(callback, *args)
-            except Exception as error:  # noqa: BLE001 - as the loop does
-                self._tree.loop.call_exception_handler({"message": f"Exception in {callback!r}", "exception": error})
-
-    def _pass_deadline(self, scope: Any) -> None:
-        """Anyio's callback checks the clock."""
-        if self._tree.loop.time() < scope.deadline:
-            scope.deadline = -math.inf
+            if type(scope).__name__ == "CancelScope" and self._tree.loop.time() < scope.deadline:
+                scope.deadline = -math.inf  # anyio's callback checks the clock
+            if not self.cancelled():
+                self._run()
 
     def cancel(self) -> None:
         asyncio.Handle.cancel(self)
-        if self._call:
+        if self in self._tree.pending:
             self._end()
 
     def _end(self) -> None:
-        self._call, tree = None, self._tree
+        self._owner, tree = None, self._tree
         self.handle.cancel()
         del tree.pending[self], self.branch.timers[self]
+        tree.named.pop(self.key, None)
         if len(tree.ended) < _MOST_ENDED:
             tree.ended.add(self.key)
 
@@ -134,10 +151,11 @@ class Tree:
         self.loop, self._name = loop, name
         self.branches: WeakKeyDictionary[asyncio.Task[Any], Branch] = WeakKeyDictionary()
         self.pending: dict[Timer, None] = {}
+        self.named: dict[int, Timer] = {}
         self.ended: set[int] = set()
         """The keys of the timers that have fired or were cancelled."""
         self.unseen: list[Timer] = []
-        """The app's timeouts that have fired since the latest step, without a race against one."""
+        """The deadlines that have fired since the latest step, without a race against one."""
         self._newborn: Branch | None = None
 
     def current(self) -> Branch:
@@ -167,16 +185,20 @@ class Tree:
         return timer
 
     def note_unseen(self, timer: Timer) -> None:
-        if timer.kind == TIMEOUT and len(self.unseen) < _MOST_UNSEEN:
+        if len(self.unseen) < _MOST_UNSEEN and timer.is_deadline:
             self.unseen.append(timer)
 
 
-def _kind(callback: object) -> str:
-    if (name := getattr(callback, "__name__", "")) == "_set_result_unless_cancelled":
+def _kind(callback: str, *, of_app: bool) -> str:
+    if callback == "_set_result_unless_cancelled":
         return SLEEP
+    return TIMEOUT if of_app and callback in _TIMEOUTS else f"{callback}()"
+
+
+def _is_started_by_app() -> bool:
     frame = inspect.currentframe()
     while frame and (module := frame.f_globals.get("__name__", "")).startswith(_GO_BETWEENS):
-        if module in {"asyncio.events", "asyncio.runners"}:  # `wait_for` is a task of its own
-            return TIMEOUT
+        if module in _LOOPS:  # `sleep` or `wait_for` is a task of its own
+            return True
         frame = frame.f_back
-    return TIMEOUT if frame is None or (is_of_app(frame.f_code) and not module.startswith("rota.")) else f"{name}()"
+    return frame is None or (is_of_app(frame.f_code) and not module.startswith("rota."))

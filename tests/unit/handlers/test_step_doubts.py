@@ -10,12 +10,18 @@ from rota import Context
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_step_timeouts import limited
 from tests.unit.handlers.test_steps import outcomes
-from tests.waiting import BOUND
+from tests.waiting import BOUND, until
 
 start = test_steps.start
 
 
 async def in_time(work, seconds=0.3, way="timeout"):
+    if way == "sleep":
+        task, deadline = map(asyncio.create_task, [work, asyncio.sleep(seconds)])
+        done, _ = await asyncio.wait([task, deadline], return_when=asyncio.FIRST_COMPLETED)
+        task.cancel()
+        deadline.cancel()
+        return task in done
     with suppress(TimeoutError):
         await limited(way, seconds, work)
         return True
@@ -27,7 +33,7 @@ async def stock(*, slow):
         await asyncio.Event().wait()
 
 
-@pytest.mark.parametrize("way", ["timeout", "anyio"])
+@pytest.mark.parametrize("way", ["timeout", "anyio", "sleep"])
 @pytest.mark.parametrize("around", [(), ("before",), ("before", "between")])
 @pytest.mark.parametrize(
     ("slow", "ends"),
@@ -137,18 +143,68 @@ def test_a_stored_timeout_waits_for_the_work_that_had_ended_before_it(start):
     assert seen == [1, 1]
 
 
-def test_a_slow_replay_does_not_use_up_the_timeout_of_a_new_step(start):
+@pytest.mark.parametrize("way", ["timeout", "sleep"])
+@pytest.mark.parametrize(("new", "delay"), [(False, 2.2), (True, 2.2), (True, 1.8)])
+def test_a_slow_sibling_in_the_replay_does_not_use_up_a_deadline(start, way, new, delay):
     seen = []
 
     async def flow(ctx: Context):
-        async def stored():
-            await asyncio.to_thread(time.sleep, 1.2 * len(seen))
-            await ctx.astep("stored", int)
+        async def sibling():
+            await asyncio.to_thread(time.sleep, delay * len(seen))
+            await ctx.astep("sibling", int)
 
-        added = [in_time(ctx.astep("added", int), 1) for _ in seen]
-        seen.append(await asyncio.gather(stored(), *added))
+        booking = [in_time(ctx.astep("book", asyncio.sleep, 0.3), 2, way)] if seen or not new else []
+        seen.append(await asyncio.gather(sibling(), *booking))
         await ctx.asleep("rest", 60)
 
     box, _ = start(flow)
     box.advance("1h")
-    assert seen == [[None], [None, True]]
+    assert (seen[1:], outcomes(box)) == ([[None, True]], ["sleep", "succeeded"])
+
+
+@pytest.mark.parametrize("where", ["above", "below"])
+def test_a_deploy_may_add_a_step_to_a_run_that_had_a_heartbeat_and_a_callback(start, where):
+    deployed, beats = [], []
+
+    async def flow(ctx: Context):
+        async def beat():
+            while not await in_time(stop.wait(), 0.05):
+                beats.append(1)
+
+        stop, flushed = asyncio.Event(), asyncio.Event()
+        asyncio.get_running_loop().call_later(0, flushed.set) if not deployed else flushed.set()
+        await flushed.wait()
+        if "above" in deployed:
+            await ctx.astep("added", int)
+        heart = asyncio.create_task(beat())
+        await ctx.astep("book", until, lambda: len(beats) > 2)
+        stop.set()
+        await heart
+        if "below" in deployed:
+            await ctx.astep("added", int)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    deployed.append(where)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]
+
+
+def test_a_callback_that_the_replay_has_held_back_still_comes_if_the_attempt_fails(start):
+    attempts, flushed = [], asyncio.Event()
+
+    async def flow(ctx: Context):
+        attempts.append(1)
+        if len(attempts) == 2:
+            asyncio.get_running_loop().call_later(0.001, flushed.set)
+        await ctx.astep("first", int)
+        if len(attempts) == 2:
+            await asyncio.to_thread(time.sleep, 0.05)
+            raise ConnectionError
+        await ctx.astep("second", int)
+        await ctx.asleep("rest", 60)
+        await asyncio.wait_for(flushed.wait(), BOUND)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "retry", "succeeded"]
