@@ -321,7 +321,8 @@ class Order:
             if row.after_turn is not None or self._places[row.step_name] < self._places[stored.step_name]
         )
         look, waited = self._branches.look(), time.monotonic() - self._since
-        if look.working and self._patience > 0 and (behind or waited < _between(self._latest, stored)):
+        early = waited < _between(self._latest, stored) and any(self.timers.working())
+        if look.working and self._patience > 0 and (behind or early):
             self._patience -= LOOK_SECONDS
         elif stored is None or not behind:
             return False

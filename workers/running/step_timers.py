@@ -120,7 +120,7 @@ class Timers:
         """Ends the earliest sleep if nothing else can bring a task to its stored step. A deploy may have added that sleep."""
         self.held = {each: None for each in self.held if each in self.pending}
         self._let_go([each for each in self.held if each.kind == SLEEP and not each.of_app])
-        if self.held and not any(self._working()):
+        if self.held and not any(self.working()):
             sleeps = [each for each in self.pending if each.kind == SLEEP or (each.due and each.kind != TIMEOUT)]
             first = min((each.rank + each.length / 10 for each in sleeps), default=0)
             self._let_go([each for each in sleeps if each in self.held and each.rank <= first])
@@ -172,8 +172,8 @@ class Timers:
             around = self._around(name, timer.kind)
             places[name] = (around.index(timer) if timer in around else -1, len(around))
         many = max(len(self.pending), len(self._tasks.calls)) > _MOST_TASKS or len(self._outside()) > _MOST_TASKS
-        busy = None if many else Counter(each.function for each in self._working())
-        inside = running[:_LISTED], len(running), timer.first, places, any(self._working(self._inside(timer)))
+        busy = None if many else Counter(each.function for each in self.working())
+        inside = running[:_LISTED], len(running), timer.first, places, any(self.working(self._inside(timer)))
         return Firing(timer.kind, timer.key, timer.branch.path, timer.length, *inside, busy, timer.is_deadline)
 
     # The state of the tasks.
@@ -194,7 +194,7 @@ class Timers:
             del self._tree.branches[task]
         return [each for each in self._tree.branches.values() if not each.call]
 
-    def _working(self, among: Iterable[Branch] | None = None) -> Iterator[Branch]:
+    def working(self, among: Iterable[Branch] | None = None) -> Iterator[Branch]:
         """The tasks that go on without the replay. That leaves out those in a sleep which the replay ends."""
         for branch in self._outside() if among is None else among:
             if not (branch.call or _sleeps(branch) or is_idle(branch.task())) and is_working(
@@ -205,10 +205,10 @@ class Timers:
     def lags(self, firing: Firing, found: Found | None) -> bool:
         """Whether a task may still be on its way to where it was when the timer first fired."""
         if not firing.is_pause and not (found and (found.same or not firing.running)):
-            return any(self._working())
+            return any(self.working())
         if found and firing.busy is None:
             return False
-        return bool(Counter(each.function for each in self._working()) - Counter(firing.busy))
+        return bool(Counter(each.function for each in self.working()) - Counter(firing.busy))
 
     # The replay.
 
@@ -221,7 +221,7 @@ class Timers:
             return Found(timer, same=bool(running) or timer.first == firing.first)
         if running:  # either other tasks were faster, or this is another timeout
             inside = self._inside(timer)
-            fits = not self._doubts.has_ended(running) and (_any_locked(inside) or any(self._working(inside)))
+            fits = not self._doubts.has_ended(running) and (_any_locked(inside) or any(self.working(inside)))
         else:
             fits = timer.due or not any(map(_sleeps, self._inside(timer)))
         return Found(timer, same=False) if fits else None
@@ -244,7 +244,7 @@ class Timers:
             return None
         alike = (each for each in self.pending if firing.is_like(each) and each.key not in self._doubts.by_key)
         moved = next(
-            (each for each in alike if not (each.first or any(self._working(self._inside(each))))), None
+            (each for each in alike if not (each.first or any(self.working(self._inside(each))))), None
         )  # a deploy has added a step before it
         return moved if moved and not self.lags(firing, None) else None
 
@@ -252,7 +252,7 @@ class Timers:
         timer = found.timer
         known = found.same and not firing.works
         self._doubts.replayed(
-            firing, sure=known and not (self.lags(firing, found) or any(self._working(self._inside(timer))))
+            firing, sure=known and not (self.lags(firing, found) or any(self.working(self._inside(timer))))
         )
         timer.fire()
         self._replay.note_firing(firing.row)
