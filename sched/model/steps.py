@@ -88,6 +88,10 @@ class Step(NamedTuple):
         return self.step_name[0] == " " and self.call_of is None
 
     @property
+    def is_cancelled(self) -> bool:
+        return bool(self.ended_at and self.call_of and self.error is None)
+
+    @property
     def is_note(self) -> bool:
         return self.step_name.startswith(" 0 ")
 
@@ -117,7 +121,7 @@ def in_turns(steps: Iterable[Step]) -> list[Step]:
 
 
 def repeated(steps: Collection[Step], name: str) -> list[str]:
-    """The rows that a redrive from a step deletes: its own, and those that began after the handler got its outcome."""
+    """The rows that a redrive from a step deletes: its own, those that have lost a race to it, and those that began after its outcome."""
     own = [step for step in steps if name in {step.step_name, step.call_of}]
     first = min((step for step in own if step.ended_at), key=lambda step: step.number, default=None)
     later = [
@@ -125,8 +129,25 @@ def repeated(steps: Collection[Step], name: str) -> list[str]:
         for step in steps
         if first and step.number > first.number and (step.after_turn is None or step.after_turn >= first.seen_at)
     ]
+    if first and not (first.is_cancelled or first.seen_at == first.after_turn or _has_timed_out(steps, first.seen_at)):
+        later += [step for step in steps if step.is_cancelled and step.seen_at == first.seen_at]
     causes = [step for step in steps if step.is_timer and _has_led_to(json.loads(str(step.result)), name)]
     return sorted({step.step_name for step in (*own, *later, *(causes if own else ()))})
+
+
+def winner_over(steps: Collection[Step], name: str) -> str | None:
+    """The step whose stored outcome has probably cancelled the first call of `name`, and so would cancel it again."""
+    lost = next((step for step in steps if step.step_name == call_name(name, 1) and step.is_cancelled), None)
+    if not lost or _has_timed_out(steps, lost.seen_at):
+        return None
+    rivals = (step for step in in_turns(steps) if not step.is_timer and name not in {step.step_name, step.call_of})
+    won = [step for step in rivals if (lost.after_turn or 0) < step.seen_at <= lost.seen_at]
+    return (won[-1].call_of or won[-1].step_name) if won else None
+
+
+def _has_timed_out(steps: Collection[Step], turn: int) -> bool:
+    timers = (json.loads(str(step.result)) for step in steps if step.is_timer and step.turn == turn)
+    return any(not isinstance(each, dict) or each["deadline"] for each in timers)
 
 
 def _has_led_to(timer: object, name: str) -> bool:

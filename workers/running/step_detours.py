@@ -133,7 +133,8 @@ class Detours:
             self._reached = max(self._reached, row.number)
         if call.outcome or call.name in self._owed:
             return
-        left_out = partial(self.left_out, steps.seen, None if handled is None else summary_of(handled))
+        turn = steps.seen - steps.doubts.awaits_timeout()  # the detour may follow that timeout
+        left_out = partial(self.left_out, turn, None if handled is None else summary_of(handled))
         while left_out():
             busy = self._in_thread(call) or any(note.in_thread for note in self._owed.values())
             if tasks := steps.tasks_of(call):

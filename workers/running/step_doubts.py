@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import math
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
@@ -21,7 +22,8 @@ if TYPE_CHECKING:
     from rota.workers.running.task_tree import Timer
 
 _REMEDY = (
-    "move the work that the handler does outside its steps into steps, or take back a deploy that has changed the steps"
+    "if a deploy has changed the steps, take it back, and redrive without --from-step. Otherwise work outside the steps has "
+    "changed its speed, so try that redrive, or finish this run by hand. Move such work into steps only for new jobs"
 )
 
 
@@ -84,6 +86,10 @@ class Doubts:
         """The stored calls that were not cancelled, sorted by their turns."""
         self._ended: set[str] = set()
         self._cancelled: set[str] = set()
+        self._old: set[str] = set()
+        """The calls that have ended, that were cancelled, and that version 0.5 has stored."""
+        self._added: str | None = None
+        """The latest new call that has come before a stored one."""
         self._begun: set[str] = set()
         """The calls that a timer's row names. They are not new, even if a crash has left them without a row."""
         self._unsure = self._anew = math.inf
@@ -95,11 +101,12 @@ class Doubts:
             if row.is_timer:
                 if isinstance(fields := json.loads(str(row.result)), dict):  # the others are of threads
                     self._add(Firing(**fields)._replace(row=row.step_name, turn=row.seen_at))
-            elif row.ended_at and row.call_of and row.error is None:
+            elif row.is_cancelled:
                 self._cancelled.add(name)
             elif row.ended_at:
                 self._ended.add(name)
                 self._owed.append((row.seen_at, name))
+        self._old = {row.step_name for row in rows if row.turn is None and row.ended_at}
         known = self._ended | self._cancelled
         unfinished = {row.call_of or row.step_name for row in rows if not row.is_timer}
         unfinished |= {each.then for each in self.firings.values() if each.then}
@@ -150,13 +157,32 @@ class Doubts:
         if self._cancelled.isdisjoint(running):
             self._anew = min(self._anew, self._seen())
 
-    def fired_alone(self, key: int, *, sure: bool) -> bool:
-        """Notes a timeout that has raced with no step. Returns whether the run has been at that place before."""
-        if firing := self.by_key.get(key):
-            self.replayed(firing, sure=sure and firing.alone)
+    def fired_alone(self, timer: Timer) -> bool:
+        """Notes a timer that has raced with no step. Returns whether the run has been at that place before."""
+        near = takewhile(lambda each: each.turn <= self._seen(), self.firings.values())
+        moved = (each for each in near if (each.path, each.kind) == (timer.branch.path, timer.kind) and each.alone)
+        if firing := self.by_key.get(timer.key) or next(moved, None):
+            self.replayed(firing, sure=firing.alone and firing.key == timer.key and timer.branch.parent is None)
             return True
         self.fired_anew()
         return self._owes(self._seen())
+
+    def awaits_timeout(self) -> bool:
+        """Whether a stored timeout around a step has to come before the next outcome."""
+        return any(each.running and each.turn == self._seen() for each in self.firings.values())
+
+    def note_new(self, step: str) -> None:
+        """Notes a call without a row. Under version 0.5, any timeout around it may have fired."""
+        if self.is_replaying():
+            self._added = step
+        if self._old and self.timers and not self._old.isdisjoint(self.timers.first_steps(step)):
+            self._unsure = -1
+
+    def replaced(self, *, returned: bool) -> tuple[str, str] | None:
+        """A new call and a stored one that the handler has left out, as after a rename or on a second path."""
+        passed = (name for at, name in self._owed if at <= self._seen() or (returned and at < math.inf))
+        name = self._added and next((name for name in passed if name not in self._reached), None)
+        return (self._added, name) if self._added and name else None
 
     def left_out(self) -> Exception | None:
         """The error for a resume that does something new after a doubt, and has left out a stored call."""
@@ -166,11 +192,11 @@ class Doubts:
         if name := self._next_owed(min(self._unsure, next(missed, math.inf))):
             return NoRetry(
                 f"the handler has gone on to step {name!r} after a timeout of asyncio, but takes another path in this resume, "
-                f"and Rota is not sure that the timeout has fired in the same way: {_REMEDY}. Then redrive without --from-step"
+                f"and Rota is not sure that the timeout has fired in the same way: {_REMEDY}"
             )
         if name := self._next_owed(self._anew):
             return Refused(
-                f"a timeout of asyncio has fired in this resume, but the run has already gone on to step {name!r} without it: {_REMEDY}"
+                f"a timer of asyncio has fired in this resume, but the run has already gone on to step {name!r} without it: {_REMEDY}"
             )
         return None
 
@@ -191,6 +217,6 @@ class Doubts:
         ) or (locked and any(name not in self._reached for name in self._cancelled - self._begun)):
             return NoRetry(
                 f"step {step!r} is new where a timeout or a race has cancelled other work before, and Rota cannot tell whether "
-                f"that holds for this step, too: {_REMEDY}. Then redrive without --from-step"
+                f"that holds for this step, too: {_REMEDY}"
             )
         return None

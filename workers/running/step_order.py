@@ -140,12 +140,12 @@ class Order:
         """The new calls in line that had not begun when the timeout which was just replayed first fired."""
         self._live = False
         """Whether the latest call had no outcome to return, so that timers have to fire by themselves."""
-        self._inserted: set[Call] = set()
+        self.inserted: set[Call] = set()
         """The new steps that run before the replay is over."""
         self._replaying: set[Call] = set()
         """The calls that may return their stored outcomes, and have not done so yet. Also those of `expect`."""
         self._latest: Step | None = None
-        self._since, self._patience = time.monotonic(), branches.PATIENCE
+        self._since, self.patience = time.monotonic(), branches.PATIENCE
         """When `_latest` was replayed, and how much longer the replay may wait for tasks that work."""
         self.turns = Turns(tasks, calls)
 
@@ -164,11 +164,11 @@ class Order:
         return bool(ready) and ready[-1] is self._mark and self._marker is asyncio.current_task()
 
     def returned(self, call: Call) -> None:
-        self._inserted.discard(call)
+        self.inserted.discard(call)
         self._replaying.discard(call)
         self._alone = None
         if call.branch:
-            call.branch.call = None
+            call.branch.call, call.branch.woken = None, False
         if self.timers.pending and self._todo:
             self.tend()
         if not self._quiet():
@@ -214,7 +214,7 @@ class Order:
         if not self._live:
             self._replaying.add(call)
         if call.inserted and call.signals is None:
-            self._inserted.add(call)
+            self.inserted.add(call)
         if self._live or not self._todo:
             self.timers.go_live()
 
@@ -293,6 +293,12 @@ class Order:
     async def _admit(self, chosen: Callable[[Call], bool]) -> None:
         """Lets calls begin that have no stored outcome."""
         turns = {each[2]: each for each in sorted(self._line) if chosen(each[2])}
+        if self._todo and self.patience > 0:  # the replay may yet cancel a task that it has woken, such as a reminder
+            others = {call: each for call, each in turns.items() if not (call.branch and call.branch.woken)}
+            if self.inserted and not others:
+                await self._be_patient()
+                return
+            turns = others or turns
         self._line = sorted(each for each in self._line if each[2] not in turns)
         while any(call.cancelled for call in self.turns.line):  # noqa: ASYNC110 - each would wait for this at its own pace
             await asyncio.sleep(LOOK_SECONDS / 5)
@@ -322,20 +328,27 @@ class Order:
         )
         look, waited = self._branches.look(), time.monotonic() - self._since
         early = waited < _between(self._latest, stored) and any(self.timers.working())
-        if look.working and self._patience > 0 and (behind or early):
-            self._patience -= LOOK_SECONDS
-        elif stored is None or not behind:
+        if look.working and self.patience > 0 and (behind or early):
+            if behind:
+                self.timers.release()
+            await self._be_patient()
+            return True
+        if stored is None or not behind:
             return False
-        elif any(map(_is_new_step, (call for *_, call, _ in self._line))):  # a deploy has added it
+        if any(map(_is_new_step, (call for *_, call, _ in self._line))):  # a deploy has added it
             await self._admit(_is_new_step)
         elif not (
-            self._inserted or (look.timed and waited < 1 + seconds_between(stored.begun_at, str(stored.ended_at)))
+            self.inserted or (look.timed and waited < 1 + seconds_between(stored.begun_at, str(stored.ended_at)))
         ):
             return False
-        if behind:  # but no timeout, which would overtake an outcome that it has not overtaken the first time
-            self.timers.release()
+        self.timers.release()
         await asyncio.sleep(LOOK_SECONDS)
         return True
+
+    async def _be_patient(self) -> None:
+        began = time.monotonic()
+        await asyncio.sleep(LOOK_SECONDS)
+        self.patience -= time.monotonic() - began
 
     def _is_first(self, stored: Step) -> bool:
         return next(iter(self._todo or ()), None) == stored.step_name
@@ -351,7 +364,10 @@ class Order:
 
     def holds(self) -> bool:
         """Whether timers have to wait, because they would overtake an outcome that they have not overtaken the first time."""
-        return not (self._live or self._branches.ended) and (self._todo is None or bool(self._todo))
+        if self._live or self._branches.ended:
+            return False
+        # Version 0.5 has stored no timers, so they have to fire by themselves again.
+        return self._todo is None or any(row.turn is not None for row in islice(self._todo.values(), 1))
 
     def note_firing(self, row: str | None) -> None:
         self._alone = None
@@ -384,9 +400,8 @@ class Order:
         lacking: list[str] = []
         for firing in self._next_timers():
             found = self.timers.find(firing)
-            if self._patience > 0 and not (found and found.timer.due) and self.timers.lags(firing, found):
-                self._patience -= LOOK_SECONDS
-                await asyncio.sleep(LOOK_SECONDS)
+            if self.patience > 0 and not (found and found.timer.due) and self.timers.lags(firing, found):
+                await self._be_patient()
                 return True
             if found:
                 for row in lacking:
@@ -404,7 +419,7 @@ class Order:
         """Fires a timeout before earlier outcomes that no task asks for. Its step may hold a lock which their tasks need."""
         if not (self._doubts.firings and self._todo) or self._places[next(iter(self._todo))] >= place:
             return False
-        if (self._inserted or any(_is_new_step(each[2]) for each in self._line)) and not self._branches.look().locked:
+        if (self.inserted or any(_is_new_step(each[2]) for each in self._line)) and not self._branches.look().locked:
             return False
         rows = takewhile(lambda name: self._places[name] < place, self._todo)
         return self._fire_certain(filter(None, map(self._doubts.firings.get, rows)))
@@ -469,7 +484,9 @@ def _is_new_step(call: Call) -> bool:
 
 def _between(earlier: Step | None, later: Step | None) -> float:
     """The seconds that first lay between two outcomes. A sandbox's clock stands still, so there it goes by their durations."""
-    if not (earlier and later):
+    if not (earlier and later) or any(
+        row.seen_at == row.after_turn for row in (earlier, later)
+    ):  # a deploy has added it
         return 0.0
     gap = seconds_between(str(earlier.ended_at), str(later.ended_at))
     return gap if gap > 0.001 else seconds_between(later.begun_at, earlier.begun_at)

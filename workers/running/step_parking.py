@@ -208,7 +208,7 @@ class Parking:
         elif hung := next((call for call, why in self._parked.items() if why is None), None):
             raise NoRetry(
                 f"step {hung.name!r} is stored as cancelled, but the handler has not cancelled it again: restore the "
-                "code that did, or redrive the run with --from-step and this step"
+                "code that did, or redrive the run with --from-step and this step, or the step that has won their race"
             )
         else:
             waits = sorted((each for each in reasons if isinstance(each, Step)), key=lambda each: bool(each.call_of))

@@ -21,7 +21,7 @@ from rota.workers.running.task_tree import SLEEP, TIMEOUT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
-    from typing import Protocol
+    from typing import Any, Protocol
 
     from rota.workers.running.branches import Branches
     from rota.workers.running.step_doubts import Doubts
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
         """What timers need of `Order`."""
 
         timeouts: Timeouts
+        inserted: set[Any]
 
         def holds(self) -> bool: ...
         def tend(self) -> None: ...
@@ -83,10 +84,14 @@ class Timers:
         for timer in branch.timeouts() if self.pending else ():
             timer.first = timer.first or name
         while self._tree.unseen:
-            timer = self._tree.unseen.pop(0)
-            if not self._doubts.fired_alone(timer.key, sure=timer.branch.parent is None):
-                self._store(json.dumps(Firing(timer.kind, timer.key, deadline=True, alone=True)._asdict()))
+            self._note_alone(self._tree.unseen.pop(0))
         return branch
+
+    def _note_alone(self, timer: Timer) -> None:
+        if not self._doubts.fired_alone(timer):
+            deadline = timer.is_deadline or not (task := timer.branch.task()) or task.done()
+            firing = Firing(timer.kind, timer.key, timer.branch.path, timer.length, deadline=deadline, alone=True)
+            self._store(json.dumps(firing._asdict()))
 
     def started(self, timer: Timer) -> None:
         timer.rank, firing = self._clock + timer.length, self._doubts.by_key.get(timer.key)
@@ -113,7 +118,8 @@ class Timers:
 
     def _is_alone(self, timer: Timer) -> bool:
         """Whether a timer is only a part of some work outside the steps."""
-        alone = firing.alone if (firing := self._doubts.by_key.get(timer.key)) else timer.kind not in {SLEEP, TIMEOUT}
+        firing, begun = self._doubts.by_key.get(timer.key), bool(self._where)
+        alone = firing.alone if firing else begun and not (timer.of_app or timer.kind == SLEEP)
         return not timer.races or (alone and not (timer.first or self._running(timer)))
 
     def release(self) -> None:
@@ -139,7 +145,7 @@ class Timers:
         """Gives the timers the time that the replay has taken, because their new steps could not begin meanwhile."""
         if since := self._paused:
             self._paused = None
-            for timer in (each for each in self.pending if each.kind in {SLEEP, TIMEOUT}):
+            for timer in (each for each in self.pending if each.of_app or each.kind == SLEEP):
                 timer.give_back(since)
         if self.held:
             self.release_all()
@@ -151,20 +157,20 @@ class Timers:
             self.fire(firing, found)
             return
         running = self._running(timer)
-        replays = self._doubts.is_replaying()
-        decides = timer.is_deadline or (replays and self._overtakes_child(timer))
-        if decides and not (replays and running and _any_locked(self._outside())):
+        replays = timer.branch.woken = self._doubts.is_replaying()
+        decides = timer.may_decide or (replays and timer.of_app and self._overtakes(timer))
+        if decides and not (replays and (running or not timer.may_decide) and _any_locked(self._outside())):
             self._doubts.fired_anew(running)
         if running or not replays:
             self._store(json.dumps(self._describe(timer, running)._asdict()))
         timer.fire()
         self._replay.note_firing(None)
 
-    def _overtakes_child(self, timer: Timer) -> bool:
-        """Whether a sleeper has started a task that still waits for its stored outcome."""
-        waiting = (each for each in map(self._tree.branches.get, filter(None, self._tasks.calls)) if each and each.call)
-        own = (str(each.call) for each in waiting if timer.branch in each.lineage())
-        return timer.kind == SLEEP and self._doubts.has_ended(own)
+    def _overtakes(self, timer: Timer) -> bool:
+        """Whether a new step delays the replay, or the timer's task has started one that still waits for its stored outcome."""
+        calling = (each for each in map(self._tree.branches.get, filter(None, self._tasks.calls)) if each and each.call)
+        own = (str(each.call) for each in calling if timer.branch in each.lineage())
+        return bool(self._replay.inserted) or self._doubts.has_ended(own)
 
     def _describe(self, timer: Timer, running: list[str]) -> Firing:
         places = {}
@@ -197,9 +203,8 @@ class Timers:
     def working(self, among: Iterable[Branch] | None = None) -> Iterator[Branch]:
         """The tasks that go on without the replay. That leaves out those in a sleep which the replay ends."""
         for branch in self._outside() if among is None else among:
-            if not (branch.call or _sleeps(branch) or is_idle(branch.task())) and is_working(
-                branch.task(), self._tree.branches
-            ):
+            rests = branch.call or _sleeps(branch) or is_idle(branch.task())
+            if not rests and is_working(branch.task(), self._tree.branches):
                 yield branch
 
     def lags(self, firing: Firing, found: Found | None) -> bool:
@@ -243,9 +248,8 @@ class Timers:
         if not firing.is_pause or firing.key in self._tree.ended:
             return None
         alike = (each for each in self.pending if firing.is_like(each) and each.key not in self._doubts.by_key)
-        moved = next(
-            (each for each in alike if not (each.first or any(self.working(self._inside(each))))), None
-        )  # a deploy has added a step before it
+        pauses = (each for each in alike if not (each.first or any(self.working(self._inside(each)))))
+        moved = next(pauses, None)  # a deploy has added a step before it
         return moved if moved and not self.lags(firing, None) else None
 
     def fire(self, firing: Firing, found: Found) -> None:
@@ -263,6 +267,10 @@ class Timers:
             name in self._where and not self._where[name].call for name in firing.places or ()
         )
         return entered and not self.find_by_steps(firing)
+
+    def first_steps(self, step: str) -> list[str]:
+        """The first step of each of the app's timeouts around a step."""
+        return [str(each.first) for each in self._around(step, TIMEOUT)]
 
     def may_cover(self, firing: Firing, step: str, *, is_next: bool) -> bool:
         """Whether a step is inside a timeout that may be a stored one."""

@@ -40,6 +40,8 @@ class Branch:
     task: Callable[[], asyncio.Task[Any] | None] = type(None)
     call: str | None = None
     """The step or wait that it is in."""
+    woken = False
+    """Whether a timer without a row has fired for it during the replay, and it has finished no step since."""
 
     def __init__(self, parent: Branch | None, function: str) -> None:
         self.parent, self.function = parent, function
@@ -96,11 +98,19 @@ class Timer(asyncio.TimerHandle):
 
     @property
     def is_deadline(self) -> bool:
-        """Whether the handler's path is likely to depend on it: it is a timeout, or a sleep in a race of `asyncio.wait`."""
-        callbacks = (self.kind == SLEEP and self.of_app and getattr(self.branch.task(), "_callbacks", None)) or ()
-        waits = (each for each, _ in callbacks if getattr(each, "__qualname__", "").startswith("_wait."))
+        """Whether the handler's path is likely to depend on it: it is a timeout, or a task that only sleeps."""
+        return self.kind == TIMEOUT or (self.branch.function == self.kind == SLEEP and not self._watchers("gather."))
+
+    @property
+    def may_decide(self) -> bool:
+        """Whether it is a deadline, or a sleep of a task that is in a race of `asyncio.wait`."""
+        waits = self._watchers("_wait.") if self.kind == SLEEP and self.of_app else ()
         ways = (inspect.getclosurevars(each).nonlocals.get("return_when") for each in waits)
-        return self.kind == TIMEOUT or asyncio.FIRST_COMPLETED in ways
+        return self.is_deadline or asyncio.FIRST_COMPLETED in ways
+
+    def _watchers(self, function: str) -> list[Any]:
+        callbacks = getattr(self.branch.task(), "_callbacks", None) or ()
+        return [each for each, _ in callbacks if getattr(each, "__qualname__", "").startswith(function)]
 
     def ring(self) -> None:
         self.due, tree = True, self._tree
@@ -155,7 +165,7 @@ class Tree:
         self.ended: set[int] = set()
         """The keys of the timers that have fired or were cancelled."""
         self.unseen: list[Timer] = []
-        """The deadlines that have fired since the latest step, without a race against one."""
+        """The timers that have fired since the latest step, without a race against one, and that `may_decide`."""
         self._newborn: Branch | None = None
 
     def current(self) -> Branch:
@@ -185,7 +195,7 @@ class Tree:
         return timer
 
     def note_unseen(self, timer: Timer) -> None:
-        if len(self.unseen) < _MOST_UNSEEN and timer.is_deadline:
+        if len(self.unseen) < _MOST_UNSEEN and timer.may_decide:
             self.unseen.append(timer)
 
 

@@ -5,7 +5,10 @@ import time
 from contextlib import suppress
 
 import pytest
-from rota import Context
+import sqlalchemy as sa
+from rota import Context, NoRetry
+from rota.workers.running import branches
+from rota.workers.running.steps import Steps
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_step_timeouts import limited
@@ -208,3 +211,144 @@ def test_a_callback_that_the_replay_has_held_back_still_comes_if_the_attempt_fai
     box, _ = start(flow)
     box.advance("1h")
     assert outcomes(box) == ["sleep", "retry", "succeeded"]
+
+
+def test_a_slow_read_of_the_stored_steps_fires_no_callback(start, monkeypatch):
+    lengths, late, read = [BOUND, 0.2], [], Steps._read
+
+    def slowly(steps, call):
+        yield asyncio.sleep(0.3)
+        return (yield from read(steps, call))
+
+    async def flow(ctx: Context):
+        timer = asyncio.get_running_loop().call_later(lengths.pop(0), late.append, 1)
+        await ctx.astep("charge", int)
+        timer.cancel()
+        await ctx.astep("ship", int)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    monkeypatch.setattr(Steps, "_read", slowly)
+    box.advance("1h")
+    assert (late, outcomes(box)) == ([], ["sleep", "succeeded"])
+
+
+def test_a_slow_new_step_revives_no_reminder(start):
+    effects = []
+
+    async def flow(ctx: Context):
+        async def remind():
+            await asyncio.sleep(0.1 if effects else BOUND)
+            await ctx.astep("escalate", effects.append, "escalate")
+
+        await ctx.astep("begin", int)
+        reminder = asyncio.create_task(remind())
+        if effects:
+            await ctx.astep("added", asyncio.sleep, 0.5)
+        await ctx.astep("charge", effects.append, "charge")
+        reminder.cancel()
+        await ctx.astep("ship", int)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (effects, outcomes(box)[-1]) == (["charge"], "succeeded")
+
+
+@pytest.mark.parametrize("below", ["a pause in a race", "a timeout of anyio"])
+def test_a_deploy_may_add_a_first_step(start, below):
+    effects = []
+
+    async def flow(ctx: Context):
+        async def item():
+            await asyncio.sleep(0.01)
+            await ctx.astep("item", effects.append, "old")
+
+        if effects:
+            await ctx.astep("added", effects.append, "new")
+        if below == "a pause in a race":
+            await asyncio.wait([asyncio.create_task(item())], return_when=asyncio.FIRST_COMPLETED)
+        else:
+            try:
+                await limited("anyio", 0.2, ctx.astep("slow", stock, slow=True))
+            except TimeoutError:
+                await ctx.astep("refund", effects.append, "old")
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (effects, outcomes(box)) == (["old", "new"], ["sleep", "succeeded"])
+
+
+@pytest.mark.parametrize(("slow", "end"), [(True, "succeeded"), (False, "dead")])
+def test_a_timeout_that_version_0_5_has_not_stored_leads_to_no_second_path(start, slow, end):
+    effects = []
+
+    async def flow(ctx: Context):
+        with suppress(TimeoutError):
+            async with asyncio.timeout(BOUND if effects and not slow else 1):
+                await ctx.astep("poll", int)
+                await asyncio.sleep(3 * (slow or not effects))
+                await ctx.astep("ship", effects.append, "ship")
+        await ctx.astep("refund", effects.append, "refund")
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    with box.transaction() as connection:
+        connection.execute(sa.text("delete from rota_step where step_name like ' %'"))
+        connection.execute(sa.text("update rota_step set turn = null, after_turn = null, number = max(1, number - 1)"))
+    box.advance("1h")
+    assert (effects, outcomes(box)) == (["refund"], ["sleep", end])
+
+
+@pytest.mark.parametrize(("deployed", "warns"), [(["refund"], True), (["added", "ship"], False), ([], False)])
+def test_a_new_step_in_place_of_a_stored_one_is_logged(start, deployed, warns, caplog):
+    names = ["ship"]
+
+    def flow(ctx: Context):
+        for name in names:
+            ctx.step(name, int)
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    names[:] = deployed
+    box.advance("1h")
+    assert ("has left out its stored step 'ship'" in caplog.text) == warns
+
+
+def test_a_resume_that_has_waited_in_vain_for_a_task_is_logged(start, monkeypatch, caplog):
+    names = ["removed", "kept"]
+
+    async def flow(ctx: Context):
+        listener = asyncio.create_task(stock(slow=True))
+        for name in names:
+            await ctx.astep(name, int)
+        listener.cancel()
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    del names[0]
+    monkeypatch.setattr(branches, "PATIENCE", 0.5)
+    box.advance("1h")
+    assert "has waited 0.5 s for tasks" in caplog.text
+
+
+def test_a_race_is_redriven_from_its_winner(start):
+    effects = []
+
+    async def flow(ctx: Context):
+        ship = asyncio.create_task(ctx.astep("ship", stock, slow=not effects))
+        stop = asyncio.create_task(ctx.astep("stop", stock, slow=bool(effects)))
+        done, (loser,) = await asyncio.wait([ship, stop], return_when=asyncio.FIRST_COMPLETED)
+        loser.cancel()
+        await asyncio.wait([loser])
+        await ctx.astep("tell", effects.append, "shipped" if ship in done else "stopped")
+        if stop in done:
+            raise NoRetry("stopped")
+
+    box, job = start(flow)
+    (why,) = box.client.redrive(job, from_step="ship").left.values()
+    assert "after step 'stop' had ended" in why
+    box.client.redrive(job, from_step="stop")
+    box.advance("1h")
+    assert (effects, outcomes(box)) == (["stopped", "shipped"], ["dead", "succeeded"])
