@@ -115,7 +115,7 @@ class Branches:
         )
         outside = tasks - self.calls
         working = next((task for task in outside if is_working(task, tasks)), None)
-        return Look(tasks, working, any(map(is_locked, outside)), bool(self.tree.pending))
+        return Look(tasks, working, any(map(is_locked, outside)), not all(each.stands for each in self.tree.pending))
 
     def holders(self) -> Iterator[asyncio.Task[Any]]:
         """The other tasks, without those that wait for a lock or semaphore. Those inside steps come first."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
 from rota.sched.handlers.exceptions import NoRetry
+from rota.workers.running.task_tree import SLEEP
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -76,6 +77,8 @@ class Doubts:
 
     timers: Any = None
     """The `Timers` of the latest event loop."""
+    has_timeouts = False
+    """Whether the run has stored any timer but a sleep."""
 
     def __init__(self, reached: Collection[str], seen: Callable[[], int]) -> None:
         self._reached, self._seen = reached, seen
@@ -99,7 +102,9 @@ class Doubts:
         for row in sorted(rows, key=lambda row: row.number):
             name = row.call_of or row.step_name
             if row.is_timer:
-                if isinstance(fields := json.loads(str(row.result)), dict):  # the others are of threads
+                fields = json.loads(str(row.result))
+                self.has_timeouts |= not isinstance(fields, dict) or fields["kind"] != SLEEP
+                if isinstance(fields, dict):  # the others are of threads
                     self._add(Firing(**fields)._replace(row=row.step_name, turn=row.seen_at))
             elif row.is_cancelled:
                 self._cancelled.add(name)
@@ -157,14 +162,16 @@ class Doubts:
         if self._cancelled.isdisjoint(running):
             self._anew = min(self._anew, self._seen())
 
-    def fired_alone(self, timer: Timer) -> bool:
-        """Notes a timer that has raced with no step. Returns whether the run has been at that place before."""
+    def fired_alone(self, timer: Timer) -> Firing | None:
+        """Notes a timer that has raced with no step. Returns the stored one, if it has fired before."""
         near = takewhile(lambda each: each.turn <= self._seen(), self.firings.values())
         moved = (each for each in near if (each.path, each.kind) == (timer.branch.path, timer.kind) and each.alone)
         if firing := self.by_key.get(timer.key) or next(moved, None):
             self.replayed(firing, sure=firing.alone and firing.key == timer.key and timer.branch.parent is None)
-            return True
-        self.fired_anew()
+        return firing
+
+    def owes(self) -> bool:
+        """Whether the handler has not come back to a later stored call yet, even to an open one."""
         return self._owes(self._seen())
 
     def awaits_timeout(self) -> bool:
@@ -172,11 +179,11 @@ class Doubts:
         return any(each.running and each.turn == self._seen() for each in self.firings.values())
 
     def note_new(self, step: str) -> None:
-        """Notes a call without a row. Under version 0.5, any timeout around it may have fired."""
+        """Notes a call without a row. Under version 0.5, any timeout at it may have fired."""
         if self.is_replaying():
             self._added = step
-        if self._old and self.timers and not self._old.isdisjoint(self.timers.first_steps(step)):
-            self._unsure = -1
+        if self._old and self.timers and self.timers.depends_on_timeout(step, self._old):
+            self._unsure = min(self._unsure, self._seen())
 
     def replaced(self, *, returned: bool) -> tuple[str, str] | None:
         """A new call and a stored one that the handler has left out, as after a rename or on a second path."""

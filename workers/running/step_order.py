@@ -126,6 +126,8 @@ class Order:
         self._todo: OrderedDict[str, Step] | None = None
         """The stored outcomes and timers that are not replayed yet. None until they are read."""
         self._places: dict[str, float] = {}
+        self._added: set[str] = set()
+        """The stored outcomes of `inserted` calls."""
         self._line: list[tuple[float, int, Call, asyncio.Future[None]]] = []
         self._arrivals = count()
         self._giver: asyncio.Task[None] | None = None
@@ -155,6 +157,9 @@ class Order:
             (row.step_name, row) for row in outcomes if not row.is_timer or row.step_name in timers
         )
         self._places = {name: n for n, name in enumerate(self._todo)}
+        rows = [row for row in outcomes if not row.is_timer]
+        turns = (0, *(row.seen_at for row in rows))
+        self._added = {row.step_name for row, before in zip(rows, turns, strict=False) if row.turn == before}
 
     # The begin of a call.
 
@@ -168,7 +173,8 @@ class Order:
         self._replaying.discard(call)
         self._alone = None
         if call.branch:
-            call.branch.call, call.branch.woken = None, False
+            added = call.outcome.step_name in self._added if call.outcome else call.inserted and not call.cancelled
+            call.branch.end(call.occurrence, added=added)
         if self.timers.pending and self._todo:
             self.tend()
         if not self._quiet():
@@ -190,7 +196,7 @@ class Order:
 
     async def begin(self, call: Call) -> None:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
-        call.branch = self.timers.begin(call.name, call.occurrence)
+        call.branch = self.timers.begin(call.name)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
@@ -265,6 +271,7 @@ class Order:
                 if await self._has_to_wait(stored) or self._fire_ahead(self._place(first)):
                     continue
                 if stored is None:
+                    self._pass_last_timers()
                     await self._admit(lambda _: True)
                 else:
                     self._skip_before(stored)
@@ -391,6 +398,11 @@ class Order:
         if (firing := self._doubts.firings.get(row)) and firing.running:
             self._overdue[row] = firing
 
+    def _pass_last_timers(self) -> None:
+        """Ends a replay of which only timers are left that the handler does not have."""
+        for firing in [] if self._doubts.owes() else [*self._next_timers()]:
+            self._pass(firing.row)
+
     async def _replay_timer(self) -> bool:
         """Fires the next stored timer, or waits a moment for its tasks. Returns False if the handler has none of the next ones."""
         if self._branches.ended:
@@ -401,6 +413,7 @@ class Order:
         for firing in self._next_timers():
             found = self.timers.find(firing)
             if self.patience > 0 and not (found and found.timer.due) and self.timers.lags(firing, found):
+                self.timers.release()
                 await self._be_patient()
                 return True
             if found:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import json
 import zlib
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from itertools import pairwise
 from types import MethodType
@@ -139,9 +139,12 @@ def begin_retry(steps: StepState, call: Call, order: Order) -> Work[None]:
         steps.calls.discard(call)  # it counts as outside the steps, so the run can sleep if waits have the semaphores
         tasks.calls.discard(call.task)
         BRANCHES.set(tasks)
-        while lent and not (call.outcome and lent[0].locked()):
-            yield lent[0].acquire()
-            del lent[0]
+        with ExitStack() as stack:  # its timeouts are for the step, and not for this wait
+            for timer in (each for each in tasks.tree.current().timers if lent and each.length > 0):
+                stack.enter_context(timer.stopped())
+            while lent and not (call.outcome and lent[0].locked()):
+                yield lent[0].acquire()
+                del lent[0]
     finally:
         BRANCHES.set(None)
         steps.calls.add(call)

@@ -103,9 +103,7 @@ class StepState:
         handled: the exception that the handler is handling. A timeout without a stored timer may have skipped any step.
         """
         stored = self.stored or {}
-        late = isinstance(handled, TimeoutError) and not (
-            self.failures.behind(handled) or any(row.is_timer for row in stored.values())
-        )
+        late = isinstance(handled, TimeoutError) and not (self.failures.behind(handled) or self.doubts.has_timeouts)
         closed = (str(name) for name, each in self.to_await if stored and getcoroutinestate(each) == CORO_CLOSED)
         for name in (
             *self.cancelled_results,

@@ -75,21 +75,27 @@ class Timers:
         for timer in takewhile(lambda each: not each.races, reversed(self.pending)):
             timer.races = True
 
-    def begin(self, name: str, occurrence: int) -> Branch:
+    def begin(self, name: str) -> Branch:
         """Notes that the current task has come to a step or wait."""
-        (branch := self._tree.current()).begin(name, occurrence)
+        (branch := self._tree.current()).begin(name)
         self._where[name] = branch
         if not self._paused and self._replay.holds():
             self._paused = self._tree.loop.time()
         for timer in branch.timeouts() if self.pending else ():
             timer.first = timer.first or name
         while self._tree.unseen:
-            self._note_alone(self._tree.unseen.pop(0))
+            timer, decides = self._tree.unseen.pop(0)
+            self._note_alone(timer, decides=decides)
         return branch
 
-    def _note_alone(self, timer: Timer) -> None:
-        if not self._doubts.fired_alone(timer):
-            deadline = timer.is_deadline or not (task := timer.branch.task()) or task.done()
+    def _note_alone(self, timer: Timer, *, decides: bool) -> None:
+        if firing := self._doubts.fired_alone(timer):
+            self._replay.note_firing(firing.row)
+        elif self._doubts.owes():
+            if decides:
+                self._doubts.fired_anew()
+        else:
+            deadline = decides and (timer.is_deadline or not (task := timer.branch.task()) or task.done())
             firing = Firing(timer.kind, timer.key, timer.branch.path, timer.length, deadline=deadline, alone=True)
             self._store(json.dumps(firing._asdict()))
 
@@ -125,7 +131,7 @@ class Timers:
     def release(self) -> None:
         """Ends the earliest sleep if nothing else can bring a task to its stored step. A deploy may have added that sleep."""
         self.held = {each: None for each in self.held if each in self.pending}
-        self._let_go([each for each in self.held if each.kind == SLEEP and not each.of_app])
+        self._let_go([each for each in self.held if each.kind == SLEEP and (not each.of_app or self._is_alone(each))])
         if self.held and not any(self.working()):
             sleeps = [each for each in self.pending if each.kind == SLEEP or (each.due and each.kind != TIMEOUT)]
             first = min((each.rank + each.length / 10 for each in sleeps), default=0)
@@ -200,10 +206,13 @@ class Timers:
             del self._tree.branches[task]
         return [each for each in self._tree.branches.values() if not each.call]
 
+    def _sleeps(self, branch: Branch) -> bool:
+        return any(each.kind == SLEEP and not self._is_alone(each) for each in branch.timers)
+
     def working(self, among: Iterable[Branch] | None = None) -> Iterator[Branch]:
         """The tasks that go on without the replay. That leaves out those in a sleep which the replay ends."""
         for branch in self._outside() if among is None else among:
-            rests = branch.call or _sleeps(branch) or is_idle(branch.task())
+            rests = branch.call or self._sleeps(branch) or is_idle(branch.task())
             if not rests and is_working(branch.task(), self._tree.branches):
                 yield branch
 
@@ -228,7 +237,7 @@ class Timers:
             inside = self._inside(timer)
             fits = not self._doubts.has_ended(running) and (_any_locked(inside) or any(self.working(inside)))
         else:
-            fits = timer.due or not any(map(_sleeps, self._inside(timer)))
+            fits = timer.due or not any(map(self._sleeps, self._inside(timer)))
         return Found(timer, same=False) if fits else None
 
     def find_by_steps(self, firing: Firing) -> Found | None:
@@ -268,9 +277,10 @@ class Timers:
         )
         return entered and not self.find_by_steps(firing)
 
-    def first_steps(self, step: str) -> list[str]:
-        """The first step of each of the app's timeouts around a step."""
-        return [str(each.first) for each in self._around(step, TIMEOUT)]
+    def depends_on_timeout(self, step: str, stored: set[str]) -> bool:
+        """Whether a step directly follows a timeout, or is inside one together with a `stored` step."""
+        follows = step in self._where and self._where[step].after_timeout
+        return follows or any(each.first in stored for each in self._around(step, TIMEOUT))
 
     def may_cover(self, firing: Firing, step: str, *, is_next: bool) -> bool:
         """Whether a step is inside a timeout that may be a stored one."""
@@ -284,10 +294,6 @@ class Timers:
             return is_next and firing.is_like(timer)
 
         return any(may_be(each) and step in self._running(each) for each in self._around(step, firing.kind))
-
-
-def _sleeps(branch: Branch) -> bool:
-    return any(each.kind == SLEEP and each.races for each in branch.timers)
 
 
 def _any_locked(branches: Iterable[Branch]) -> bool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import math
+from contextlib import contextmanager
 from contextvars import Context
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, ref
@@ -40,6 +41,8 @@ class Branch:
     task: Callable[[], asyncio.Task[Any] | None] = type(None)
     call: str | None = None
     """The step or wait that it is in."""
+    after_timeout = left_timeout = False
+    """Whether a timeout of its own has ended just before its latest call, and since that call has begun."""
     woken = False
     """Whether a timer without a row has fired for it during the replay, and it has finished no step since."""
 
@@ -61,8 +64,15 @@ class Branch:
         self._since_call[kind] = number = self._since_call.get(kind, 0) + 1
         return _name(self._anchor, kind, number)
 
-    def begin(self, name: str, occurrence: int) -> None:
-        self.call, self._anchor, self._since_call = name, _name(name, occurrence), {}
+    def begin(self, name: str) -> None:
+        self.after_timeout, self.left_timeout = self.left_timeout, False
+        self.call = name
+
+    def end(self, occurrence: int, *, added: bool) -> None:
+        """A step that a deploy has `added` keeps the names of the timers after it."""
+        if not added:
+            self._anchor, self._since_call = _name(self.call, occurrence), {}
+        self.call, self.woken = None, False
 
     def timeouts(self) -> Iterator[Timer]:
         """The pending timeouts of this task and of its creators, from the inside out."""
@@ -84,8 +94,8 @@ class Timer(asyncio.TimerHandle):
     """The first step that has begun in its task, or in a task of that one, while it was pending."""
     rank = 0.0
     """Its end on a clock that stands still while tasks work (`Timers.release`)."""
-    races = due = False
-    """Whether it has been pending together with a step or with such a timer, and whether its time has come."""
+    races = due = stands = False
+    """Whether it has been pending together with a step or with such a timer, whether its time has come, and whether it is `stopped`."""
 
     def __init__(self, tree: Tree, when: float, callback: Any, args: tuple[Any, ...], context: Context | None) -> None:
         super().__init__(when, callback, args, tree.loop, context)
@@ -123,10 +133,22 @@ class Timer(asyncio.TimerHandle):
     def give_back(self, since: float) -> None:
         """Postpones it by the time that has passed `since`."""
         loop = self._tree.loop
-        if (left := min(self.length, self._end_at - since)) > 0:
+        if (left := min(self.length, self._end_at - since)) > 0 and not self.stands:
             self.handle.cancel()
             self.due, self._end_at = False, loop.time() + left
             self.handle = loop.call_later(left, self.ring, context=Context())
+
+    @contextmanager
+    def stopped(self) -> Iterator[None]:
+        """Keeps its time from running, and lets the run sleep meanwhile."""
+        since, self.stands, self.due = min(self._tree.loop.time(), self._end_at - 1e-6), True, False
+        self.handle.cancel()
+        try:
+            yield
+        finally:
+            self.stands = False
+            if self in self._tree.pending:
+                self.give_back(since)
 
     def fire(self) -> None:
         if self in self._tree.pending:
@@ -146,6 +168,7 @@ class Timer(asyncio.TimerHandle):
         self._owner, tree = None, self._tree
         self.handle.cancel()
         del tree.pending[self], self.branch.timers[self]
+        self.branch.left_timeout |= self.kind == TIMEOUT
         tree.named.pop(self.key, None)
         if len(tree.ended) < _MOST_ENDED:
             tree.ended.add(self.key)
@@ -164,8 +187,8 @@ class Tree:
         self.named: dict[int, Timer] = {}
         self.ended: set[int] = set()
         """The keys of the timers that have fired or were cancelled."""
-        self.unseen: list[Timer] = []
-        """The timers that have fired since the latest step, without a race against one, and that `may_decide`."""
+        self.unseen: list[tuple[Timer, bool]] = []
+        """The timers that have fired since the latest step, without a race against one, each with its `may_decide`."""
         self._newborn: Branch | None = None
 
     def current(self) -> Branch:
@@ -195,8 +218,10 @@ class Tree:
         return timer
 
     def note_unseen(self, timer: Timer) -> None:
-        if len(self.unseen) < _MOST_UNSEEN and timer.may_decide:
-            self.unseen.append(timer)
+        if len(self.unseen) < 2 * _MOST_UNSEEN and timer.may_decide:
+            self.unseen.append((timer, True))
+        elif len(self.unseen) < _MOST_UNSEEN and timer.kind == SLEEP and timer.of_app and len(self.branches) > 1:
+            self.unseen.append((timer, False))  # at a resume, another task may come to a step first
 
 
 def _kind(callback: str, *, of_app: bool) -> str:

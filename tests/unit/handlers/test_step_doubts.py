@@ -281,7 +281,8 @@ def test_a_deploy_may_add_a_first_step(start, below):
 
 
 @pytest.mark.parametrize(("slow", "end"), [(True, "succeeded"), (False, "dead")])
-def test_a_timeout_that_version_0_5_has_not_stored_leads_to_no_second_path(start, slow, end):
+@pytest.mark.parametrize("inside", [True, False])
+def test_a_timeout_that_version_0_5_has_not_stored_leads_to_no_second_path(start, slow, end, inside):
     effects = []
 
     async def flow(ctx: Context):
@@ -289,7 +290,9 @@ def test_a_timeout_that_version_0_5_has_not_stored_leads_to_no_second_path(start
             async with asyncio.timeout(BOUND if effects and not slow else 1):
                 await ctx.astep("poll", int)
                 await asyncio.sleep(3 * (slow or not effects))
-                await ctx.astep("ship", effects.append, "ship")
+                if inside:
+                    await ctx.astep("pack", effects.append, "pack")
+            await ctx.astep("ship", effects.append, "ship")
         await ctx.astep("refund", effects.append, "refund")
         await ctx.asleep("rest", 60)
 
@@ -352,3 +355,51 @@ def test_a_race_is_redriven_from_its_winner(start):
     box.client.redrive(job, from_step="stop")
     box.advance("1h")
     assert (effects, outcomes(box)) == (["stopped", "shipped"], ["dead", "succeeded"])
+
+
+def test_a_retry_does_not_time_out_while_it_waits_for_the_semaphore_that_it_has_lent(start):
+    attempts, seen = [], []
+
+    async def book():
+        if len(attempts) == 1:
+            raise ConnectionError
+
+    async def flow(ctx: Context):
+        attempts.append(limit := asyncio.Semaphore(2))
+
+        async def item(n):
+            async with limit:
+                if n:
+                    return await ctx.astep(f"slow {n}", asyncio.sleep, 2.2)
+                return await in_time(ctx.astep("book", book), 2)
+
+        await ctx.astep("begin", int)
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(item(n)) for n in range(3)]
+        seen.append(tasks[0].result())
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert seen == [True]
+
+
+def test_tasks_that_sleep_before_their_first_steps_may_wake_in_another_order(start):
+    seen = []
+
+    async def flow(ctx: Context):
+        async def item(name, jitter):
+            await asyncio.sleep(jitter)
+            await asyncio.to_thread(int)
+            task = asyncio.create_task(ctx.astep(name, stock, slow=True))
+            await asyncio.sleep(0.6)
+            task.cancel()
+            ended.append(name)
+
+        ended = []
+        await asyncio.gather(item("a", 0.3 if seen else 0.01), item("b", 0.01 if seen else 0.3))
+        seen.append(ended)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert seen == seen[:1] * 2
