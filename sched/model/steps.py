@@ -147,12 +147,12 @@ def winner_over(steps: Collection[Step], name: str) -> str | None:
 
 def _has_timed_out(steps: Collection[Step], turn: int) -> bool:
     timers = (json.loads(str(step.result)) for step in steps if step.is_timer and step.turn == turn)
-    return any(not isinstance(each, dict) or each["deadline"] for each in timers)
+    return any(not isinstance(each, dict) or each.get("deadline") for each in timers)
 
 
 def _has_led_to(timer: object, name: str) -> bool:
     """Whether a timeout around work outside the steps has come just before a step. A redrive from there decides anew."""
-    return isinstance(timer, dict) and timer["then"] == name and timer["alone"]
+    return isinstance(timer, dict) and timer.get("then") == name and "alone" in timer
 
 
 class Wait(NamedTuple):

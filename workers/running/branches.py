@@ -12,9 +12,9 @@ from __future__ import annotations
 import asyncio
 import gc
 import inspect
-from contextvars import Context, ContextVar, copy_context
-from functools import cache, cached_property, partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
+from contextvars import Context, ContextVar
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
@@ -22,7 +22,6 @@ from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import run_awaited
 from rota.workers.running.task_tree import Tree
 from rota.workers.runtime.left_tasks import variables_of
-from rota.workers.runtime.left_threads import around, wrap
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterator
@@ -71,7 +70,6 @@ class Branches:
         self.main, self._ctx, self.loop = None if ctx else asyncio.current_task(), ctx, asyncio.get_running_loop()
         self.calls: set[asyncio.Task[Any] | None] = set()
         """The tasks that are inside a step or a wait."""
-        watch_loops(cast("Any", type(self.loop)))
         BRANCHES.set(self)
 
     def _has(self, variables: Any) -> bool:
@@ -79,7 +77,7 @@ class Branches:
 
     @cached_property
     def tree(self) -> Tree:
-        return _own_tree(self._ctx, self.loop) if self._ctx else Tree(self.loop)
+        return own_tree(self._ctx, self.loop) if self._ctx else Tree(self.loop)
 
     async def settle(self) -> None:
         """Yields until the run's tasks have reacted to the latest event, but not for ever."""
@@ -188,66 +186,13 @@ async def outlasting(work: Awaitable[T], abandon: Callable[[], bool] = lambda: F
     return future.result()
 
 
-def _own_tree(ctx: Any, loop: asyncio.AbstractEventLoop) -> Tree:
+def own_tree(ctx: Any, loop: asyncio.AbstractEventLoop) -> Tree:
     """The tree of a loop that a sync handler runs itself."""
     attempt = ctx._whole  # noqa: SLF001 - it is no part of `Context`
     if not (tree := next((each for each in attempt.trees if each.loop is loop), None)):
         tree = Tree(loop, str(attempt.steps.seen if attempt.steps else 0))
         attempt.trees = (*(each for each in attempt.trees if not each.loop.is_closed()), tree)
     return tree
-
-
-def _tree(loop: asyncio.AbstractEventLoop, variables: Context | None) -> Tree | None:
-    """The tree to which a new task or timer belongs. None outside a handler, and inside a step."""
-    if (ctx := CURRENT.get() if variables is None else variables.get(CURRENT)) is None:
-        return None
-    if BRANCHES in (variables := copy_context() if variables is None else variables):
-        tasks = variables[BRANCHES]
-        return tasks.tree if tasks and tasks.loop is loop and not tasks.ended else None
-    attempt = getattr(ctx, "_attempt", None)
-    return _own_tree(ctx, loop) if attempt and not (attempt.step or attempt.over or attempt.handler.hosted) else None
-
-
-def _create_task(create: Callable[..., Any], loop: Any, coro: Any, **options: Any) -> Any:
-    if tree := _tree(loop, options.get("context")):
-        return tree.start_task(partial(create, loop, coro, **options), coro)
-    return create(loop, coro, **options)
-
-
-def _call_at(start: Callable[..., Any], loop: Any, when: float, callback: Any, *args: Any, context: Any = None) -> Any:
-    if tree := _tree(loop, context):
-        return tree.start_timer(partial(start, loop, when), when, callback, args, context)
-    return start(loop, when, callback, *args, context=context)
-
-
-def _call_later(
-    start: Callable[..., Any], loop: Any, delay: float, callback: Any, *args: Any, context: Any = None
-) -> Any:
-    if tree := _tree(loop, context):
-        return tree.start_timer(partial(start, loop, delay), loop.time() + delay, callback, args, context)
-    return start(loop, delay, callback, *args, context=context)
-
-
-def _after_reschedule(_: None, timeout: Any) -> None:
-    """Asyncio queues a timeout whose deadline has passed as a callback, and not as a timer."""
-    handle = timeout._timeout_handler  # noqa: SLF001
-    if handle and not hasattr(handle, "when") and (tree := _tree(loop := asyncio.get_running_loop(), None)):
-        handle.cancel()
-        timeout._timeout_handler = tree.start_timer(loop.call_soon, timeout.when(), timeout._on_timeout, (), None)  # noqa: SLF001
-
-
-@cache
-def watch_loops(kind: type) -> None:
-    """Makes the event loops of a class, such as that of uvloop, report the tasks and timers of handlers."""
-    if kind is asyncio.BaseEventLoop:
-        wrap(asyncio.Timeout, "reschedule", _after_reschedule)
-    else:
-        watch_loops(asyncio.BaseEventLoop)
-        if issubclass(kind, asyncio.BaseEventLoop):
-            return
-        around(kind, "call_later", _call_later)
-    around(kind, "call_at", _call_at)
-    around(kind, "create_task", _create_task)
 
 
 def _chain(task: asyncio.Task[Any]) -> Iterator[tuple[Any, FrameType | None]]:

@@ -24,7 +24,8 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
-from rota.workers.running.branches import Branches, watch_loops
+from rota.workers.running.branches import Branches
+from rota.workers.running.loop_hooks import watch_loops, watch_running_loop
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left
 from rota.workers.runtime.run_threads import RunThread
@@ -148,6 +149,7 @@ def _refuse_forgotten_steps(attempt: Attempt) -> None:
 
 
 async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> Any:
+    watch_running_loop()
     depth, branches = forks.depth, Branches()
     try:
         value = invoke(*args)

@@ -2,7 +2,7 @@
 
 Usually a resume may begin new steps and leave out stored ones, because deploys do that. But a missed timeout looks the
 same: the handler ships the order that it has refunded. So after a doubt, the handler has to come back to all later stored
-steps before it does anything new. A wrong guess of `step_timers.py` thus fails the run, and takes no second path.
+steps before it does anything new. A wrong guess of `timer_search.py` thus fails the run, and takes no second path.
 """
 
 from __future__ import annotations
@@ -61,6 +61,10 @@ class Firing(NamedTuple):
     def is_pause(self) -> bool:
         """Whether it is a sleep, or a timeout around nothing but an event or a queue, as in a heartbeat."""
         return not (self.places or self.works or self.alone)
+
+    def as_json(self) -> str:
+        fields = self._asdict() | {"running": tuple(self.running), "places": self.places or None}
+        return json.dumps({name: value for name, value in fields.items() if value != self._field_defaults.get(name)})
 
     def has(self, running: Sequence[str]) -> bool:
         return len(running) == self.total and [*running[: len(self.running)]] == [*self.running]
@@ -131,11 +135,8 @@ class Doubts:
 
     def _next_owed(self, turn: float) -> str | None:
         """The first stored call after a turn to which the handler has not come back."""
-        return (
-            next((name for at, name in self._owed if at > turn and name not in self._reached), None)
-            if self._owes(turn)
-            else None
-        )
+        later = (name for at, name in self._owed if at > turn and name not in self._reached)
+        return next(later) if self._owes(turn) else None
 
     def _owes(self, turn: float) -> bool:
         while self._owed and self._owed[-1][1] in self._reached:
@@ -208,20 +209,17 @@ class Doubts:
         return None
 
     def _is_missed(self, firing: Firing) -> bool:
-        passed = not firing.places and self._seen() >= firing.turn + firing.is_pause
-        return not self.timers or passed or self.timers.is_missed(firing)
+        passed = not (firing.places and self.timers) and self._seen() >= firing.turn + firing.is_pause
+        return passed or bool(self.timers and self.timers.is_missed(firing))
 
     def prevented(self, step: str, *, locked: bool) -> NoRetry | None:
         """The error for a new step that a stored timeout or race may have kept from beginning. `locked` is as in `Look`."""
         if step in self._begun:
             return None
-        cutting = (
-            each for each in self.firings.values() if not (each.running and self._cancelled.isdisjoint(each.running))
-        )
-        if any(
-            self._matters(each) and self.timers.may_cover(each, step, is_next=self._seen() >= each.turn)
-            for each in cutting
-        ) or (locked and any(name not in self._reached for name in self._cancelled - self._begun)):
+        deadlines = filter(self._matters, self.firings.values())
+        cutting = (each for each in deadlines if not (each.running and self._cancelled.isdisjoint(each.running)))
+        covered = any(self.timers.may_cover(each, step, is_next=self._seen() >= each.turn) for each in cutting)
+        if covered or (locked and any(name not in self._reached for name in self._cancelled - self._begun)):
             return NoRetry(
                 f"step {step!r} is new where a timeout or a race has cancelled other work before, and Rota cannot tell whether "
                 f"that holds for this step, too: {_REMEDY}"

@@ -2,25 +2,20 @@
 
 A resume is faster than the first call, so its timers would fire at other places. It therefore fires each stored timer at
 its place among the outcomes (`step_order.py`), and holds back the others until the replay is over.
-
-Rota recognises a timeout by the steps inside it. Without those, it goes by the timer's name (`task_tree.py`). That is a
-guess, which `step_doubts.py` checks.
 """
 
 from __future__ import annotations
 
-import json
-from collections import Counter
 from functools import partial
 from itertools import takewhile
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
-from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_working
 from rota.workers.running.step_doubts import Firing
 from rota.workers.running.task_tree import SLEEP, TIMEOUT
+from rota.workers.running.timer_search import Found, TimerSearch, any_locked
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable
     from typing import Any, Protocol
 
     from rota.workers.running.branches import Branches
@@ -39,28 +34,13 @@ if TYPE_CHECKING:
         def note_firing(self, row: str | None) -> None: ...
 
 
-_LISTED = 20
-"""A row names at most this many steps."""
-_MOST_TASKS = 100
-"""With more tasks, a row does not say which ones work, because that takes a look at each."""
-
-
-class Found(NamedTuple):
-    """The pending timer for a stored one. `same`: it has the same steps inside it."""
-
-    timer: Timer
-    same: bool
-
-
-class Timers:
+class Timers(TimerSearch):
     """The timers of one attempt in one event loop. `store` gets the result of each new row."""
 
     def __init__(self, tasks: Branches, replay: Replay, doubts: Doubts, store: Callable[[str], object]) -> None:
-        self._tasks, self._replay, self._doubts, self._store = tasks, replay, doubts, store
-        self._tree, self.pending = tasks.tree, tasks.tree.pending
+        super().__init__(tasks, doubts)
+        self._replay, self._store = replay, store
         self._tree.listener = doubts.timers = self
-        self._where: dict[str, Branch] = {}
-        """The task of each step that has begun."""
         self.held: dict[Timer, None] = {}
         self._clock = 0.0
         self._paused: float | None = None
@@ -68,8 +48,6 @@ class Timers:
         for timer in self.pending:
             timer.rank = timer.length
         self.firings = 0
-
-    # What the handler does.
 
     def note_race(self) -> None:
         for timer in takewhile(lambda each: not each.races, reversed(self.pending)):
@@ -97,7 +75,7 @@ class Timers:
         else:
             deadline = decides and (timer.is_deadline or not (task := timer.branch.task()) or task.done())
             firing = Firing(timer.kind, timer.key, timer.branch.path, timer.length, deadline=deadline, alone=True)
-            self._store(json.dumps(firing._asdict()))
+            self._store(firing.as_json())
 
     def started(self, timer: Timer) -> None:
         timer.rank, firing = self._clock + timer.length, self._doubts.by_key.get(timer.key)
@@ -121,12 +99,6 @@ class Timers:
             self._replay.tend()
         else:
             self._fire_in_its_time(timer)
-
-    def _is_alone(self, timer: Timer) -> bool:
-        """Whether a timer is only a part of some work outside the steps."""
-        firing, begun = self._doubts.by_key.get(timer.key), bool(self._where)
-        alone = firing.alone if firing else begun and not (timer.of_app or timer.kind == SLEEP)
-        return not timer.races or (alone and not (timer.first or self._running(timer)))
 
     def release(self) -> None:
         """Ends the earliest sleep if nothing else can bring a task to its stored step. A deploy may have added that sleep."""
@@ -165,10 +137,10 @@ class Timers:
         running = self._running(timer)
         replays = timer.branch.woken = self._doubts.is_replaying()
         decides = timer.may_decide or (replays and timer.of_app and self._overtakes(timer))
-        if decides and not (replays and (running or not timer.may_decide) and _any_locked(self._outside())):
+        if decides and not (replays and (running or not timer.may_decide) and any_locked(self._outside())):
             self._doubts.fired_anew(running)
         if running or not replays:
-            self._store(json.dumps(self._describe(timer, running)._asdict()))
+            self._store(self._describe(timer, running).as_json())
         timer.fire()
         self._replay.note_firing(None)
 
@@ -178,89 +150,6 @@ class Timers:
         own = (str(each.call) for each in calling if timer.branch in each.lineage())
         return bool(self._replay.inserted) or self._doubts.has_ended(own)
 
-    def _describe(self, timer: Timer, running: list[str]) -> Firing:
-        places = {}
-        for name in filter(None, (*running[:_LISTED], timer.first)):
-            around = self._around(name, timer.kind)
-            places[name] = (around.index(timer) if timer in around else -1, len(around))
-        many = max(len(self.pending), len(self._tasks.calls)) > _MOST_TASKS or len(self._outside()) > _MOST_TASKS
-        busy = None if many else Counter(each.function for each in self.working())
-        inside = running[:_LISTED], len(running), timer.first, places, any(self.working(self._inside(timer)))
-        return Firing(timer.kind, timer.key, timer.branch.path, timer.length, *inside, busy, timer.is_deadline)
-
-    # The state of the tasks.
-
-    def _inside(self, timer: Timer) -> list[Branch]:
-        """The task of a timeout, and the tasks that it awaits."""
-        tasks = awaited_tasks(timer.branch.task(), self._tree.branches) if timer.kind != SLEEP else ()
-        return [branch for task in tasks if (branch := self._tree.branches.get(task))]
-
-    def _running(self, timer: Timer) -> list[str]:
-        return sorted(branch.call for branch in self._inside(timer) if branch.call)
-
-    def _around(self, step: str, kind: str) -> list[Timer]:
-        return [each for each in self._where[step].timeouts() if each.kind == kind] if step in self._where else []
-
-    def _outside(self) -> list[Branch]:
-        for task in [each for each in self._tree.branches if each.done()]:
-            del self._tree.branches[task]
-        return [each for each in self._tree.branches.values() if not each.call]
-
-    def _sleeps(self, branch: Branch) -> bool:
-        return any(each.kind == SLEEP and not self._is_alone(each) for each in branch.timers)
-
-    def working(self, among: Iterable[Branch] | None = None) -> Iterator[Branch]:
-        """The tasks that go on without the replay. That leaves out those in a sleep which the replay ends."""
-        for branch in self._outside() if among is None else among:
-            rests = branch.call or self._sleeps(branch) or is_idle(branch.task())
-            if not rests and is_working(branch.task(), self._tree.branches):
-                yield branch
-
-    def lags(self, firing: Firing, found: Found | None) -> bool:
-        """Whether a task may still be on its way to where it was when the timer first fired."""
-        if not firing.is_pause and not (found and (found.same or not firing.running)):
-            return any(self.working())
-        if found and firing.busy is None:
-            return False
-        return bool(Counter(each.function for each in self.working()) - Counter(firing.busy))
-
-    # The replay.
-
-    def find(self, firing: Firing) -> Found | None:
-        if found := self.find_by_steps(firing):
-            return found
-        if not (timer := self._find_by_name(firing)):
-            return None
-        if firing.has(running := self._running(timer)):
-            return Found(timer, same=bool(running) or timer.first == firing.first)
-        if running:  # either other tasks were faster, or this is another timeout
-            inside = self._inside(timer)
-            fits = not self._doubts.has_ended(running) and (_any_locked(inside) or any(self.working(inside)))
-        else:
-            fits = timer.due or not any(map(self._sleeps, self._inside(timer)))
-        return Found(timer, same=False) if fits else None
-
-    def find_by_steps(self, firing: Firing) -> Found | None:
-        for name, (place, among) in (firing.places or {}).items():
-            around = self._around(name, firing.kind) if place >= 0 else []
-            alike = [each for each in around if firing.is_as_long(each.length)]
-            placed = [each for each in around[place : place + 1] if each in alike or len(around) == among]
-            for timer in (*placed, *alike):
-                running = self._running(timer)
-                if name in running or name == firing.first == timer.first:
-                    return Found(timer, firing.has(running) and (timer in placed or len(alike) == 1))
-        return None
-
-    def _find_by_name(self, firing: Firing) -> Timer | None:
-        if exact := self._tree.named.get(firing.key):
-            return exact
-        if not firing.is_pause or firing.key in self._tree.ended:
-            return None
-        alike = (each for each in self.pending if firing.is_like(each) and each.key not in self._doubts.by_key)
-        pauses = (each for each in alike if not (each.first or any(self.working(self._inside(each)))))
-        moved = next(pauses, None)  # a deploy has added a step before it
-        return moved if moved and not self.lags(firing, None) else None
-
     def fire(self, firing: Firing, found: Found) -> None:
         timer = found.timer
         known = found.same and not firing.works
@@ -269,32 +158,3 @@ class Timers:
         )
         timer.fire()
         self._replay.note_firing(firing.row)
-
-    def is_missed(self, firing: Firing) -> bool:
-        """Whether the handler has been inside a stored timeout, and has left it in time."""
-        entered = firing.key in self._tree.ended or any(
-            name in self._where and not self._where[name].call for name in firing.places or ()
-        )
-        return entered and not self.find_by_steps(firing)
-
-    def depends_on_timeout(self, step: str, stored: set[str]) -> bool:
-        """Whether a step directly follows a timeout, or is inside one together with a `stored` step."""
-        follows = step in self._where and self._where[step].after_timeout
-        return follows or any(each.first in stored for each in self._around(step, TIMEOUT))
-
-    def may_cover(self, firing: Firing, step: str, *, is_next: bool) -> bool:
-        """Whether a step is inside a timeout that may be a stored one."""
-        found = self.find_by_steps(firing)
-
-        def may_be(timer: Timer) -> bool:
-            if found:
-                return timer is found.timer
-            if timer.key == firing.key:
-                return firing.is_as_long(timer.length) or _any_locked(self._inside(timer))
-            return is_next and firing.is_like(timer)
-
-        return any(may_be(each) and step in self._running(each) for each in self._around(step, firing.kind))
-
-
-def _any_locked(branches: Iterable[Branch]) -> bool:
-    return any(not each.call and is_locked(each.task()) for each in branches)

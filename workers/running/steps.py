@@ -33,6 +33,7 @@ from rota.workers.attempts.judge_attempt import describe, judge, summary_of, uns
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import branches, step_outcomes
 from rota.workers.running.branches import BRANCHES, Branches
+from rota.workers.running.loop_hooks import watch_running_loop
 from rota.workers.running.step_detours import Detours
 from rota.workers.running.step_failures import Failure, reads_errors
 from rota.workers.running.step_functions import Function, StepAttempt, conversion_of
@@ -243,6 +244,7 @@ class Steps(StepState):
             return None
         with TURN:
             if self.branches is None or not (self.branches.loop.is_running() or self.branches.calls):
+                watch_running_loop()
                 self.branches, self._order, self._lock = Branches(ctx), None, asyncio.Lock()
             BRANCHES.set(self.branches if self.branches.loop is asyncio.get_running_loop() else None)
         return BRANCHES.get()

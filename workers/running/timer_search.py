@@ -1,0 +1,161 @@
+"""Describes a timer for its row, and finds the pending timer that fits a row.
+
+Rota recognises a timeout by the steps inside it. Without those, it goes by the timer's name (`task_tree.py`). That is a
+guess, which `step_doubts.py` checks.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, NamedTuple
+
+from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_working
+from rota.workers.running.step_doubts import Firing
+from rota.workers.running.task_tree import SLEEP, TIMEOUT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rota.workers.running.branches import Branches
+    from rota.workers.running.step_doubts import Doubts
+    from rota.workers.running.task_tree import Branch, Timer
+
+_LISTED = 20
+"""A row names at most this many steps."""
+_MOST_TASKS = 100
+"""With more tasks, a row does not say which ones work, because that takes a look at each."""
+
+
+class Found(NamedTuple):
+    """The pending timer for a stored one. `same`: it has the same steps inside it."""
+
+    timer: Timer
+    same: bool
+
+
+class TimerSearch:
+    """The part of `Timers` that only looks at tasks and timers."""
+
+    def __init__(self, tasks: Branches, doubts: Doubts) -> None:
+        self._tasks, self._doubts = tasks, doubts
+        self._tree, self.pending = tasks.tree, tasks.tree.pending
+        self._where: dict[str, Branch] = {}
+        """The task of each step that has begun."""
+
+    def _describe(self, timer: Timer, running: list[str]) -> Firing:
+        places = {}
+        for name in filter(None, (*running[:_LISTED], timer.first)):
+            around = self._around(name, timer.kind)
+            places[name] = (around.index(timer) if timer in around else -1, len(around))
+        many = max(len(self.pending), len(self._tasks.calls)) > _MOST_TASKS or len(self._outside()) > _MOST_TASKS
+        busy = None if many else Counter(each.function for each in self.working())
+        inside = running[:_LISTED], len(running), timer.first, places, any(self.working(self._inside(timer)))
+        return Firing(timer.kind, timer.key, timer.branch.path, timer.length, *inside, busy, timer.is_deadline)
+
+    # The state of the tasks.
+
+    def _is_alone(self, timer: Timer) -> bool:
+        """Whether a timer is only a part of some work outside the steps."""
+        firing, begun = self._doubts.by_key.get(timer.key), bool(self._where)
+        alone = firing.alone if firing else begun and not (timer.of_app or timer.kind == SLEEP)
+        return not timer.races or (alone and not (timer.first or self._running(timer)))
+
+    def _inside(self, timer: Timer) -> list[Branch]:
+        """The task of a timeout, and the tasks that it awaits."""
+        tasks = awaited_tasks(timer.branch.task(), self._tree.branches) if timer.kind != SLEEP else ()
+        return [branch for task in tasks if (branch := self._tree.branches.get(task))]
+
+    def _running(self, timer: Timer) -> list[str]:
+        return sorted(branch.call for branch in self._inside(timer) if branch.call)
+
+    def _around(self, step: str, kind: str) -> list[Timer]:
+        return [each for each in self._where[step].timeouts() if each.kind == kind] if step in self._where else []
+
+    def _outside(self) -> list[Branch]:
+        for task in [each for each in self._tree.branches if each.done()]:
+            del self._tree.branches[task]
+        return [each for each in self._tree.branches.values() if not each.call]
+
+    def _sleeps(self, branch: Branch) -> bool:
+        return any(each.kind == SLEEP and not self._is_alone(each) for each in branch.timers)
+
+    def working(self, among: Iterable[Branch] | None = None) -> Iterator[Branch]:
+        """The tasks that go on without the replay. That leaves out those in a sleep which the replay ends."""
+        for branch in self._outside() if among is None else among:
+            rests = branch.call or self._sleeps(branch) or is_idle(branch.task())
+            if not rests and is_working(branch.task(), self._tree.branches):
+                yield branch
+
+    def lags(self, firing: Firing, found: Found | None) -> bool:
+        """Whether a task may still be on its way to where it was when the timer first fired."""
+        if not firing.is_pause and not (found and (found.same or not firing.running)):
+            return any(self.working())
+        if found and firing.busy is None:
+            return False
+        return bool(Counter(each.function for each in self.working()) - Counter(firing.busy))
+
+    # The replay.
+
+    def find(self, firing: Firing) -> Found | None:
+        if found := self.find_by_steps(firing):
+            return found
+        if not (timer := self._find_by_name(firing)):
+            return None
+        if firing.has(running := self._running(timer)):
+            return Found(timer, same=bool(running) or timer.first == firing.first)
+        if running:  # either other tasks were faster, or this is another timeout
+            inside = self._inside(timer)
+            fits = not self._doubts.has_ended(running) and (any_locked(inside) or any(self.working(inside)))
+        else:
+            fits = timer.due or not any(map(self._sleeps, self._inside(timer)))
+        return Found(timer, same=False) if fits else None
+
+    def find_by_steps(self, firing: Firing) -> Found | None:
+        for name, (place, among) in (firing.places or {}).items():
+            around = self._around(name, firing.kind) if place >= 0 else []
+            alike = [each for each in around if firing.is_as_long(each.length)]
+            placed = [each for each in around[place : place + 1] if each in alike or len(around) == among]
+            for timer in (*placed, *alike):
+                running = self._running(timer)
+                if name in running or name == firing.first == timer.first:
+                    return Found(timer, firing.has(running) and (timer in placed or len(alike) == 1))
+        return None
+
+    def _find_by_name(self, firing: Firing) -> Timer | None:
+        if exact := self._tree.named.get(firing.key):
+            return exact
+        if not firing.is_pause or firing.key in self._tree.ended:
+            return None
+        alike = (each for each in self.pending if firing.is_like(each) and each.key not in self._doubts.by_key)
+        pauses = (each for each in alike if not (each.first or any(self.working(self._inside(each)))))
+        moved = next(pauses, None)  # a deploy has added a step before it
+        return moved if moved and not self.lags(firing, None) else None
+
+    def is_missed(self, firing: Firing) -> bool:
+        """Whether the handler has been inside a stored timeout, and has left it in time."""
+        entered = firing.key in self._tree.ended or any(
+            name in self._where and not self._where[name].call for name in firing.places or ()
+        )
+        return entered and not self.find_by_steps(firing)
+
+    def depends_on_timeout(self, step: str, stored: set[str]) -> bool:
+        """Whether a step directly follows a timeout, or is inside one together with a `stored` step."""
+        follows = step in self._where and self._where[step].after_timeout
+        return follows or any(each.first in stored for each in self._around(step, TIMEOUT))
+
+    def may_cover(self, firing: Firing, step: str, *, is_next: bool) -> bool:
+        """Whether a step is inside a timeout that may be a stored one."""
+        found = self.find_by_steps(firing)
+
+        def may_be(timer: Timer) -> bool:
+            if found:
+                return timer is found.timer
+            if timer.key == firing.key:
+                return firing.is_as_long(timer.length) or any_locked(self._inside(timer))
+            return is_next and firing.is_like(timer)
+
+        return any(may_be(each) and step in self._running(each) for each in self._around(step, firing.kind))
+
+
+def any_locked(branches: Iterable[Branch]) -> bool:
+    return any(not each.call and is_locked(each.task()) for each in branches)
