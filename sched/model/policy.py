@@ -13,7 +13,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.tracing import checked
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Iterable, Mapping
     from datetime import timedelta
 
     Duration = float | str | timedelta
@@ -87,7 +87,7 @@ class Retry:
         return min(self.cap, self.base * 2.0**exponent) * (0.5 + random / 2)
 
     def wants(self, error: BaseException) -> bool:
-        return isinstance(error, self.on) and not isinstance(error, self.never)
+        return is_one_of(error, self.on, all) and not is_one_of(error, self.never, any)
 
     def over(self, age: float) -> bool:
         """Whether an attempt would start too late, `age` seconds after the run was due."""
@@ -246,3 +246,11 @@ def classes(value: object, what: str) -> Errors:
     if not all(isinstance(each, type) and issubclass(each, BaseException) for each in found):
         raise UsageError(f"{what} is {quoted(value)}: give an exception class, or several in a tuple")
     return found
+
+
+def is_one_of(error: BaseException, kinds: Any, quantifier: Callable[[Iterable[bool]], bool] = any) -> bool:
+    """`isinstance` that also looks at `any` or `all` members of a task group's error."""
+    if isinstance(error, kinds):
+        return True
+    members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+    return bool(members) and quantifier(is_one_of(each, kinds, quantifier) for each in members)

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from bisect import bisect
 from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
@@ -121,7 +122,7 @@ def in_turns(steps: Iterable[Step]) -> list[Step]:
 
 
 def repeated(steps: Collection[Step], name: str) -> list[str]:
-    """The rows that a redrive from a step deletes: its own, those that have lost a race to it, and those that began after its outcome."""
+    """The rows that a redrive from a step deletes: its own, and those that began or were cancelled after its outcome."""
     own = [step for step in steps if name in {step.step_name, step.call_of}]
     first = min((step for step in own if step.ended_at), key=lambda step: step.number, default=None)
     later = [
@@ -129,25 +130,33 @@ def repeated(steps: Collection[Step], name: str) -> list[str]:
         for step in steps
         if first and step.number > first.number and (step.after_turn is None or step.after_turn >= first.seen_at)
     ]
-    if first and not (first.is_cancelled or first.seen_at == first.after_turn or _has_timed_out(steps, first.seen_at)):
-        later += [step for step in steps if step.is_cancelled and step.seen_at == first.seen_at]
+    later += [step for step in steps if first and step.is_cancelled and _is_cancelled_after(step, first)]
     causes = [step for step in steps if step.is_timer and _has_led_to(json.loads(str(step.result)), name)]
     return sorted({step.step_name for step in (*own, *later, *(causes if own else ()))})
 
 
-def winner_over(steps: Collection[Step], name: str) -> str | None:
-    """The step whose stored outcome has probably cancelled the first call of `name`, and so would cancel it again."""
-    lost = next((step for step in steps if step.step_name == call_name(name, 1) and step.is_cancelled), None)
-    if not lost or _has_timed_out(steps, lost.seen_at):
-        return None
-    rivals = (step for step in in_turns(steps) if not step.is_timer and name not in {step.step_name, step.call_of})
-    won = [step for step in rivals if (lost.after_turn or 0) < step.seen_at <= lost.seen_at]
-    return (won[-1].call_of or won[-1].step_name) if won else None
+def _is_cancelled_after(call: Step, other: Step) -> bool:
+    """A cancel takes no turn of its own, so its row also has the latest number of a row at that time."""
+    latest = json.loads(str(call.result)).get("after", [0])[0]
+    return call.seen_at >= other.seen_at and latest >= other.number
 
 
-def _has_timed_out(steps: Collection[Step], turn: int) -> bool:
-    timers = (json.loads(str(step.result)) for step in steps if step.is_timer and step.turn == turn)
-    return any(not isinstance(each, dict) or each.get("deadline") for each in timers)
+def winners_over(steps: Collection[Step], name: str) -> list[str]:
+    """The outcomes that a redrive from a step keeps, although one of them has probably cancelled that step's task."""
+    deleted = set(repeated(steps, name))
+    kept = [step for step in in_turns(steps) if not (step.is_timer or step.step_name in deleted)]
+    turns, timeouts = [step.seen_at for step in kept], {step.turn for step in steps if _is_deadline(step)}
+    ended = min((step.seen_at for step in steps if name in {step.step_name, step.call_of} and step.ended_at), default=0)
+    for lost in (step for step in steps if step.is_cancelled and step.step_name in deleted):
+        began = lost.after_turn or 0
+        rivals = kept[bisect(turns, began) : bisect(turns, lost.seen_at)]
+        if rivals and (lost.call_of == name or began >= ended) and lost.seen_at not in timeouts:
+            return [step.call_of or step.step_name for step in rivals]
+    return []
+
+
+def _is_deadline(step: Step) -> bool:
+    return step.is_timer and (not isinstance(timer := json.loads(str(step.result)), dict) or "deadline" in timer)
 
 
 def _has_led_to(timer: object, name: str) -> bool:

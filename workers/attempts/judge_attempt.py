@@ -19,7 +19,7 @@ from rota.sched.base.storable import clean
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
 from rota.sched.model.attempts import AFTER_COMMIT, NO_RESULT, End, Fault, entry
 from rota.sched.model.limits.gates import StoredLimit
-from rota.sched.model.policy import Retry
+from rota.sched.model.policy import Retry, is_one_of
 from rota.sched.model.run import pause_without_handler
 from rota.workers.attempts import results
 from rota.workers.attempts.attempt import OUTSIDE
@@ -85,7 +85,7 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
         return success(attempt, value)
     if error is None:
         error = unsure(attempt) if attempt.in_doubt else Refused(_STILL_OPEN)
-    if isinstance(error, Superseded):
+    if isinstance(error := _verdict_in(error), Superseded):
         # The store rejects this too, unless the error had another cause. The note then makes the next attempt read its steps.
         return attempt.end("release", error=entry(attempt.run.attempt, "Superseded", _text(error)))
     if isinstance(error, Cancel):
@@ -102,6 +102,21 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
     if isinstance(error, RetryAfter) and error.limit == "key" and not getattr(attempt.handler.limit, "key", None):
         error = _without_key(attempt, error)
     return _forgiven(attempt, error, _failure(attempt, error, random, elapsed, step), random)
+
+
+def _verdict_in(error: BaseException) -> BaseException:
+    """The member of a task group's error with which the handler says how its run goes on. Otherwise that error itself.
+
+    A request to run later counts only if no task has failed, because it may use up no attempt.
+    """
+    if not isinstance(error, BaseExceptionGroup):
+        return error
+    members = [_verdict_in(each) for each in error.exceptions]
+    final = [each for kind in (NoRetry, Cancel) for each in members if isinstance(each, kind)]
+    later = [each for each in members if isinstance(each, Snooze | RetryAfter | Unreachable | UnknownArgument)]
+    if final:
+        return final[0]
+    return max(later, key=lambda each: getattr(each, "seconds", 0)) if len(later) == len(members) else error
 
 
 def sleep(attempt: Attempt, waits: Sequence[Step], most: float, progress: str | None) -> End:
@@ -177,7 +192,9 @@ def _without_key(attempt: Attempt, error: RetryAfter) -> UsageError:
 
 def has_failed(end: End, error: BaseException | None) -> bool:
     """Whether an attempt counts as a failure of its handler. An error does so even if it has cost the run no attempt."""
-    forgiven = end.kind == "snooze" and not (end.sleeps or isinstance(error, Snooze | UnknownArgument))
+    forgiven = end.kind == "snooze" and not (
+        end.sleeps or isinstance(error and _verdict_in(error), Snooze | UnknownArgument)
+    )
     return forgiven or end.kind == "retry" or end.dies
 
 
@@ -213,12 +230,12 @@ def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -
         if not error.limit:
             return end
         pause, per_key = max(error.seconds, _SHORTEST_PAUSE), error.limit == "key"
-    elif limit.breaker is not None and isinstance(error, limit.breaker.on):
+    elif limit.breaker is not None and is_one_of(error, limit.breaker.on, all):
         pause, per_key = 0.0, limit.breaker.per_key
     else:
         return end
     run = attempt.run
-    if run.failures < FORGIVEN and not (end.dies and isinstance(error, (NoRetry, attempt.handler.retry.never))):
+    if run.failures < FORGIVEN and not (end.dies and is_one_of(error, (NoRetry, attempt.handler.retry.never))):
         end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(run.failures + 1, random))
     keyed = {"keyed": {"": {"key": limit.key, "default": attempt.handler.default_key}}}
     key = StoredLimit(limit.name, code=keyed).key_of(run.tenant, run.args) if per_key else None

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
 from rota.sched.handlers.exceptions import NoRetry
+from rota.workers.attempts.attempt import OUTSIDE
 from rota.workers.running.task_tree import SLEEP
 
 if TYPE_CHECKING:
@@ -97,6 +98,8 @@ class Doubts:
         """The calls that have ended, that were cancelled, and that version 0.5 has stored."""
         self._added: str | None = None
         """The latest new call that has come before a stored one."""
+        self._given_up: dict[str, str] = {}
+        """The steps that the handler calls once more than before, by the calls with which it has gone on instead."""
         self._begun: set[str] = set()
         """The calls that a timer's row names. They are not new, even if a crash has left them without a row."""
         self._unsure = self._anew = math.inf
@@ -115,7 +118,7 @@ class Doubts:
             elif row.ended_at:
                 self._ended.add(name)
                 self._owed.append((row.seen_at, name))
-        self._old = {row.step_name for row in rows if row.turn is None and row.ended_at}
+        self._old = {row.step_name for row in rows if row.turn is row.after_turn is row.call_of is None}
         known = self._ended | self._cancelled
         unfinished = {row.call_of or row.step_name for row in rows if not row.is_timer}
         unfinished |= {each.then for each in self.firings.values() if each.then}
@@ -179,12 +182,21 @@ class Doubts:
         """Whether a stored timeout around a step has to come before the next outcome."""
         return any(each.running and each.turn == self._seen() for each in self.firings.values())
 
-    def note_new(self, step: str) -> None:
-        """Notes a call without a row. Under version 0.5, any timeout at it may have fired."""
+    def note_new(self, step: str, former: Step | None) -> None:
+        """Notes a call without a row. `former` is the row of that step's call before it."""
         if self.is_replaying():
             self._added = step
-        if self._old and self.timers and self.timers.depends_on_timeout(step, self._old):
-            self._unsure = min(self._unsure, self._seen())
+        if former and former.ended_at and (then := json.loads(str(former.result))["then"]) != OUTSIDE:
+            self._given_up[then] = step
+
+    def after_unstored_timeout(self, step: str, *, gaps: bool) -> str | None:
+        """The stored call to which the handler may have gone on under version 0.5, because a timeout has cut off a step.
+
+        gaps: a step of that version has begun, and has no row.
+        """
+        old = any(name not in self._reached for name in self._old) if self.owes() else False
+        timed = old and self.timers and self.timers.depends_on_timeout(step, self._old, gaps=gaps)
+        return self._next_owed(self._seen()) if timed else None
 
     def replaced(self, *, returned: bool) -> tuple[str, str] | None:
         """A new call and a stored one that the handler has left out, as after a rename or on a second path."""
@@ -194,6 +206,12 @@ class Doubts:
 
     def left_out(self) -> Exception | None:
         """The error for a resume that does something new after a doubt, and has left out a stored call."""
+        for then, step in self._given_up.items():
+            if then not in self._reached:
+                return NoRetry(
+                    f"the handler has given up on step {step!r} and gone on to step {then!r}, but tries it once more in this resume: "
+                    "limit its tries by a fixed number, and not by a clock, or use @step(retry=...). Then redrive without --from-step"
+                )
         if not self._owes(-1):
             return None
         missed = (each.turn for each in self.firings.values() if self._matters(each) and self._is_missed(each))

@@ -140,8 +140,10 @@ class Order:
         """The stored timeouts that the replay has passed, because their tasks had to wait for others."""
         self._premature: set[Call] = set()
         """The new calls in line that had not begun when the timeout which was just replayed first fired."""
+        self._unstored: set[Call] = set()
+        """The calls that have begun without an outcome to return."""
         self._live = False
-        """Whether the latest call had no outcome to return, so that timers have to fire by themselves."""
+        """Whether the latest call was such a call, and one is in progress, so that timers have to fire by themselves."""
         self.inserted: set[Call] = set()
         """The new steps that run before the replay is over."""
         self._replaying: set[Call] = set()
@@ -172,6 +174,8 @@ class Order:
         self.inserted.discard(call)
         self._replaying.discard(call)
         self._alone = None
+        self._unstored.discard(call)
+        self._live &= bool(self._unstored)
         if call.branch:
             added = call.outcome.step_name in self._added if call.outcome else call.inserted and not call.cancelled
             call.branch.end(call.occurrence, added=added)
@@ -217,8 +221,7 @@ class Order:
             if call.outcome and self._todo:
                 self._todo.pop(call.outcome.step_name, None)
         self._live, call.inserted = self._place(call) == math.inf, bool(self._todo) and not call.outcome
-        if not self._live:
-            self._replaying.add(call)
+        (self._unstored if self._live else self._replaying).add(call)
         if call.inserted and call.signals is None:
             self.inserted.add(call)
         if self._live or not self._todo:
@@ -262,8 +265,10 @@ class Order:
                 if await self._replay_timer():
                     continue
                 if not self._line:  # after a deploy, the awaited call may never come
-                    late = time.monotonic() - self._since > branches.PATIENCE
-                    self.timers.release_all() if late else self.timers.release()
+                    if self.timers.held and time.monotonic() - self._since > branches.PATIENCE:
+                        self.patience = 0
+                        self.timers.release_all()
+                    self.timers.release()
                     await asyncio.sleep(LOOK_SECONDS * self._awaits_timer())
                     continue
                 first = self._line[0][2]
@@ -375,6 +380,10 @@ class Order:
             return False
         # Version 0.5 has stored no timers, so they have to fire by themselves again.
         return self._todo is None or any(row.turn is not None for row in islice(self._todo.values(), 1))
+
+    def delays(self, steps: Iterable[str]) -> bool:
+        """Whether all these steps only wait in line for their stored outcomes."""
+        return {call.name for place, _, call, _ in self._line if place < math.inf}.issuperset(steps)
 
     def note_firing(self, row: str | None) -> None:
         self._alone = None

@@ -6,6 +6,7 @@ its place among the outcomes (`step_order.py`), and holds back the others until 
 
 from __future__ import annotations
 
+import math
 from functools import partial
 from itertools import takewhile
 from typing import TYPE_CHECKING
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
         inserted: set[Any]
 
         def holds(self) -> bool: ...
+        def delays(self, steps: list[str]) -> bool: ...
         def tend(self) -> None: ...
         def note_firing(self, row: str | None) -> None: ...
 
@@ -134,7 +136,9 @@ class Timers(TimerSearch):
         if firing and (found := self.find(firing)) and found.timer is timer:
             self.fire(firing, found)
             return
-        running = self._running(timer)
+        if (running := self._running(timer)) and timer.length > 0 and self._replay.delays(running):
+            timer.give_back(-math.inf)
+            return
         replays = timer.branch.woken = self._doubts.is_replaying()
         decides = timer.may_decide or (replays and timer.of_app and self._overtakes(timer))
         if decides and not (replays and (running or not timer.may_decide) and any_locked(self._outside())):

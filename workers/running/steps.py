@@ -103,7 +103,7 @@ class Steps(StepState):
             whole = Function(function, args, kwargs, conversion_of(function))
             if call.stored and self._unsettled:
                 self._unsettled.check_overtaken(call, whole)
-            if self._after_gaps and not (call.stored or call.row):
+            if self.stored and not (call.stored or call.row):
                 yield from self._refuse_lost_error(call)
             text = str(call.stored.result) if call.stored else (yield from self._perform(call, whole))
             return whole.loaded(name, text)
@@ -230,7 +230,9 @@ class Steps(StepState):
             look = yield tasks.look_from_outside()
             if prevented := self.doubts.prevented(call.name, locked=look.locked):
                 raise prevented
-        self.doubts.note_new(call.name)
+        if call.inserted and self.cancelled_results and (overtaken := self.overtaken()):
+            raise overtaken
+        self.doubts.note_new(call.name, (self.stored or {}).get(call_name(call.name, call.occurrence - 1)))
         while self.doubts.left_out():
             busy = tasks and (yield tasks.look_from_outside()).working
             if (error := self.doubts.left_out()) and not (busy and time.monotonic() < limit):
@@ -442,11 +444,15 @@ class Steps(StepState):
             self.refuse_if_late(call)
 
     def _refuse_lost_error(self, call: Call) -> Work[None]:
-        """Refuses, once, to call a step whose error the handler has probably acted on under version 0.5."""
-        if len(self.calls) == 1 and (then := next((n for n in self._after_gaps if n not in self.occurrences), None)):
+        """Refuses, once, to call a step whose error or timeout the handler has probably acted on under version 0.5."""
+        then = len(self.calls) == 1 and next((n for n in self._after_gaps if n not in self.occurrences), None)
+        if not (then or self._retried):
+            then = self.doubts.after_unstored_timeout(call.name, gaps=bool(self._after_gaps))
+        if then:
             error = NoRetry(
-                f"step {call.name!r} has probably failed under Rota 0.5, which stored no errors, and the handler has gone on to "
-                f"step {then!r}: if it is safe to call the step again, redrive the run. Otherwise first deploy a handler that skips it"
+                f"an error or a timeout has probably stopped or skipped step {call.name!r} under Rota 0.5, which stored neither, and "
+                f"the handler has gone on to step {then!r}: if it is safe to call {call.name!r} now, redrive the run. Otherwise first "
+                "deploy a handler that skips it"
             )
             self.new_number(call)
             yield from self.keep(call, self.keeping([self.row_of(call)._replace(error=summary_of(error))]))

@@ -107,6 +107,11 @@ class Timer(asyncio.TimerHandle):
         tree.named[self.key] = self
 
     @property
+    def is_internal(self) -> bool:
+        """Whether it is a callback of a library, such as a rate limiter. Rota leaves those alone."""
+        return not (self.of_app or self.kind == SLEEP or self.kind.removesuffix("()") in _TIMEOUTS)
+
+    @property
     def is_deadline(self) -> bool:
         """Whether the handler's path is likely to depend on it: it is a timeout, or a task that only sleeps."""
         return self.kind == TIMEOUT or (self.branch.function == self.kind == SLEEP and not self._watchers("gather."))

@@ -58,7 +58,7 @@ class TimerSearch:
         """Whether a timer is only a part of some work outside the steps."""
         firing, begun = self._doubts.by_key.get(timer.key), bool(self._where)
         alone = firing.alone if firing else begun and not (timer.of_app or timer.kind == SLEEP)
-        return not timer.races or (alone and not (timer.first or self._running(timer)))
+        return not timer.races or timer.is_internal or (alone and not (timer.first or self._running(timer)))
 
     def _inside(self, timer: Timer) -> list[Branch]:
         """The task of a timeout, and the tasks that it awaits."""
@@ -138,10 +138,10 @@ class TimerSearch:
         )
         return entered and not self.find_by_steps(firing)
 
-    def depends_on_timeout(self, step: str, stored: set[str]) -> bool:
-        """Whether a step directly follows a timeout, or is inside one together with a `stored` step."""
+    def depends_on_timeout(self, step: str, stored: set[str], *, gaps: bool) -> bool:
+        """Whether a step directly follows a timeout, or is inside one. Without `gaps`, a `stored` step has to be in it, too."""
         follows = step in self._where and self._where[step].after_timeout
-        return follows or any(each.first in stored for each in self._around(step, TIMEOUT))
+        return follows or any(gaps or each.first in stored for each in self._around(step, TIMEOUT))
 
     def may_cover(self, firing: Firing, step: str, *, is_next: bool) -> bool:
         """Whether a step is inside a timeout that may be a stored one."""

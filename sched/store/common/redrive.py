@@ -23,7 +23,7 @@ from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFil
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
-from rota.sched.model.steps import repeated, winner_over
+from rota.sched.model.steps import repeated, winners_over
 from rota.sched.store.common.children import cancel_given_up, reopen_calls, unfit_for_redrive
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
@@ -222,9 +222,9 @@ def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Ste
     found = {}
     for key in batch.runs:
         steps = yield from keeping_steps(store).steps_of(key)
-        if winner := winner_over(steps, name):
-            cause = f"step {name!r} was cancelled after step {winner!r} had ended, and would be cancelled again"
-            batch.left[key] = f"{cause}: to repeat their race, redrive from the step that has won it"
+        if winners := " or ".join(map(repr, winners_over(steps, name)[-3:])):
+            cause = f"the task of step {name!r} has probably lost a race to {winners}, and would lose it again"
+            batch.left[key] = f"{cause}: to repeat the race, redrive from its winner, or from a step before it"
         elif names := repeated(steps, name):
             found[key] = names
     why = f"it has no stored step {name!r}: `rota show` lists its steps, and a redrive runs an unfinished step anyway"

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 import sqlalchemy as sa
-from rota import Context, NoRetry
+from rota import Context
 from rota.workers.running import branches
 from rota.workers.running.steps import Steps
 
@@ -336,27 +336,6 @@ def test_a_resume_that_has_waited_in_vain_for_a_task_is_logged(start, monkeypatc
     assert "has waited 0.5 s for tasks" in caplog.text
 
 
-def test_a_race_is_redriven_from_its_winner(start):
-    effects = []
-
-    async def flow(ctx: Context):
-        ship = asyncio.create_task(ctx.astep("ship", stock, slow=not effects))
-        stop = asyncio.create_task(ctx.astep("stop", stock, slow=bool(effects)))
-        done, (loser,) = await asyncio.wait([ship, stop], return_when=asyncio.FIRST_COMPLETED)
-        loser.cancel()
-        await asyncio.wait([loser])
-        await ctx.astep("tell", effects.append, "shipped" if ship in done else "stopped")
-        if stop in done:
-            raise NoRetry("stopped")
-
-    box, job = start(flow)
-    (why,) = box.client.redrive(job, from_step="ship").left.values()
-    assert "after step 'stop' had ended" in why
-    box.client.redrive(job, from_step="stop")
-    box.advance("1h")
-    assert (effects, outcomes(box)) == (["stopped", "shipped"], ["dead", "succeeded"])
-
-
 def test_a_retry_does_not_time_out_while_it_waits_for_the_semaphore_that_it_has_lent(start):
     attempts, seen = [], []
 
@@ -403,3 +382,63 @@ def test_tasks_that_sleep_before_their_first_steps_may_wake_in_another_order(sta
     box, _ = start(flow)
     box.advance("1h")
     assert seen == seen[:1] * 2
+
+
+def test_a_stored_result_does_not_time_out_in_line_after_an_added_step(start):
+    seen = []
+
+    async def flow(ctx: Context):
+        async def item(n):
+            if seen and not n:
+                await asyncio.to_thread(time.sleep, 0.3)
+            async with limit:
+                return await in_time(ctx.astep(f"ship {n}", int), 0.1 if seen else BOUND)
+
+        limit = asyncio.Lock()
+        if seen:
+            await ctx.astep("added", int)
+        seen.append(await asyncio.gather(*map(item, range(3))))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert seen == [[True] * 3] * 2
+
+
+def test_the_replay_does_not_hold_back_the_callback_of_a_library(start, monkeypatch, caplog):
+    lengths = [0, 0.1]
+    wake = eval(compile("lambda loop, *args: loop.call_later(*args)", "/site-packages/limiter.py", "eval"), {})
+
+    async def flow(ctx: Context):
+        loop = asyncio.get_running_loop()
+        free, seconds = loop.create_future(), lengths.pop(0)
+        wake(loop, seconds, free.set_result, None) if seconds else free.set_result(None)
+        await ctx.astep("first", int)
+        await free
+        await ctx.astep("second", int)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    monkeypatch.setattr(branches, "PATIENCE", 2)
+    box.advance("1h")
+    assert (outcomes(box), "has waited" in caplog.text) == (["sleep", "succeeded"], False)
+
+
+def test_a_resume_does_not_try_a_step_again_on_which_the_handler_has_given_up(start):
+    effects = []
+
+    def ship():
+        if not effects:
+            raise ConnectionError
+        effects.append("ship")
+
+    def flow(ctx: Context):
+        for _ in range(2 + len(effects)):  # as a limit by time does
+            with suppress(ConnectionError):
+                return ctx.step("ship", ship)
+        ctx.step("refund", effects.append, "refund")
+        return ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (effects, outcomes(box)) == (["refund"], ["sleep", "dead"])

@@ -1367,3 +1367,31 @@ def test_an_attempt_of_a_step_is_its_last_once_its_retry_for_has_passed(start):
     box.now += timedelta(hours=1)
     box.run_due()
     assert (seen, outcomes(box)) == ([False, True], ["retry", "dead"])
+
+
+@pytest.mark.parametrize(
+    ("errors", "outcome"),
+    [
+        ([OSError(), NoRetry("declined")], "dead"),
+        ([ExceptionGroup("inner", [Cancel()])], "cancelled"),
+        ([Snooze(5), Snooze(9)], "snooze"),
+        ([Snooze(5), OSError()], "retry"),
+    ],
+)
+def test_a_task_group_does_not_hide_how_the_run_is_to_go_on(start, errors, outcome):
+    async def fail(error):
+        raise error
+
+    async def flow():
+        async with asyncio.TaskGroup() as group:
+            for error in errors:
+                group.create_task(fail(error))
+
+    box, _ = start(flow)
+    assert outcomes(box)[0] == outcome
+
+
+@pytest.mark.parametrize(("other", "wanted"), [(OSError, True), (KeyError, False), (PermissionError, False)])
+def test_a_policy_looks_into_the_error_of_a_task_group(other, wanted):
+    group = ExceptionGroup("tasks", [OSError(), ExceptionGroup("inner", [other()])])
+    assert Retry(on=OSError, never=PermissionError).wants(group) == wanted

@@ -1,0 +1,59 @@
+"""A redrive from a step repeats a race as a whole, or is refused."""
+
+import asyncio
+
+import pytest
+from rota import Context, NoRetry
+
+from tests.unit.handlers import test_steps
+from tests.unit.handlers.test_step_doubts import in_time, stock
+from tests.unit.handlers.test_steps import outcomes
+
+start = test_steps.start
+
+
+@pytest.mark.parametrize("notes", [False, True])
+def test_a_race_is_redriven_from_its_winner(start, notes):
+    effects = []
+
+    async def flow(ctx: Context):
+        async def order():
+            await ctx.astep("pack", int)
+            if not effects:
+                packed.set()
+            await ctx.astep("ship", stock, slow=not effects)
+
+        packed = asyncio.Event()
+        stop, ship = map(asyncio.create_task, [ctx.astep("stop", packed.wait), order()])
+        done, (loser,) = await asyncio.wait([ship, stop], return_when=asyncio.FIRST_COMPLETED)
+        if notes:
+            await ctx.astep("note", int)
+        loser.cancel()
+        await asyncio.wait([loser])
+        await ctx.astep("tell", effects.append, "shipped" if ship in done else "stopped")
+        if stop in done:
+            raise NoRetry("stopped")
+
+    box, job = start(flow)
+    for step in ("ship", "pack"):
+        (why,) = box.client.redrive(job, from_step=step).left.values()
+        assert "lost a race to 'stop'" in why
+    box.client.redrive(job, from_step="stop")
+    box.advance("1h")
+    assert (effects, outcomes(box)) == (["stopped", "shipped"], ["dead", "succeeded"])
+
+
+def test_a_redrive_repeats_the_steps_of_one_timeout_but_not_those_of_an_earlier_one(start):
+    seen = []
+
+    async def flow(ctx: Context):
+        earlier = await in_time(ctx.astep("earlier", stock, slow=not seen))
+        both = asyncio.gather(*(ctx.astep(name, stock, slow=not seen) for name in "ab"), return_exceptions=True)
+        seen.append([earlier, await in_time(both, 10 if seen else 0.3)])
+        await ctx.astep("tell", int)
+        raise NoRetry("stopped")
+
+    box, job = start(flow)
+    box.client.redrive(job, from_step="b")
+    box.advance("1h")
+    assert seen == [[False, False], [False, True]]
