@@ -118,7 +118,7 @@ class Doubts:
             elif row.ended_at:
                 self._ended.add(name)
                 self._owed.append((row.seen_at, name))
-        self._old = {row.step_name for row in rows if row.turn is row.after_turn is row.call_of is None}
+        self._old = {row.step_name for row in rows if row.turn is row.after_turn is None and not row.call_of}
         known = self._ended | self._cancelled
         unfinished = {row.call_of or row.step_name for row in rows if not row.is_timer}
         unfinished |= {each.then for each in self.firings.values() if each.then}
