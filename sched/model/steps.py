@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import math
 from bisect import bisect
 from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Literal, NamedTuple
@@ -122,7 +123,7 @@ def in_turns(steps: Iterable[Step]) -> list[Step]:
 
 
 def repeated(steps: Collection[Step], name: str) -> list[str]:
-    """The rows that a redrive from a step deletes: its own, and those that began or were cancelled after its outcome."""
+    """The rows that a redrive from a step deletes: its own, those that began after its outcome, and their `_losers`."""
     own = [step for step in steps if name in {step.step_name, step.call_of}]
     first = min((step for step in own if step.ended_at), key=lambda step: step.number, default=None)
     later = [
@@ -130,15 +131,28 @@ def repeated(steps: Collection[Step], name: str) -> list[str]:
         for step in steps
         if first and step.number > first.number and (step.after_turn is None or step.after_turn >= first.seen_at)
     ]
-    later += [step for step in steps if first and step.is_cancelled and _is_cancelled_after(step, first)]
+    later += _losers(steps, first, {step.step_name for step in (*own, *later)}) if first else []
     causes = [step for step in steps if step.is_timer and _has_led_to(json.loads(str(step.result)), name)]
     return sorted({step.step_name for step in (*own, *later, *(causes if own else ()))})
 
 
-def _is_cancelled_after(call: Step, other: Step) -> bool:
-    """A cancel takes no turn of its own, so its row also has the latest number of a row at that time."""
-    latest = json.loads(str(call.result)).get("after", [0])[0]
-    return call.seen_at >= other.seen_at and latest >= other.number
+def _losers(steps: Collection[Step], first: Step, deleted: set[str]) -> list[Step]:
+    """The calls that the same timeout has cancelled as `first`, or else those that have lost a race to a deleted outcome."""
+    cancelled = [step for step in steps if step.is_cancelled and step.seen_at >= first.seen_at]
+    timers = sorted((step for step in steps if step.is_timer), key=lambda step: step.number)
+    if first.is_cancelled:
+        rows = (json.loads(str(step.result)) for step in steps if step.is_timer and step.turn == first.turn)
+        inside = [(each.get("running", ()), each.get("total", 0)) for each in rows if isinstance(each, dict)]
+        names = {name for running, _ in inside if first.call_of in running for name in running}
+        unlisted = any(len(running) < total for running, total in inside)
+        return [step for step in cancelled if step.turn == first.turn and (unlisted or step.call_of in names)]
+    won = {step.seen_at for step in in_turns(steps) if step.step_name in deleted and not step.is_timer}
+    fired = {step.turn: step.number for step in reversed(timers)}
+
+    def follows_timer(step: Step) -> bool:  # its row has the latest number of a row at the cancel
+        return bool(json.loads(str(step.result)).get("after", [0])[0] >= fired.get(step.turn, math.inf))
+
+    return [step for step in cancelled if step.seen_at in won and not follows_timer(step)]
 
 
 def winners_over(steps: Collection[Step], name: str) -> list[str]:

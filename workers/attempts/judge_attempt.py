@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
@@ -85,7 +85,8 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
         return success(attempt, value)
     if error is None:
         error = unsure(attempt) if attempt.in_doubt else Refused(_STILL_OPEN)
-    if isinstance(error := _verdict_in(error), Superseded):
+    error = cast("BaseException", verdict_in(error))
+    if isinstance(error, Superseded):
         # The store rejects this too, unless the error had another cause. The note then makes the next attempt read its steps.
         return attempt.end("release", error=entry(attempt.run.attempt, "Superseded", _text(error)))
     if isinstance(error, Cancel):
@@ -104,19 +105,28 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
     return _forgiven(attempt, error, _failure(attempt, error, random, elapsed, step), random)
 
 
-def _verdict_in(error: BaseException) -> BaseException:
-    """The member of a task group's error with which the handler says how its run goes on. Otherwise that error itself.
+def verdict_in(error: BaseException | None) -> Any:
+    """The part of a task group's error that says how the run goes on. Any other error stays as it is.
 
-    A request to run later counts only if no task has failed, because it may use up no attempt.
+    A request to cancel or to run later counts only if no task has failed, because it would hide that failure.
     """
     if not isinstance(error, BaseExceptionGroup):
         return error
-    members = [_verdict_in(each) for each in error.exceptions]
-    final = [each for kind in (NoRetry, Cancel) for each in members if isinstance(each, kind)]
-    later = [each for each in members if isinstance(each, Snooze | RetryAfter | Unreachable | UnknownArgument)]
-    if final:
-        return final[0]
-    return max(later, key=lambda each: getattr(each, "seconds", 0)) if len(later) == len(members) else error
+    members = _members(error)
+    if final := next((each for each in members if isinstance(each, NoRetry)), None):
+        for note in (f"Another task has raised {summary_of(each)}" for each in members[:20] if each is not final):
+            if note not in getattr(final, "__notes__", ()):
+                final.add_note(note)
+        return final
+    requests, failures = error.split((Cancel, Snooze, RetryAfter, Unreachable, UnknownArgument))
+    if failures:
+        return failures if requests else error
+    return max(members, key=lambda each: (isinstance(each, Cancel), getattr(each, "seconds", 0)))
+
+
+def _members(error: BaseException) -> list[BaseException]:
+    inner = error.exceptions if isinstance(error, BaseExceptionGroup) else None
+    return [leaf for each in inner for leaf in _members(each)] if inner else [error]
 
 
 def sleep(attempt: Attempt, waits: Sequence[Step], most: float, progress: str | None) -> End:
@@ -192,9 +202,7 @@ def _without_key(attempt: Attempt, error: RetryAfter) -> UsageError:
 
 def has_failed(end: End, error: BaseException | None) -> bool:
     """Whether an attempt counts as a failure of its handler. An error does so even if it has cost the run no attempt."""
-    forgiven = end.kind == "snooze" and not (
-        end.sleeps or isinstance(error and _verdict_in(error), Snooze | UnknownArgument)
-    )
+    forgiven = end.kind == "snooze" and not (end.sleeps or isinstance(verdict_in(error), Snooze | UnknownArgument))
     return forgiven or end.kind == "retry" or end.dies
 
 

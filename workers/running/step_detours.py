@@ -21,7 +21,7 @@ from rota.sched.base.shell import word
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
 from rota.sched.model.steps import Step, call_name
 from rota.workers.attempts.attempt import FailedStep
-from rota.workers.attempts.judge_attempt import DETAILS, UNDONE, summary_of
+from rota.workers.attempts.judge_attempt import DETAILS, UNDONE, summary_of, verdict_in
 from rota.workers.running import branches
 from rota.workers.running.step_failures import Failure, handled_around
 from rota.workers.running.step_outcomes import is_passing
@@ -78,7 +78,7 @@ class Detours:
         failures = self._steps.failures
         error = handled_around(call.task) if handled is None else handled
         failures.note_step(call.name)
-        if isinstance(error, Exception) and not isinstance(error, Cancel) and not failures.of(error):
+        if isinstance(error, Exception) and not isinstance(verdict_in(error), Cancel) and not failures.of(error):
             follows_step = (step := failures.blame(error)) and step.stored
             if not follows_step and is_passing(error):
                 self._steps.refuse(error)

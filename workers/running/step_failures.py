@@ -20,6 +20,7 @@ from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.exceptions import NoRetry, NoSignal
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
+from rota.workers.attempts.judge_attempt import verdict_in
 from rota.workers.running.branches import handled_by, held_by, in_branch
 from rota.workers.runtime.left_threads import forget
 
@@ -69,7 +70,7 @@ class Failure:
     @property
     def _is_final(self) -> bool:
         """Whether no retry of the run may call the step again."""
-        return self.step.last and (self.step.retry is not None or isinstance(self.error, NoRetry))
+        return self.step.last and (self.step.retry is not None or isinstance(verdict_in(self.error), NoRetry))
 
     def is_hidden_from(self, task: Any) -> bool:
         """Whether `task` surely knows nothing of this error. In doubt, it does know.

@@ -15,7 +15,7 @@ from rota.sched.model.policy import Retry
 from rota.sched.model.steps import SHOWN_BYTES, Step, timer_name
 from rota.sched.store.common.steps import stored_steps
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
-from rota.workers.attempts.judge_attempt import describe
+from rota.workers.attempts.judge_attempt import describe, verdict_in
 from rota.workers.commits.transaction import TURN
 from rota.workers.running.step_failures import Failure
 from rota.workers.running.stored_errors import Packer, is_stand_in, rebuilt
@@ -73,7 +73,7 @@ def _store_failures(steps: StepState, call: Call) -> Work[None]:
         return
     steps.refuse_if_late(call)
     for each in known:
-        if is_passing(each.error) and not (each.step.last and isinstance(each.error, RetryAfter)):
+        if is_passing(each.error) and not (each.step.last and isinstance(verdict_in(each.error), RetryAfter)):
             steps.refuse(each.error, each.step)  # type: ignore[arg-type]
             raise Suspend
     rows = [_packed(each, call.name) for each in known]
@@ -147,4 +147,4 @@ def packed(call: Call, error: BaseException) -> dict[str, Any]:
 
 def is_passing(error: BaseException | None) -> bool:
     """Whether an error only says that the run has to go on later. A handler must not take another path for it."""
-    return isinstance(error, Snooze | RetryAfter | Unreachable | Superseded)
+    return isinstance(verdict_in(error), Snooze | RetryAfter | Unreachable | Superseded)

@@ -19,7 +19,7 @@ from rota.sched.model.attempts import entry
 from rota.sched.model.steps import Step
 from rota.sched.store.optional import Throwaway, lacks
 from rota.workers.attempts.attempt import Halt
-from rota.workers.attempts.judge_attempt import sleep
+from rota.workers.attempts.judge_attempt import sleep, verdict_in
 from rota.workers.commits.transaction import TURN
 from rota.workers.running import branches
 from rota.workers.running.branches import LOOK_SECONDS
@@ -190,8 +190,12 @@ class Parking:
         for task in self.tasks:
             if getattr(task, "_log_traceback", False) and (error := task._exception) is not None:  # noqa: SLF001
                 step = self._steps.failures.blame(error)
-                final = step.last if step and step.attempts else self._attempt.is_last or isinstance(error, NoRetry)
-                replayed = isinstance(error, NoSignal) or (step and step.stored)
+                final = (
+                    step.last
+                    if step and step.attempts
+                    else self._attempt.is_last or isinstance(verdict_in(error), NoRetry)
+                )
+                replayed = isinstance(verdict_in(error), NoSignal) or (step and step.stored)
                 if not (replayed or (final and (only_sleeps or task in self.watched))):
                     task.exception()
                     self._steps.refuse(error, step)

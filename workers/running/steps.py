@@ -29,7 +29,7 @@ from rota.sched.store.common.children import ends_of_calls
 from rota.sched.store.common.steps import first_signals, stored_steps
 from rota.sched.store.transaction import run_now, transaction
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
-from rota.workers.attempts.judge_attempt import describe, judge, summary_of, unsure
+from rota.workers.attempts.judge_attempt import describe, judge, summary_of, unsure, verdict_in
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import branches, step_outcomes
 from rota.workers.running.branches import BRANCHES, Branches
@@ -475,12 +475,13 @@ class Steps(StepState):
         """Returns the backoff before the step's own retry. Otherwise raises the error, once it is the handler's turn to see it."""
         attempt = self.attempt
         attempt.in_doubt |= own.in_doubt
-        if attempt.in_doubt or isinstance(error, Unreachable | Superseded):
-            raise self.refuse(error if isinstance(error, RotaError) else unsure(attempt), FailedStep(call.name))
+        cause = verdict_in(error)
+        if attempt.in_doubt or isinstance(cause, Unreachable | Superseded):
+            raise self.refuse(cause if isinstance(cause, RotaError) else unsure(attempt), FailedStep(call.name))
         step = FailedStep(call.name, call.retry, call.attempts + 1)
         verdict = partial(judge, attempt, None, error, CHANCE.random(), time.monotonic() - attempt.began)
         row = self.row_of(call)._replace(error=summary_of(error), attempts=call.attempts)
-        if isinstance(error, Exception) and not isinstance(error, Snooze):
+        if isinstance(error, Exception) and not isinstance(cause, Snooze):
             call.attempts += own.halt is not None or verdict(step=step).kind != "snooze"  # a breaker may forgive it
             now, (call.row,) = yield from self.keep(call, self.keeping([row._replace(attempts=call.attempts)]))
             row, step = call.row, step._replace(age=seconds_between(call.row.begun_at, now))
@@ -491,7 +492,7 @@ class Steps(StepState):
         again = end.kind in {"retry", "snooze"}
         if call.retry and again and isinstance(error, Exception):
             return Halt(end, error)
-        last = not again if call.retry or isinstance(error, RetryAfter | NoRetry) else attempt.is_last
+        last = not again if call.retry or isinstance(cause, RetryAfter | NoRetry) else attempt.is_last
         return (yield from self.raise_in_turn(call, error, step._replace(last=last), row))
 
     def raise_in_turn(self, call: Call, error: BaseException, step: FailedStep, row: Step) -> Work[NoReturn]:

@@ -1376,6 +1376,7 @@ def test_an_attempt_of_a_step_is_its_last_once_its_retry_for_has_passed(start):
         ([ExceptionGroup("inner", [Cancel()])], "cancelled"),
         ([Snooze(5), Snooze(9)], "snooze"),
         ([Snooze(5), OSError()], "retry"),
+        ([Cancel(), OSError()], "retry"),
     ],
 )
 def test_a_task_group_does_not_hide_how_the_run_is_to_go_on(start, errors, outcome):
@@ -1395,3 +1396,29 @@ def test_a_task_group_does_not_hide_how_the_run_is_to_go_on(start, errors, outco
 def test_a_policy_looks_into_the_error_of_a_task_group(other, wanted):
     group = ExceptionGroup("tasks", [OSError(), ExceptionGroup("inner", [other()])])
     assert Retry(on=OSError, never=PermissionError).wants(group) == wanted
+
+
+@pytest.mark.parametrize(("error", "seen"), [(NoRetry("declined"), [True]), (Snooze(5), []), (RetryAfter(5), [])])
+def test_a_task_group_inside_a_step_counts_like_its_bare_error(start, error, seen):
+    refunds = []
+
+    def pay():
+        raise ExceptionGroup("tasks", [error])
+
+    def flow(ctx: Context):
+        try:
+            ctx.step("pay", pay)
+        except ExceptionGroup:
+            ctx.step("refund", refunds.append, ctx.is_last_attempt)
+
+    start(flow)
+    assert refunds == seen
+
+
+def test_a_dead_run_shows_the_errors_beside_its_no_retry(start):
+    def flow():
+        raise ExceptionGroup("tasks", [NoRetry("declined"), KeyError("price")])
+
+    box, _ = start(flow)
+    (run,) = box.client.dead()
+    assert "KeyError: 'price'" in run["errors"][-1]["traceback"]

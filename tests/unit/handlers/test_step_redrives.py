@@ -57,3 +57,18 @@ def test_a_redrive_repeats_the_steps_of_one_timeout_but_not_those_of_an_earlier_
     box.client.redrive(job, from_step="b")
     box.advance("1h")
     assert seen == [[False, False], [False, True]]
+
+
+def test_a_redrive_does_not_repeat_a_step_that_has_timed_out_beside_it(start):
+    seen = []
+
+    async def flow(ctx: Context):
+        pay = ctx.astep("pay", stock, slow=not seen)
+        seen.append(await asyncio.gather(in_time(pay), ctx.astep("side", int)))
+        await ctx.astep("tell", int)
+        raise NoRetry("stopped")
+
+    box, job = start(flow)
+    box.client.redrive(job, from_step="side")
+    box.advance("1h")
+    assert seen == [[False, 0]] * 2
