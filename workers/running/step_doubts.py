@@ -162,6 +162,9 @@ class Doubts:
         if not sure and self._matters(firing):
             self._unsure = min(self._unsure, firing.turn)
 
+    def is_early(self, firing: Firing) -> bool:
+        return firing.turn > self._seen()
+
     def fired_anew(self, running: Sequence[str] = ()) -> None:
         if self._cancelled.isdisjoint(running):
             self._anew = min(self._anew, self._seen())

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import heapq
 import json
+import logging
 import math
 import time
 from collections import OrderedDict
@@ -21,6 +22,7 @@ from itertools import count, islice, takewhile
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import seconds_between
+from rota.sched.handlers.context import CURRENT
 from rota.workers.running import branches
 from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
@@ -36,6 +38,12 @@ if TYPE_CHECKING:
     from rota.workers.running.step_doubts import Doubts, Firing
     from rota.workers.running.task_tree import Branch
 
+log = logging.getLogger("rota.workers.steps")
+
+_DELAYED = (
+    "the resume of run %s has waited %g s for tasks to come back to their stored steps, and goes on without them: unless a "
+    "deploy has changed those steps, move the tasks' other work into steps"
+)
 _LOOKED = 100
 """A replay checks its tasks before each outcome only while at most this many calls are in line."""
 
@@ -122,6 +130,7 @@ class Order:
         self._branches, self._calls, self._doubts, self._arrange = tasks, calls, doubts, arrange
         self.timers = Timers(tasks, self, doubts, fired)
         self.timeouts = Timeouts(tasks, partial(_running_steps, calls))
+        self._run = getattr(CURRENT.get(), "idempotency_key", "")
         self._loop: Any = asyncio.get_running_loop()
         self._todo: OrderedDict[str, Step] | None = None
         """The stored outcomes and timers that are not replayed yet. None until they are read."""
@@ -149,7 +158,7 @@ class Order:
         self._replaying: set[Call] = set()
         """The calls that may return their stored outcomes, and have not done so yet. Also those of `expect`."""
         self._latest: Step | None = None
-        self._since, self.patience = time.monotonic(), branches.PATIENCE
+        self._since, self._patience = time.monotonic(), branches.PATIENCE
         """When `_latest` was replayed, and how much longer the replay may wait for tasks that work."""
         self.turns = Turns(tasks, calls)
 
@@ -266,8 +275,7 @@ class Order:
                     continue
                 if not self._line:  # after a deploy, the awaited call may never come
                     if self.timers.held and time.monotonic() - self._since > branches.PATIENCE:
-                        self.patience = 0
-                        self.timers.release_all()
+                        self._lose_patience()
                     self.timers.release()
                     await asyncio.sleep(LOOK_SECONDS * self._awaits_timer())
                     continue
@@ -305,7 +313,7 @@ class Order:
     async def _admit(self, chosen: Callable[[Call], bool]) -> None:
         """Lets calls begin that have no stored outcome."""
         turns = {each[2]: each for each in sorted(self._line) if chosen(each[2])}
-        if self._todo and self.patience > 0:  # the replay may yet cancel a task that it has woken, such as a reminder
+        if self._todo and self._patience > 0:  # the replay may yet cancel a task that it has woken, such as a reminder
             others = {call: each for call, each in turns.items() if not (call.branch and call.branch.woken)}
             if self.inserted and not others:
                 await self._be_patient()
@@ -340,7 +348,7 @@ class Order:
         )
         look, waited = self._branches.look(), time.monotonic() - self._since
         early = waited < _between(self._latest, stored) and any(self.timers.working())
-        if look.working and self.patience > 0 and (behind or early):
+        if look.working and self._patience > 0 and (behind or early):
             if behind:
                 self.timers.release()
             await self._be_patient()
@@ -360,7 +368,15 @@ class Order:
     async def _be_patient(self) -> None:
         began = time.monotonic()
         await asyncio.sleep(LOOK_SECONDS)
-        self.patience -= time.monotonic() - began
+        self._patience -= time.monotonic() - began
+        if self._patience <= 0:
+            self._lose_patience()
+
+    def _lose_patience(self) -> None:
+        """From now on, the replay waits for no task, and holds back no timer."""
+        self._patience = 0
+        log.warning(_DELAYED, self._run, branches.PATIENCE)
+        self.timers.go_live()
 
     def _is_first(self, stored: Step) -> bool:
         return next(iter(self._todo or ()), None) == stored.step_name
@@ -376,7 +392,7 @@ class Order:
 
     def holds(self) -> bool:
         """Whether timers have to wait, because they would overtake an outcome that they have not overtaken the first time."""
-        if self._live or self._branches.ended:
+        if self._live or self._branches.ended or self._patience <= 0:
             return False
         # Version 0.5 has stored no timers, so they have to fire by themselves again.
         return self._todo is None or any(row.turn is not None for row in islice(self._todo.values(), 1))
@@ -421,7 +437,7 @@ class Order:
         lacking: list[str] = []
         for firing in self._next_timers():
             found = self.timers.find(firing)
-            if self.patience > 0 and not (found and found.timer.due) and self.timers.lags(firing, found):
+            if self._patience > 0 and not (found and found.timer.due) and self.timers.lags(firing, found):
                 self.timers.release()
                 await self._be_patient()
                 return True

@@ -125,15 +125,20 @@ class Timers(TimerSearch):
         """Gives the timers the time that the replay has taken, because their new steps could not begin meanwhile."""
         if since := self._paused:
             self._paused = None
-            for timer in (each for each in self.pending if each.of_app or each.kind == SLEEP):
+            for timer in (
+                each for each in self.pending if not each.is_internal and (each.of_app or each.kind == SLEEP)
+            ):
                 timer.give_back(since)
         if self.held:
             self.release_all()
 
     def _fire_in_its_time(self, timer: Timer) -> None:
         self.firings += 1
-        firing = self._doubts.by_key.get(timer.key)
+        moved = (each for each in self._doubts.firings.values() if each.is_pause and each.is_like(timer))
+        firing = self._doubts.by_key.get(timer.key) or (next(moved, None) if self._doubts.owes() else None)
         if firing and (found := self.find(firing)) and found.timer is timer:
+            if self._replay.inserted and self._doubts.is_early(firing):
+                self._doubts.fired_anew()
             self.fire(firing, found)
             return
         if (running := self._running(timer)) and timer.length > 0 and self._replay.delays(running):

@@ -57,7 +57,6 @@ _REPLACED = (
     "run %s has come to the new step %r, and has left out its stored step %r. Unless a deploy has meant that, the handler "
     "has taken a second path: check both steps"
 )
-_DELAYED = "the resume of run %s has waited %g s for tasks that work outside the steps: move that work into steps"
 _LATE = (
     "step {!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "
     "submit the successor in the last step, or after it"
@@ -123,8 +122,6 @@ class Steps(StepState):
             self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
         if replaced := self.doubts.replaced(returned=returned):
             log.warning(_REPLACED, self.attempt.run.key, *replaced)
-        if self._order and self._order.patience <= 0:
-            log.warning(_DELAYED, self.attempt.run.key, branches.PATIENCE)
         self.attempt.had_failed_step = bool(self.errors)
         self.stored, self.to_await, self.errors = {}, [], []
         attempt, step = self.attempt, self.failures.blame(error)

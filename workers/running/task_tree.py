@@ -18,6 +18,7 @@ from rota.sched.handlers.callables import is_of_app
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+    from types import FrameType
 
 SLEEP, TIMEOUT = "sleep", "timeout"
 """The kinds of timers: `asyncio.sleep`, and the app's timeouts. Any other timer has its callback's name."""
@@ -99,17 +100,16 @@ class Timer(asyncio.TimerHandle):
 
     def __init__(self, tree: Tree, when: float, callback: Any, args: tuple[Any, ...], context: Context | None) -> None:
         super().__init__(when, callback, args, tree.loop, context)
-        self._tree, self.branch, self.of_app = tree, tree.current(), _is_started_by_app()
-        self.kind = _kind(getattr(callback, "__name__", ""), of_app=self.of_app)
+        name, starter = getattr(callback, "__name__", ""), _starter()
+        self._tree, self.branch, self.of_app = tree, tree.current(), starter is None or _is_app(starter)
+        self.kind = _kind(name, of_app=self.of_app)
+        limits = self.branch.task() is None or _is_acquiring(starter)
+        self.is_internal = name not in _TIMEOUTS and (limits or not (self.of_app or self.kind == SLEEP))
+        """Whether it is a library's callback, or part of a rate limiter, which reads the clock. Rota leaves those alone."""
         self.key, self.length = self.branch.next_key(self.kind), when - tree.loop.time()
         self._owner, self._end_at = getattr(callback, "__self__", None), when
         tree.pending[self] = self.branch.timers[self] = None
         tree.named[self.key] = self
-
-    @property
-    def is_internal(self) -> bool:
-        """Whether it is a callback of a library, such as a rate limiter. Rota leaves those alone."""
-        return not (self.of_app or self.kind == SLEEP or self.kind.removesuffix("()") in _TIMEOUTS)
 
     @property
     def is_deadline(self) -> bool:
@@ -223,6 +223,8 @@ class Tree:
         return timer
 
     def note_unseen(self, timer: Timer) -> None:
+        if timer.is_internal:
+            return
         if len(self.unseen) < 2 * _MOST_UNSEEN and timer.may_decide:
             self.unseen.append((timer, True))
         elif len(self.unseen) < _MOST_UNSEEN and timer.kind == SLEEP and timer.of_app and len(self.branches) > 1:
@@ -235,10 +237,17 @@ def _kind(callback: str, *, of_app: bool) -> str:
     return TIMEOUT if of_app and callback in _TIMEOUTS else f"{callback}()"
 
 
-def _is_started_by_app() -> bool:
+def _starter() -> FrameType | None:
+    """The function that starts a timer. None if `sleep` or `wait_for` is a task of its own."""
     frame = inspect.currentframe()
     while frame and (module := frame.f_globals.get("__name__", "")).startswith(_GO_BETWEENS):
-        if module in _LOOPS:  # `sleep` or `wait_for` is a task of its own
-            return True
-        frame = frame.f_back
-    return frame is None or (is_of_app(frame.f_code) and not module.startswith("rota."))
+        frame = None if module in _LOOPS else frame.f_back
+    return frame
+
+
+def _is_app(frame: FrameType) -> bool:
+    return is_of_app(frame.f_code) and not frame.f_globals.get("__name__", "").startswith("rota.")
+
+
+def _is_acquiring(frame: FrameType | None) -> bool:
+    return any(each and each.f_code.co_name == "acquire" for each in (frame, frame and frame.f_back))

@@ -405,9 +405,10 @@ def test_a_stored_result_does_not_time_out_in_line_after_an_added_step(start):
     assert seen == [[True] * 3] * 2
 
 
-def test_the_replay_does_not_hold_back_the_callback_of_a_library(start, monkeypatch, caplog):
+@pytest.mark.parametrize("file", ["/site-packages/limiter.py", "/app/limiter.py"])
+def test_the_replay_does_not_hold_back_the_callback_of_a_limiter(start, monkeypatch, caplog, file):
     lengths = [0, 0.1]
-    wake = eval(compile("lambda loop, *args: loop.call_later(*args)", "/site-packages/limiter.py", "eval"), {})
+    wake = eval(compile("lambda loop, *args: loop.call_later(*args)", file, "eval"), {})
 
     async def flow(ctx: Context):
         loop = asyncio.get_running_loop()
@@ -442,3 +443,33 @@ def test_a_resume_does_not_try_a_step_again_on_which_the_handler_has_given_up(st
     box, _ = start(flow)
     box.advance("1h")
     assert (effects, outcomes(box)) == (["refund"], ["sleep", "dead"])
+
+
+def test_a_deploy_may_remove_the_step_above_a_race_with_a_sleep(start):
+    seen = []
+
+    async def flow(ctx: Context):
+        if not seen:
+            await ctx.astep("removed", int)
+        seen.append(await in_time(ctx.astep("slow", stock, slow=True), way="sleep"))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (seen, outcomes(box)) == ([False] * 2, ["sleep", "succeeded"])
+
+
+def test_the_pauses_of_a_limiter_are_not_stored(start):
+    async def flow(ctx: Context):
+        async def acquire():
+            for _ in range(5):
+                await asyncio.sleep(0.001)
+            done.set()
+
+        done = asyncio.Event()
+        await asyncio.gather(ctx.astep("slow", done.wait), acquire())
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    with box.transaction() as connection:
+        assert set(connection.scalars(sa.text("select step_name from rota_step"))) == {"slow", "rest"}
