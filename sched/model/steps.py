@@ -20,8 +20,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import math
-from bisect import bisect
 from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
@@ -33,7 +31,7 @@ from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import for_jsonb
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
+    from collections.abc import Iterable, Sequence
 
 MOST_STEPS, MOST_SIGNALS, MOST_AWAITED = 10_000, 10_000, 100
 """The most steps of a run, the most signals of a job, and the most signals that one wait names."""
@@ -120,62 +118,6 @@ def in_turns(steps: Iterable[Step]) -> list[Step]:
         latest = max(latest, step.turn or 0)
         places[step.step_name] = (latest if step.turn is None else step.turn, step.turn is None)
     return sorted(outcomes, key=lambda step: (places[step.step_name], step.ended_at, step.number))
-
-
-def repeated(steps: Collection[Step], name: str) -> list[str]:
-    """The rows that a redrive from a step deletes: its own, those that began after its outcome, and their `_losers`."""
-    own = [step for step in steps if name in {step.step_name, step.call_of}]
-    first = min((step for step in own if step.ended_at), key=lambda step: step.number, default=None)
-    later = [
-        step
-        for step in steps
-        if first and step.number > first.number and (step.after_turn is None or step.after_turn >= first.seen_at)
-    ]
-    later += _losers(steps, first, {step.step_name for step in (*own, *later)}) if first else []
-    causes = [step for step in steps if step.is_timer and _has_led_to(json.loads(str(step.result)), name)]
-    return sorted({step.step_name for step in (*own, *later, *(causes if own else ()))})
-
-
-def _losers(steps: Collection[Step], first: Step, deleted: set[str]) -> list[Step]:
-    """The calls that the same timeout has cancelled as `first`, or else those that have lost a race to a deleted outcome."""
-    cancelled = [step for step in steps if step.is_cancelled and step.seen_at >= first.seen_at]
-    timers = sorted((step for step in steps if step.is_timer), key=lambda step: step.number)
-    if first.is_cancelled:
-        rows = (json.loads(str(step.result)) for step in steps if step.is_timer and step.turn == first.turn)
-        inside = [(each.get("running", ()), each.get("total", 0)) for each in rows if isinstance(each, dict)]
-        names = {name for running, _ in inside if first.call_of in running for name in running}
-        unlisted = any(len(running) < total for running, total in inside)
-        return [step for step in cancelled if step.turn == first.turn and (unlisted or step.call_of in names)]
-    won = {step.seen_at for step in in_turns(steps) if step.step_name in deleted and not step.is_timer}
-    fired = {step.turn: step.number for step in reversed(timers)}
-
-    def follows_timer(step: Step) -> bool:  # its row has the latest number of a row at the cancel
-        return bool(json.loads(str(step.result)).get("after", [0])[0] >= fired.get(step.turn, math.inf))
-
-    return [step for step in cancelled if step.seen_at in won and not follows_timer(step)]
-
-
-def winners_over(steps: Collection[Step], name: str) -> list[str]:
-    """The outcomes that a redrive from a step keeps, although one of them has probably cancelled that step's task."""
-    deleted = set(repeated(steps, name))
-    kept = [step for step in in_turns(steps) if not (step.is_timer or step.step_name in deleted)]
-    turns, timeouts = [step.seen_at for step in kept], {step.turn for step in steps if _is_deadline(step)}
-    ended = min((step.seen_at for step in steps if name in {step.step_name, step.call_of} and step.ended_at), default=0)
-    for lost in (step for step in steps if step.is_cancelled and step.step_name in deleted):
-        began = lost.after_turn or 0
-        rivals = kept[bisect(turns, began) : bisect(turns, lost.seen_at)]
-        if rivals and (lost.call_of == name or began >= ended) and lost.seen_at not in timeouts:
-            return [step.call_of or step.step_name for step in rivals]
-    return []
-
-
-def _is_deadline(step: Step) -> bool:
-    return step.is_timer and (not isinstance(timer := json.loads(str(step.result)), dict) or "deadline" in timer)
-
-
-def _has_led_to(timer: object, name: str) -> bool:
-    """Whether a timeout around work outside the steps has come just before a step. A redrive from there decides anew."""
-    return isinstance(timer, dict) and timer.get("then") == name and "alone" in timer
 
 
 class Wait(NamedTuple):

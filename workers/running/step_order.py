@@ -349,23 +349,25 @@ class Order:
         look, waited = self._branches.look(), time.monotonic() - self._since
         early = waited < _between(self._latest, stored) and any(self.timers.working())
         if look.working and self._patience > 0 and (behind or early):
-            if behind:
-                self.timers.release()
-            await self._be_patient()
+            await self._be_patient(releases=behind)
             return True
         if stored is None or not behind:
             return False
         if any(map(_is_new_step, (call for *_, call, _ in self._line))):  # a deploy has added it
             await self._admit(_is_new_step)
-        elif not (
-            self.inserted or (look.timed and waited < 1 + seconds_between(stored.begun_at, str(stored.ended_at)))
-        ):
-            return False
+        elif not self.inserted:  # a timeout may yet lead a task to the missing step
+            took = 0 if stored.until else seconds_between(stored.begun_at, str(stored.ended_at))
+            if not (look.timed and self._patience > 0 and waited < 1 + took):
+                return False
+            await self._be_patient(releases=True)
+            return True
         self.timers.release()
         await asyncio.sleep(LOOK_SECONDS)
         return True
 
-    async def _be_patient(self) -> None:
+    async def _be_patient(self, *, releases: bool = False) -> None:
+        if releases:
+            self.timers.release()
         began = time.monotonic()
         await asyncio.sleep(LOOK_SECONDS)
         self._patience -= time.monotonic() - began
@@ -438,8 +440,7 @@ class Order:
         for firing in self._next_timers():
             found = self.timers.find(firing)
             if self._patience > 0 and not (found and found.timer.due) and self.timers.lags(firing, found):
-                self.timers.release()
-                await self._be_patient()
+                await self._be_patient(releases=True)
                 return True
             if found:
                 for row in lacking:

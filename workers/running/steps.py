@@ -125,6 +125,9 @@ class Steps(StepState):
         self.attempt.had_failed_step = bool(self.errors)
         self.stored, self.to_await, self.errors = {}, [], []
         attempt, step = self.attempt, self.failures.blame(error)
+        if not attempt.halt and (whole := self.failures.with_unheard(error)):
+            elapsed = time.monotonic() - attempt.began
+            attempt.halt = Halt(judge(attempt, None, whole, CHANCE.random(), elapsed, step=step), whole)
         if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:
             lost = NoRetry(f"the run has ended in or after {_LATE.format(self.after_hand_over)}")
             lost.__cause__ = attempt.halt.error if attempt.halt else error
@@ -428,7 +431,12 @@ class Steps(StepState):
                 if cancelled or isinstance(error, Suspend | GeneratorExit):
                     raise
                 self.failures.unfinished.pop(call.name, None)
-                backoff = yield from self._failed(call, own, error)
+                try:
+                    backoff = yield from self._failed(call, own, error)
+                except asyncio.CancelledError as cancel:
+                    if isinstance(error, Exception) and (not call.retry or isinstance(error, NoRetry)):
+                        self.failures.unheard.append((cancel, error))
+                    raise
             else:
                 self.failures.unfinished.pop(call.name, None)
                 attempt.renewed, self.bytes = time.monotonic(), self.bytes + len(text)

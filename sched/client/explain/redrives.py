@@ -8,7 +8,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.client.explain.ended import PLAIN, final_step, has_acted, redrive_of
 from rota.sched.model.children import outcomes_of
 from rota.sched.model.needs import OPEN
-from rota.sched.model.steps import repeated
+from rota.sched.model.step_redrives import repeated
 from rota.sched.store.common.children import is_awaited, rows_of
 from rota.sched.store.common.redrive import with_refusals
 from rota.sched.store.optional import Children, lacks

@@ -23,7 +23,7 @@ from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFil
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
-from rota.sched.model.steps import repeated, winners_over
+from rota.sched.model.step_redrives import repeated, winners_over
 from rota.sched.store.common.children import cancel_given_up, reopen_calls, unfit_for_redrive
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end

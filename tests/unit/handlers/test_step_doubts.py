@@ -473,3 +473,19 @@ def test_the_pauses_of_a_limiter_are_not_stored(start):
     box, _ = start(flow)
     with box.transaction() as connection:
         assert set(connection.scalars(sa.text("select step_name from rota_step"))) == {"slow", "rest"}
+
+
+def test_a_resume_without_a_removed_step_does_not_wait_as_long_as_a_wait_has_taken(start):
+    seen = []
+
+    async def flow(ctx: Context):
+        if len(seen) < 2:
+            await ctx.astep("removed", int)
+        approval = asyncio.create_task(ctx.asleep("approval", "3d"))
+        seen.append(bool((await asyncio.wait([approval], timeout=0.2))[0]))
+        await approval
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("4d")
+    assert (seen, outcomes(box)) == ([False] * 3, ["sleep", "sleep", "succeeded"])

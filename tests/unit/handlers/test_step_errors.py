@@ -1422,3 +1422,20 @@ def test_a_dead_run_shows_the_errors_beside_its_no_retry(start):
     box, _ = start(flow)
     (run,) = box.client.dead()
     assert "KeyError: 'price'" in run["errors"][-1]["traceback"]
+
+
+@pytest.mark.parametrize(("error", "outcome"), [(NoRetry("declined"), "dead"), (OSError(), "retry")])
+def test_the_error_of_a_step_counts_although_its_task_group_has_cancelled_it_since(start, error, outcome):
+    async def flow(ctx: Context):
+        async def pay():
+            failed.set()
+            raise error
+
+        failed = asyncio.Event()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(ctx.astep("pay", pay))
+            await failed.wait()
+            raise Cancel
+
+    box, _ = start(flow)
+    assert outcomes(box)[0] == outcome

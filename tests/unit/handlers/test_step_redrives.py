@@ -72,3 +72,27 @@ def test_a_redrive_does_not_repeat_a_step_that_has_timed_out_beside_it(start):
     box.client.redrive(job, from_step="side")
     box.advance("1h")
     assert seen == [[False, 0]] * 2
+
+
+@pytest.mark.parametrize("own_timeout", [True, False])
+def test_a_redrive_keeps_the_timeout_of_a_sibling(start, own_timeout):
+    seen = []
+
+    async def flow(ctx: Context):
+        def call(name):
+            return ctx.astep(name, stock, slow=not seen)
+
+        if own_timeout:
+            seen.append(await asyncio.gather(in_time(call("a"), 10 if seen else 0.3), in_time(call("b"))))
+        else:
+            task = asyncio.create_task(call("a"))
+            await in_time(call("b"))
+            task.cancel()
+            await asyncio.wait([task])
+        await ctx.astep("tell", int)
+        raise NoRetry("stopped")
+
+    box, job = start(flow)
+    refusals = [*box.client.redrive(job, from_step="a").left.values()]
+    box.advance("1h")
+    assert seen == [[False, False], [True, False]] if own_timeout else "lost a race to 'b'" in refusals[0]

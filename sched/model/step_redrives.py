@@ -1,0 +1,92 @@
+"""Says which rows a redrive from a step deletes, and when it would split a race (`steps.py`). Pure."""
+
+from __future__ import annotations
+
+import json
+import math
+from bisect import bisect
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.model.steps import in_turns
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from rota.sched.model.steps import Step
+
+
+def repeated(steps: Collection[Step], name: str) -> list[str]:
+    """The rows that a redrive from a step deletes: its own, those that began after its outcome, and those of its race."""
+    rows = [step for step in steps if name in {step.step_name, step.call_of}]
+    if first := _first_outcome(steps, name):
+        later = (step for step in steps if step.after_turn is None or step.after_turn >= first.seen_at)
+        latest = _latest_number(first)
+        rows += [step for step in later if step.number > latest]
+        rows += _timed_out_with(steps, first) if first.is_cancelled else _losers(steps, rows)
+    # A timeout around work outside the steps may have led to the step. The redrive decides that anew.
+    causes = [step for step in steps if rows and (timer := _timer(step)).get("then") == name and "alone" in timer]
+    return sorted({step.step_name for step in (*rows, *causes)})
+
+
+def winners_over(steps: Collection[Step], name: str) -> list[str]:
+    """The outcomes that a redrive from a step keeps, although one of them has probably cancelled that step's task."""
+    if not (first := _first_outcome(steps, name)):
+        return []
+    deleted = set(repeated(steps, name))
+    kept = [step for step in in_turns(steps) if not (step.is_timer or step.step_name in deleted)]
+    turns = [step.seen_at for step in kept]
+    timeouts = {step.turn for step in steps if step.step_name in deleted and "deadline" in _timer(step)}
+    for lost in (step for step in steps if step.is_cancelled and step.step_name in deleted):
+        began = lost.after_turn or 0
+        if (lost is first or began >= first.seen_at) and lost.turn not in timeouts:
+            rivals = [
+                step.call_of or step.step_name for step in kept[bisect(turns, began) : bisect(turns, lost.seen_at)]
+            ]
+            timers = (step for step in _timers_before(steps, lost) if step.step_name not in deleted)
+            timed_out = [each for step in timers for each in _timer(step).get("running", ())] if lost is first else []
+            if timed_out or rivals:
+                return timed_out or rivals
+    return []
+
+
+def _first_outcome(steps: Collection[Step], name: str) -> Step | None:
+    own = (step for step in steps if step.ended_at and name in {step.step_name, step.call_of})
+    return min(own, key=lambda step: step.number, default=None)
+
+
+def _latest_number(step: Step) -> int:
+    """A step's number. A cancel takes no turn of its own, so for that, it is the latest number of any row at the time."""
+    return max(step.number, json.loads(str(step.result)).get("after", [0])[0] if step.is_cancelled else 0)
+
+
+def _timer(step: Step) -> dict[str, Any]:
+    """The fields of a timer's row (`Firing`). Giving up on a thread counts as a deadline."""
+    fields = json.loads(str(step.result)) if step.is_timer else {}
+    return fields if isinstance(fields, dict) else {"deadline": True}
+
+
+def _timers_before(steps: Collection[Step], cancelled: Step) -> Iterator[Step]:
+    """The timers that have fired between the latest outcome and a cancel, while its call was in progress."""
+    latest = _latest_number(cancelled)
+    for step in (step for step in steps if step.is_timer and step.turn == cancelled.turn and step.number <= latest):
+        if step.number > cancelled.number or cancelled.call_of in _timer(step).get("running", ()):
+            yield step
+
+
+def _timed_out_with(steps: Collection[Step], first: Step) -> list[Step]:
+    """The timers that may have cancelled a call, and the other calls that they have cancelled."""
+    cancelled, rows = [step for step in steps if step.is_cancelled and step.turn == first.turn], []
+    for step in _timers_before(steps, first):
+        running = (timer := _timer(step)).get("running", ())
+        lists_all = len(running) == timer.get("total", 0)
+        if first.call_of in running or not (running and lists_all):
+            rows += [step, *(each for each in cancelled if each.call_of in running or not lists_all)]
+    return rows
+
+
+def _losers(steps: Collection[Step], deleted: Collection[Step]) -> list[Step]:
+    """The calls that the handler has cancelled right after a deleted outcome, and not after a timer."""
+    won = {step.seen_at for step in in_turns(deleted) if not step.is_timer}
+    fired = {step.turn: step.number for step in sorted(steps, key=lambda step: -step.number) if step.is_timer}
+    cancelled = (step for step in steps if step.is_cancelled and step.seen_at in won)
+    return [step for step in cancelled if _latest_number(step) < fired.get(step.turn, math.inf)]
