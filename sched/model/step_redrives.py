@@ -46,7 +46,7 @@ def winners_over(steps: Collection[Step], name: str) -> list[str]:
             timed_out = [each for step in timers for each in _timer(step).get("running", ())] if lost is first else []
             if timed_out or rivals:
                 return timed_out or rivals
-    return []
+    return [str(step.call_of) for step in _cancelled_with(steps, first) if step.step_name not in deleted]
 
 
 def _first_outcome(steps: Collection[Step], name: str) -> Step | None:
@@ -75,13 +75,25 @@ def _timers_before(steps: Collection[Step], cancelled: Step) -> Iterator[Step]:
 
 def _timed_out_with(steps: Collection[Step], first: Step) -> list[Step]:
     """The timers that may have cancelled a call, and the other calls that they have cancelled."""
-    cancelled, rows = [step for step in steps if step.is_cancelled and step.turn == first.turn], []
-    for step in _timers_before(steps, first):
-        running = (timer := _timer(step)).get("running", ())
-        lists_all = len(running) == timer.get("total", 0)
-        if first.call_of in running or not (running and lists_all):
-            rows += [step, *(each for each in cancelled if each.call_of in running or not lists_all)]
-    return rows
+    own = [step for step in _timers_before(steps, first) if _may_cover(_timer(step), str(first.call_of))]
+    others = (step for step in steps if step.is_timer and step.turn == first.turn and step not in own)
+    foreign = {name for step in others for name in _timer(step).get("running", ())}
+    inside = {name for step in own for name in _timer(step).get("running", ())}
+    together = {step.call_of for step in _cancelled_with(steps, first)} - foreign  # as by a task group
+    cancelled = (step for step in steps if step.is_cancelled and step.turn == first.turn)
+    return [*own, *(step for step in cancelled if step.call_of in inside or step.call_of in together)]
+
+
+def _may_cover(timer: dict[str, Any], name: str) -> bool:
+    running = timer.get("running", ())
+    return name in running or not running or len(running) < timer["total"]
+
+
+def _cancelled_with(steps: Collection[Step], first: Step) -> list[Step]:
+    """The cancelled calls after which the handler has gone on with the same call as after `first`."""
+    cancelled = [step for step in steps if first.is_cancelled and step.is_cancelled and step.turn == first.turn]
+    thens = {step.step_name: json.loads(str(step.result)).get("then") for step in cancelled}
+    return [step for step in cancelled if thens[step.step_name] == thens[first.step_name]]
 
 
 def _losers(steps: Collection[Step], deleted: Collection[Step]) -> list[Step]:

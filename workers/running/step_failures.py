@@ -203,8 +203,6 @@ class Failures:
         """Those that are not stored."""
         self.unfinished: dict[str, None] = {}
         """The steps whose functions are running, or were cancelled."""
-        self.unheard: list[tuple[BaseException, Exception]] = []
-        """The cancels that have overtaken the error of a step's function, each with that error."""
         self.missed: list[tuple[BaseException, FailedStep]] = []
         """The errors of waits that have timed out and of ended children, after which no step has begun yet."""
         self._acted_on: dict[int, FailedStep] = {}
@@ -243,13 +241,6 @@ class Failures:
         known = [each for each in self.pending.copy() if not each.is_hidden_from(task)]
         cancel_hidden = any(isinstance(each.error, asyncio.CancelledError) for each in {*self.pending} - {*known})
         return [each for each in known if each.error is not None] if cancel_hidden else known
-
-    def with_unheard(self, group: BaseException | None) -> Exception | None:
-        """A task group's error together with those of the steps that it has cancelled just after they had failed, if any."""
-        lost = [error for cancel, error in self.unheard if self.of(cancel) in self.pending]
-        if not (lost and isinstance(group, ExceptionGroup)):
-            return None
-        return ExceptionGroup(group.message, [*group.exceptions, *lost]).with_traceback(group.__traceback__)
 
     def blame(self, error: BaseException | None) -> FailedStep | None:
         """Says what an error that leaves the handler has to do with its steps. A step that may not run again comes first."""

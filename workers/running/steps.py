@@ -57,6 +57,7 @@ _REPLACED = (
     "run %s has come to the new step %r, and has left out its stored step %r. Unless a deploy has meant that, the handler "
     "has taken a second path: check both steps"
 )
+_UNHEARD = "run %s has cancelled step %r before it got that step's error, which therefore does not count: %s"
 _LATE = (
     "step {!r}, which comes after the job has replaced itself. A replaced job gets no retry or resume, so "
     "submit the successor in the last step, or after it"
@@ -125,9 +126,6 @@ class Steps(StepState):
         self.attempt.had_failed_step = bool(self.errors)
         self.stored, self.to_await, self.errors = {}, [], []
         attempt, step = self.attempt, self.failures.blame(error)
-        if not attempt.halt and (whole := self.failures.with_unheard(error)):
-            elapsed = time.monotonic() - attempt.began
-            attempt.halt = Halt(judge(attempt, None, whole, CHANCE.random(), elapsed, step=step), whole)
         if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:
             lost = NoRetry(f"the run has ended in or after {_LATE.format(self.after_hand_over)}")
             lost.__cause__ = attempt.halt.error if attempt.halt else error
@@ -433,9 +431,9 @@ class Steps(StepState):
                 self.failures.unfinished.pop(call.name, None)
                 try:
                     backoff = yield from self._failed(call, own, error)
-                except asyncio.CancelledError as cancel:
-                    if isinstance(error, Exception) and (not call.retry or isinstance(error, NoRetry)):
-                        self.failures.unheard.append((cancel, error))
+                except asyncio.CancelledError:
+                    if isinstance(error, Exception):
+                        log.warning(_UNHEARD, attempt.run.key, call.name, summary_of(error))
                     raise
             else:
                 self.failures.unfinished.pop(call.name, None)

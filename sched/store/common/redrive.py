@@ -223,8 +223,10 @@ def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Ste
     for key in batch.runs:
         steps = yield from keeping_steps(store).steps_of(key)
         if winners := " or ".join(map(repr, winners_over(steps, name)[-3:])):
-            cause = f"the task of step {name!r} has probably lost a race to {winners}, and would lose it again"
-            batch.left[key] = f"{cause}: to repeat the race, redrive from its winner, or from a step before it"
+            cause = (
+                f"the task of step {name!r} has probably lost a race to {winners}, or was cancelled together with it"
+            )
+            batch.left[key] = f"{cause}: to repeat them all, redrive from the winner, or from a step before them"
         elif names := repeated(steps, name):
             found[key] = names
     why = f"it has no stored step {name!r}: `rota show` lists its steps, and a redrive runs an unfinished step anyway"

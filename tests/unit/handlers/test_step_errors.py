@@ -1424,12 +1424,11 @@ def test_a_dead_run_shows_the_errors_beside_its_no_retry(start):
     assert "KeyError: 'price'" in run["errors"][-1]["traceback"]
 
 
-@pytest.mark.parametrize(("error", "outcome"), [(NoRetry("declined"), "dead"), (OSError(), "retry")])
-def test_the_error_of_a_step_counts_although_its_task_group_has_cancelled_it_since(start, error, outcome):
+def test_the_error_of_a_step_is_logged_if_a_cancel_overtakes_it(start, caplog):
     async def flow(ctx: Context):
         async def pay():
             failed.set()
-            raise error
+            raise NoRetry("declined")
 
         failed = asyncio.Event()
         async with asyncio.TaskGroup() as group:
@@ -1437,5 +1436,5 @@ def test_the_error_of_a_step_counts_although_its_task_group_has_cancelled_it_sin
             await failed.wait()
             raise Cancel
 
-    box, _ = start(flow)
-    assert outcomes(box)[0] == outcome
+    start(flow)
+    assert "does not count: NoRetry: declined" in caplog.text

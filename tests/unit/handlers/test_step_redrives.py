@@ -75,24 +75,19 @@ def test_a_redrive_does_not_repeat_a_step_that_has_timed_out_beside_it(start):
 
 
 @pytest.mark.parametrize("own_timeout", [True, False])
-def test_a_redrive_keeps_the_timeout_of_a_sibling(start, own_timeout):
+def test_a_redrive_does_not_split_steps_that_were_cancelled_together(start, own_timeout):
     seen = []
 
     async def flow(ctx: Context):
-        def call(name):
-            return ctx.astep(name, stock, slow=not seen)
-
-        if own_timeout:
-            seen.append(await asyncio.gather(in_time(call("a"), 10 if seen else 0.3), in_time(call("b"))))
-        else:
-            task = asyncio.create_task(call("a"))
-            await in_time(call("b"))
+        a, b = (ctx.astep(name, stock, slow=not seen) for name in "ab")
+        task = asyncio.create_task(in_time(b) if own_timeout else b)
+        if not (done := await in_time(a, 10 if seen else 0.3)) and not own_timeout:
             task.cancel()
-            await asyncio.wait([task])
-        await ctx.astep("tell", int)
+        await asyncio.wait([task])
+        await ctx.astep("tell", seen.append, done and not task.cancelled())
         raise NoRetry("stopped")
 
     box, job = start(flow)
-    refusals = [*box.client.redrive(job, from_step="a").left.values()]
+    assert [bool(box.client.redrive(job, from_step=name).left) for name in "ba"] == [True, own_timeout]
     box.advance("1h")
-    assert seen == [[False, False], [True, False]] if own_timeout else "lost a race to 'b'" in refusals[0]
+    assert seen == [False] + [True] * (not own_timeout)
