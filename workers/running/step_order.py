@@ -44,6 +44,8 @@ _DELAYED = (
     "the resume of run %s has waited %g s for tasks to come back to their stored steps, and goes on without them: unless a "
     "deploy has changed those steps, move the tasks' other work into steps"
 )
+_REMOVED_AFTER = 1.0
+"""The seconds that a task gets which waits for an event or a queue, because a thread may feed those."""
 _LOOKED = 100
 """A replay checks its tasks before each outcome only while at most this many calls are in line."""
 
@@ -273,11 +275,8 @@ class Order:
                     heapq.heappop(self._line)
                 if await self._replay_timer():
                     continue
-                if not self._line:  # after a deploy, the awaited call may never come
-                    if self.timers.held and time.monotonic() - self._since > branches.PATIENCE:
-                        self._lose_patience()
-                    self.timers.release()
-                    await asyncio.sleep(LOOK_SECONDS * self._awaits_timer())
+                if not self._line:
+                    await self._await_call()
                     continue
                 first = self._line[0][2]
                 stored = first.outcome if self._place(first) < math.inf else None
@@ -286,15 +285,23 @@ class Order:
                 if stored is None:
                     self._pass_last_timers()
                     await self._admit(lambda _: True)
-                else:
-                    self._skip_before(stored)
+                elif self._skip_before(stored):
                     heapq.heappop(self._line)[-1].set_result(None)
+                else:
+                    continue
                 self._since, self._latest = time.monotonic(), stored or self._latest
         except Exception as error:  # noqa: BLE001 - the calls raise it, instead of waiting for ever
             for *_, turn in (each for each in self._line if not each[-1].done()):
                 turn.set_exception(error)
         finally:
             self._free_giver()
+
+    async def _await_call(self) -> None:
+        """Waits a moment for the next call. After a deploy, it may never come while timers are held back."""
+        if self.timers.held and time.monotonic() - self._since > branches.PATIENCE:
+            self._lose_patience()
+        self.timers.release()
+        await asyncio.sleep(LOOK_SECONDS * self._awaits_timer())
 
     def _free_giver(self) -> None:
         self._giver = None
@@ -341,28 +348,55 @@ class Order:
         if not self._todo or self._branches.ended or (stored and len(self._line) > _LOOKED and self._is_first(stored)):
             return False
         asked = {call.outcome.step_name for *_, call, _ in self._line if call.outcome}
-        behind = stored is None or any(  # a step had begun by then, and has not begun now
-            row.step_name not in asked and not row.is_timer and (row.after_turn or 0) < stored.seen_at
-            for row in islice(self._todo.values(), _LOOKED)
-            if row.after_turn is not None or self._places[row.step_name] < self._places[stored.step_name]
-        )
+        behind = stored is None or self._is_behind(stored, asked)
         look, waited = self._branches.look(), time.monotonic() - self._since
+        if behind and look.working and await self._pass_removed(asked, waited):
+            return True
+        if behind and look.working and self.timers.stands_still(surely=True):
+            look = look._replace(working=None, timed=False)
         early = waited < _between(self._latest, stored) and any(self.timers.working())
         if look.working and self._patience > 0 and (behind or early):
             await self._be_patient(releases=behind)
             return True
         if stored is None or not behind:
             return False
+        took = 0 if stored.until else seconds_between(stored.begun_at, str(stored.ended_at))
         if any(map(_is_new_step, (call for *_, call, _ in self._line))):  # a deploy has added it
             await self._admit(_is_new_step)
-        elif not self.inserted:  # a timeout may yet lead a task to the missing step
-            took = 0 if stored.until else seconds_between(stored.begun_at, str(stored.ended_at))
-            if not (look.timed and self._patience > 0 and waited < 1 + took):
-                return False
+        elif self.inserted:
+            self.timers.release()
+            await asyncio.sleep(LOOK_SECONDS)
+        elif look.timed and self._patience > 0 and waited < 1 + took:  # a timeout may yet lead to the missing step
             await self._be_patient(releases=True)
-            return True
-        self.timers.release()
-        await asyncio.sleep(LOOK_SECONDS)
+        else:
+            return False
+        return True
+
+    def _is_behind(self, stored: Step, asked: set[str]) -> bool:
+        """Whether a step had begun before an outcome, and has not begun now. Or a new step delays a task's earlier timer."""
+        if paths := {each.path for each in self._next_timers() if each.turn < stored.seen_at}:
+            added = (call for *_, call, _ in self._line if _is_new_step(call))
+            if any(call.branch and call.branch.path in paths for call in (*self.inserted, *added)):
+                return True
+        return any(
+            row.step_name not in asked and not row.is_timer and (row.after_turn or 0) < stored.seen_at
+            for row in islice((self._todo or {}).values(), _LOOKED)
+            if row.after_turn is not None or self._places[row.step_name] < self._places[stored.step_name]
+        )
+
+    async def _pass_removed(self, asked: set[str], waited: float) -> bool:
+        """Passes the next outcome if the later calls have all begun after it, and no task is on its way to it.
+
+        A deploy has then removed its step. To end sleeps in search of it would let them overtake those calls.
+        """
+        head, *rest = islice((self._todo or {}).values(), _LOOKED)
+        rows = (*rest, *(call.outcome for *_, call, _ in self._line if call.outcome))
+        if head.is_timer or head.step_name in asked or any((row.after_turn or 0) < head.seen_at for row in rows):
+            return False
+        new = self.inserted or any(not call.outcome for *_, call, _ in self._line)
+        if new or not self.timers.stands_still(surely=False):
+            return False
+        self._pass(head.step_name) if waited > _REMOVED_AFTER else await asyncio.sleep(LOOK_SECONDS)
         return True
 
     async def _be_patient(self, *, releases: bool = False) -> None:
@@ -383,12 +417,18 @@ class Order:
     def _is_first(self, stored: Step) -> bool:
         return next(iter(self._todo or ()), None) == stored.step_name
 
-    def _skip_before(self, stored: Step) -> None:
-        """Forgets the earlier rows that nothing has asked for, because a deploy has removed their steps."""
+    def _skip_before(self, stored: Step) -> bool:
+        """Forgets the earlier rows that nothing has asked for, because a deploy has removed their steps.
+
+        Returns False if that has uncovered a timer, which the handler may still have.
+        """
         while self._todo and self._places[next(iter(self._todo))] < self._places[stored.step_name]:
             if (row := next(iter(self._todo.values()))).is_timer and row.turn == stored.turn:
-                return  # a deploy has added the step, perhaps before the timer
+                break  # a deploy has added the step, perhaps before the timer
             self._pass(row.step_name)
+            if not row.is_timer and any(self._next_timers()):
+                return False
+        return True
 
     # Timers.
 

@@ -134,10 +134,11 @@ class Timers(TimerSearch):
 
     def _fire_in_its_time(self, timer: Timer) -> None:
         self.firings += 1
-        moved = (each for each in self._doubts.firings.values() if each.is_pause and each.is_like(timer))
-        firing = self._doubts.by_key.get(timer.key) or (next(moved, None) if self._doubts.owes() else None)
-        if firing and (found := self.find(firing)) and found.timer is timer:
+        if (firing := self.row_of(timer)) and (found := self.find(firing)) and found.timer is timer:
             if self._replay.inserted and self._doubts.is_early(firing):
+                if firing.is_pause and timer.length > 0:
+                    timer.give_back(-math.inf)
+                    return
                 self._doubts.fired_anew()
             self.fire(firing, found)
             return

@@ -323,7 +323,7 @@ def test_a_resume_that_has_waited_in_vain_for_a_task_is_logged(start, monkeypatc
     names = ["removed", "kept"]
 
     async def flow(ctx: Context):
-        listener = asyncio.create_task(stock(slow=True))
+        listener = asyncio.create_task(asyncio.StreamReader().read())
         for name in names:
             await ctx.astep(name, int)
         listener.cancel()
@@ -489,3 +489,47 @@ def test_a_resume_without_a_removed_step_does_not_wait_as_long_as_a_wait_has_tak
     box, _ = start(flow)
     box.advance("4d")
     assert (seen, outcomes(box)) == ([False] * 3, ["sleep", "sleep", "succeeded"])
+
+
+@pytest.mark.parametrize("deploy", ["removes above", "removes beside", "adds"])
+def test_a_deploy_lets_no_stored_sleep_overtake_the_outcomes_before_it(start, deploy):
+    seen = []
+
+    async def flow(ctx: Context):
+        async def flush():
+            await asyncio.sleep(0.5)
+            return len(rows)
+
+        if deploy == "removes above" and not seen:
+            await ctx.astep("removed", int)
+        rows, task = [], asyncio.create_task(flush())
+        if deploy == ("adds" if seen else "removes beside"):
+            await ctx.astep("changed", asyncio.sleep, 0.7 * len(seen))
+        rows.append(await ctx.astep("row", int))
+        seen.append(await task)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert seen == seen[:1] * 2
+
+
+@pytest.mark.parametrize("adds", [True, False])
+def test_a_deploy_lets_no_outcome_overtake_the_stored_sleep_before_it(start, adds):
+    seen = []
+
+    async def flow(ctx: Context):
+        slept = asyncio.Event()
+        task = asyncio.create_task(ctx.astep("slow", slept.wait))
+        await ctx.astep("mail", int)
+        if adds == bool(seen):
+            await ctx.astep("changed", int)
+        await asyncio.sleep(0.3)
+        seen.append(task.done())
+        slept.set()
+        await task
+        await asyncio.gather(ctx.asleep("rest", 60), ctx.asleep("more", 120))
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert seen == [False] * 3
