@@ -28,6 +28,7 @@ from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
+from rota.workers.running.task_tree import SLEEP
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -43,6 +44,10 @@ log = logging.getLogger("rota.workers.steps")
 _DELAYED = (
     "the resume of run %s has waited %g s for tasks to come back to their stored steps, and goes on without them: unless a "
     "deploy has changed those steps, move the tasks' other work into steps"
+)
+_CHANGED = (
+    "the resume of run %s has gained or lost step %r, probably after a deploy. Its tasks use asyncio.sleep, and "
+    "may now go on in another order: check the run's steps and its result"
 )
 _REMOVED_AFTER = 1.0
 """The seconds that a task gets which waits for an event or a queue, because a thread may feed those."""
@@ -162,6 +167,7 @@ class Order:
         self._latest: Step | None = None
         self._since, self._patience = time.monotonic(), branches.PATIENCE
         """When `_latest` was replayed, and how much longer the replay may wait for tasks that work."""
+        self._warned = self._has_slept = False
         self.turns = Turns(tasks, calls)
 
     def replay(self, outcomes: Sequence[Step]) -> None:
@@ -170,6 +176,7 @@ class Order:
             (row.step_name, row) for row in outcomes if not row.is_timer or row.step_name in timers
         )
         self._places = {name: n for n, name in enumerate(self._todo)}
+        self._has_slept = any(self._doubts.firings[name].kind == SLEEP for name in timers)
         rows = [row for row in outcomes if not row.is_timer]
         turns = (0, *(row.seen_at for row in rows))
         self._added = {row.step_name for row, before in zip(rows, turns, strict=False) if row.turn == before}
@@ -235,6 +242,7 @@ class Order:
         (self._unstored if self._live else self._replaying).add(call)
         if call.inserted and call.signals is None:
             self.inserted.add(call)
+            self._note_change(call.name)
         if self._live or not self._todo:
             self.timers.go_live()
 
@@ -461,9 +469,17 @@ class Order:
 
     def _pass(self, row: str) -> None:
         assert self._todo is not None
-        del self._todo[row]
+        if not (step := self._todo.pop(row)).is_timer:
+            self._note_change(step.call_of or row)
         if (firing := self._doubts.firings.get(row)) and firing.running:
             self._overdue[row] = firing
+
+    def _note_change(self, step: str) -> None:
+        """Warns once. A task with other steps ends at another place, which a sleeping task may notice."""
+        sleeps = (each.kind == SLEEP and each.of_app for each in self.timers.pending)
+        if not self._warned and (self._has_slept or any(sleeps)):
+            self._warned = True
+            log.warning(_CHANGED, self._run, step)
 
     def _pass_last_timers(self) -> None:
         """Ends a replay of which only timers are left that the handler does not have."""
