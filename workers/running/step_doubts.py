@@ -2,7 +2,8 @@
 
 Usually a resume may begin new steps and leave out stored ones, because deploys do that. But a missed timeout looks the
 same: the handler ships the order that it has refunded. So after a doubt, the handler has to come back to all later stored
-steps before it does anything new. A wrong guess of `timer_search.py` thus fails the run, and takes no second path.
+steps before it does anything new. A wrong guess of `timer_search.py` thus fails the run instead of changing its steps.
+This check does not compare values, and covers a sleep only if Rota takes it for a deadline.
 """
 
 from __future__ import annotations
@@ -186,7 +187,7 @@ class Doubts:
         return any(each.running and each.turn == self._seen() for each in self.firings.values())
 
     def note_new(self, step: str, former: Step | None) -> None:
-        """Notes a call without a row. `former` is the row of that step's call before it."""
+        """Notes a call without a row. `former` is the row of the previous call of the same step."""
         if self.is_replaying():
             self._added = step
         if former and former.ended_at and (then := json.loads(str(former.result))["then"]) != OUTSIDE:

@@ -482,7 +482,7 @@ class Order:
             log.warning(_CHANGED, self._run, step)
 
     def _pass_last_timers(self) -> None:
-        """Ends a replay of which only timers are left that the handler does not have."""
+        """Ends the replay if the remaining rows are timers that the handler has not started again."""
         for firing in [] if self._doubts.owes() else [*self._next_timers()]:
             self._pass(firing.row)
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rota.workers.running.task_tree import Branch, Timer
 
     class Replay(Protocol):
-        """What timers need of `Order`."""
+        """The members of `Order` that `Timers` uses."""
 
         timeouts: Timeouts
         inserted: set[Any]
