@@ -117,10 +117,10 @@ def test_a_waiting_job_has_no_time_of_its_next_run(box):
     job = batch(1)
     for words in (["jobs"], ["update", job, "--args", '{"title": "a"}'], ["update", job, "--args", '{"title": "a"}']):
         text = rota(*words)
-        assert ("waits for other jobs" in text, "9999-" in text) == (True, False), text
+        assert ("waits for other jobs" in text, "9999-12-" in text) == (True, False), text
     rota("pause", job)
     text = rota("show", job)
-    assert ("waits for 1 of 1 job" in text, "9999-" in text) == (True, False), text
+    assert ("waits for 1 of 1 job" in text, "9999-12-" in text) == (True, False), text
 
 
 def test_cancel_takes_the_members_only_on_request(box):

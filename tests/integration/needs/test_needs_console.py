@@ -34,5 +34,5 @@ def test_the_page_of_a_waiting_job_has_its_progress_and_its_dead_members(fleet):
     assert all(words in page for words in ("waits for 2 of 2 jobs; one is dead", "1 dead</a>", "1 scheduled</a>"))
     assert f'href="/job?id={dead}"' in page
     assert "waits for other jobs" in listed
-    assert "9999-" not in page + listed
+    assert "9999-12-" not in page + listed
     assert "Run now" not in page

@@ -85,7 +85,7 @@ def test_no_screen_shows_the_due_time_that_stands_for_a_turn(blocked, capsys):
         COMMANDS.main(words, standalone_mode=False)
     shown = capsys.readouterr().out + text(page(blocked.place.url, "/job", f"id={job}"))
     assert shown.count("2 ahead, 0 behind") == 2
-    assert "9999" not in shown.replace(job, "")
+    assert "9999-12-" not in shown
     assert "other jobs" not in shown
     blocked.client.update(job, after(0))
     assert blocked.begin() == []

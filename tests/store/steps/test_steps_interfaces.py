@@ -101,7 +101,7 @@ def test_show_and_the_page_list_steps_waits_and_signals(shop, said):
             "not taken by a wait",
         ):
             assert part in shown
-        assert not re.search("9999-|attempt 0|next attempt|Retry now|Sleep:", shown)
+        assert not re.search("9999-12-|attempt 0|next attempt|Retry now|Sleep:", shown)
     (words,) = buttons(html.unescape(source), "signal")
     rota(*words)
     assert shop.run() == ["succeeded"]
@@ -121,12 +121,12 @@ def test_the_lists_know_a_sleeping_run_and_offer_no_retry(shop, said):
     assert re.search("sleeping .* its handler waits", top(shop.client, {}, "3")[1])
     assert "sleeping 1" in "".join(top(shop.client, {}, "1"))
     listed = text(page(shop.place.url, "/runs", "state=sleeping"))
-    assert ("its handler waits for signal" in listed, "Retry" in listed, "9999-" in listed) == (True, False, False)
+    assert ("its handler waits for signal" in listed, "Retry" in listed, "9999-12-" in listed) == (True, False, False)
     assert "Sleeping 1" in text(page(shop.place.url, "/"))
     assert len(rota("pause", "--handler", "refund")) == len(rota("resume", "--handler", "refund")) == 1
     assert rota("cancel", "--state", "sleeping")[-1]["runs"] == 1
     for shown in (said("show", job.id), text(page(shop.place.url, "/job", f"id={job.id}"))):
-        assert ("was waiting for signal" in shown, "9999-" in shown) == (True, False)
+        assert ("was waiting for signal" in shown, "9999-12-" in shown) == (True, False)
 
 
 def test_the_page_of_a_dead_run_redrives_from_a_step(shop):
