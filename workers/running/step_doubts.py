@@ -182,6 +182,10 @@ class Doubts:
         """Whether the handler has not come back to a later stored call yet, even to an open one."""
         return self._owes(self._seen())
 
+    def is_added(self, step: str) -> bool:
+        """Whether a call without a row comes before stored ones, and nothing says that it has begun before."""
+        return step not in self._begun and self.owes()
+
     def awaits_timeout(self) -> bool:
         """Whether a stored timeout around a step has to come before the next outcome."""
         return any(each.running and each.turn == self._seen() for each in self.firings.values())

@@ -28,7 +28,6 @@ from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
-from rota.workers.running.task_tree import SLEEP
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -44,10 +43,6 @@ log = logging.getLogger("rota.workers.steps")
 _DELAYED = (
     "the resume of run %s has waited %g s for tasks to come back to their stored steps, and goes on without them: unless a "
     "deploy has changed those steps, move the tasks' other work into steps"
-)
-_CHANGED = (
-    "the resume of run %s has gained or lost step %r, probably after a deploy. Its tasks use asyncio.sleep, and "
-    "may now go on in another order: check the run's steps and its result"
 )
 _REMOVED_AFTER = 1.0
 """The seconds that a task gets which waits for an event or a queue, because a thread may feed those."""
@@ -67,6 +62,7 @@ class Call:
     failed_at: when it has first failed, on the monotonic clock.
     absorbs: the number of cancels that did not end the call, and that its replay therefore ignores, too.
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
+    added, overtaken: only a deploy can explain it, and the replay has gone on while it was in line (`step_shifts.py`).
     settling: it has taken a turn, and has not returned.
     writes: it has begun to commit writes or jobs with its result.
     turn_at: when it has last joined the end of the line of turns, on the monotonic clock.
@@ -92,6 +88,8 @@ class Call:
     free: range = range(0)
     absorbs: int = 0
     inserted: bool = False
+    added: bool = False
+    overtaken: bool = False
     first: asyncio.Event | None = None
     awaited: bool = False
     order: Order | None = None
@@ -167,7 +165,12 @@ class Order:
         self._latest: Step | None = None
         self._since, self._patience = time.monotonic(), branches.PATIENCE
         """When `_latest` was replayed, and how much longer the replay may wait for tasks that work."""
-        self._warned = self._has_slept = False
+        self._events = 0
+        """The number of stored outcomes and timers that were replayed while calls were in line."""
+        self.entangled = False
+        """Whether the stored steps are more than a plain fan-out, so that their tasks may well watch each other."""
+        self.overtaken: str | None = None
+        """An `added` call during which the replay has gone on."""
         self.turns = Turns(tasks, calls)
 
     def replay(self, outcomes: Sequence[Step]) -> None:
@@ -176,7 +179,7 @@ class Order:
             (row.step_name, row) for row in outcomes if not row.is_timer or row.step_name in timers
         )
         self._places = {name: n for n, name in enumerate(self._todo)}
-        self._has_slept = any(self._doubts.firings[name].kind == SLEEP for name in timers)
+        self.entangled = any(self._doubts.firings[name].is_pause for name in timers)
         rows = [row for row in outcomes if not row.is_timer]
         turns = (0, *(row.seen_at for row in rows))
         self._added = {row.step_name for row, before in zip(rows, turns, strict=False) if row.turn == before}
@@ -219,6 +222,7 @@ class Order:
     async def begin(self, call: Call) -> None:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         call.branch = self.timers.begin(call.name)
+        self.entangled = self.entangled or bool((call.stored or call.row) and not call.branch.is_fanned_out)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
@@ -229,8 +233,9 @@ class Order:
                 await (asyncio.wait([due]) if due else asyncio.sleep(LOOK_SECONDS / 5))
             self._alone = call if not self._line and self._quiet() and self._is_next(call) else None
             if not self._alone:
-                turn = self._join_line(call)
+                turn, events = self._join_line(call), self._events
                 await _absorbing(call, turn, call.absorbs) if call.absorbs else await turn
+                call.overtaken = events < self._events
         except asyncio.CancelledError:
             if call.signals is None and self._delay_cancel(call):
                 await _absorbing(call, self._join_line(call), math.inf)
@@ -242,7 +247,6 @@ class Order:
         (self._unstored if self._live else self._replaying).add(call)
         if call.inserted and call.signals is None:
             self.inserted.add(call)
-            self._note_change(call.name)
         if self._live or not self._todo:
             self.timers.go_live()
 
@@ -295,6 +299,7 @@ class Order:
                     await self._admit(lambda _: True)
                 elif self._skip_before(stored):
                     heapq.heappop(self._line)[-1].set_result(None)
+                    self._note_event()
                 else:
                     continue
                 self._since, self._latest = time.monotonic(), stored or self._latest
@@ -425,6 +430,14 @@ class Order:
     def _is_first(self, stored: Step) -> bool:
         return next(iter(self._todo or ()), None) == stored.step_name
 
+    def pass_until(self, turn: int) -> None:
+        """Forgets the outcomes up to a turn, because the handler has come to an open wait that began after them."""
+        for row in [*takewhile(lambda row: row.seen_at + row.is_timer <= turn, (self._todo or {}).values())]:
+            self._pass(row.step_name)
+        self._pass_last_timers()
+        for call in self._unstored:
+            call.inserted &= bool(self._todo)
+
     def _skip_before(self, stored: Step) -> bool:
         """Forgets the earlier rows that nothing has asked for, because a deploy has removed their steps.
 
@@ -453,6 +466,8 @@ class Order:
 
     def note_firing(self, row: str | None) -> None:
         self._alone = None
+        if row:
+            self._note_event()
         self._overdue.pop(str(row), None)
         if self._todo:
             self._todo.pop(str(row), None)
@@ -469,17 +484,14 @@ class Order:
 
     def _pass(self, row: str) -> None:
         assert self._todo is not None
-        if not (step := self._todo.pop(row)).is_timer:
-            self._note_change(step.call_of or row)
+        del self._todo[row]
         if (firing := self._doubts.firings.get(row)) and firing.running:
             self._overdue[row] = firing
 
-    def _note_change(self, step: str) -> None:
-        """Warns once. A task with other steps ends at another place, which a sleeping task may notice."""
-        sleeps = (each.kind == SLEEP and each.of_app for each in self.timers.pending)
-        if not self._warned and (self._has_slept or any(sleeps)):
-            self._warned = True
-            log.warning(_CHANGED, self._run, step)
+    def _note_event(self) -> None:
+        self._events += 1
+        self.entangled = self.entangled or self.timers.has_listeners()
+        self.overtaken = self.overtaken or min((call.name for call in self._unstored if call.added), default=None)
 
     def _pass_last_timers(self) -> None:
         """Ends the replay if the remaining rows are timers that the handler has not started again."""
@@ -498,6 +510,8 @@ class Order:
             if self._patience > 0 and not (found and found.timer.due) and self.timers.lags(firing, found):
                 await self._be_patient(releases=True)
                 return True
+            if found and firing.is_pause and (added := self._delaying(firing, lacking)):
+                return await self._let_finish(added)
             if found:
                 for row in lacking:
                     self._pass(row)
@@ -509,6 +523,32 @@ class Order:
                 return True
             lacking.append(firing.row)
         return False
+
+    def _delaying(self, firing: Firing, lacking: list[str]) -> set[Call]:
+        """The added steps that may keep a task from a stored step or timer which came before this timer."""
+        assert self._todo is not None
+        added = self.inserted | {call for *_, call, _ in self._line[:_LOOKED] if self._is_added(call, firing.turn)}
+        if not added or self.timers.is_on_its_way():
+            return set()
+        asked, number = {call.name for call in self._calls}, self._todo[firing.row].number
+        begun = (row for row in islice(self._todo.values(), _LOOKED) if row.number < number and not row.is_timer)
+        if any((row.call_of or row.step_name) not in asked for row in begun):
+            return added
+        paths = {self._doubts.firings[row].path for row in lacking}
+        return {call for call in added if call.branch and call.branch.path in paths}
+
+    async def _let_finish(self, added: set[Call]) -> bool:
+        """Begins added steps, or waits a moment for them. Returns False if one is stored, and only needs its turn."""
+        if any(call.outcome for call in added):
+            return False
+        await (asyncio.sleep(LOOK_SECONDS) if self.inserted >= added else self._admit(added.__contains__))
+        return True
+
+    def _is_added(self, call: Call, turn: int) -> bool:
+        """Whether a step has no row, or an earlier resume has inserted it at this turn."""
+        if row := call.outcome:
+            return row.turn == turn and row.step_name in self._added
+        return call.signals is None and not call.row
 
     def _fire_ahead(self, place: float) -> bool:
         """Fires a timeout before earlier outcomes that no task asks for. Its step may hold a lock which their tasks need."""

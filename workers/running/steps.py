@@ -40,6 +40,7 @@ from rota.workers.running.step_functions import Function, StepAttempt, conversio
 from rota.workers.running.step_order import Call, Order
 from rota.workers.running.step_parking import ACTED, Parking, log
 from rota.workers.running.step_retries import Unsettled, begin_retry, fingerprint, is_only_holder
+from rota.workers.running.step_shifts import Shifts
 from rota.workers.running.step_state import IN_STEP, StepState
 from rota.workers.running.step_threads import Threads
 
@@ -75,7 +76,7 @@ class Steps(StepState):
         self._replays = attempt.run.returned
         """True until the first call without a stored outcome."""
         self._order: Order | None = None
-        self.threads, self.detours = Threads(self), Detours(self)
+        self.threads, self.detours, self._shifts = Threads(self), Detours(self), Shifts(self)
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
         self._after_gaps: list[str] = []
@@ -119,6 +120,7 @@ class Steps(StepState):
             or self.overtaken()
             or self.detours.left_out()
             or self.doubts.left_out()
+            or self._shifts.left_out(self._order)
         ):
             self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
         if replaced := self.doubts.replaced(returned=returned):
@@ -190,6 +192,8 @@ class Steps(StepState):
                 yield from self.detours.check(call, handled)
                 if self.stored and not (call.stored or call.row):
                     yield from self._check_doubts(call)
+                if self.stored and call.order and not call.outcome:
+                    yield from self._shifts.check(call, call.order)
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
@@ -206,10 +210,10 @@ class Steps(StepState):
         except BaseException as error:
             if self.failures.of(error):
                 self._used.discard(call.name)
-            elif isinstance(error, Exception):
-                if not (tasks and tasks.ended):
-                    self.refuse(error)
-            elif isinstance(error, Suspend) and call.task:  # asyncio must not log it as never retrieved
+            elif isinstance(error, Exception) and not (tasks and tasks.ended):
+                self.refuse(error)
+            if call.task and (isinstance(error, Suspend) or self.attempt.halt) and not self.failures.of(error):
+                # asyncio must not log it as never retrieved
                 call.task.add_done_callback(lambda task: task.cancelled() or task.exception())
             raise
         finally:
@@ -348,6 +352,7 @@ class Steps(StepState):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
             numbers = {0, *(step.number for step in rows)}
+            rows = self._shifts.replay(rows)
             old = (step for step in rows if step.turn is None and step.ended_at and not self._retried)
             self._after_gaps = [step.step_name for step in old if step.number - 1 not in numbers]
             self.threads.replay(rows)

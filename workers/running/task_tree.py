@@ -26,6 +26,7 @@ _GO_BETWEENS = ("asyncio.", "anyio.", "async_timeout", "contextlib", "rota.worke
 _LOOPS = {"asyncio.events", "asyncio.runners", "rota.workers.runtime.event_loop"}
 _TIMEOUTS = {"_on_timeout", "_release_waiter", "_handle_timeout", "_timeout"}
 """The callbacks of the timeouts of asyncio, async_timeout and anyio."""
+_COLLECTORS = ("gather.", "TaskGroup.", "_release_waiter")
 _MOST_UNSEEN, _MOST_ENDED = 100, 100_000
 
 
@@ -51,6 +52,7 @@ class Branch:
         self.parent, self.function = parent, function
         self.timers: dict[Timer, None] = {}
         self._since_call: dict[str, int] = {}
+        self.tasks: list[Callable[[], asyncio.Task[Any] | None]] = []
         self._children: dict[str, int] = {}
         self.path = self._anchor = _name(function)
         if parent:
@@ -74,6 +76,22 @@ class Branch:
         if not added:
             self._anchor, self._since_call = _name(self.call, occurrence), {}
         self.call, self.woken = None, False
+
+    @property
+    def is_fanned_out(self) -> bool:
+        """Whether it has no unfinished tasks, and nothing but a `gather`, a task group or a `wait_for` waits for it."""
+        return not self.has_tasks() and all(each.watchers(*_COLLECTORS) for each in self.lineage() if each.parent)
+
+    def watchers(self, *functions: str) -> list[Any]:
+        """The callbacks that wait for its task, by the beginning of their names."""
+        callbacks = (getattr(each, "func", each) for each, _ in getattr(self.task(), "_callbacks", None) or ())
+        return [each for each in callbacks if getattr(each, "__qualname__", "").startswith(functions)]
+
+    def has_tasks(self) -> bool:
+        """Whether a task that it has created is unfinished. Forgets the latest finished ones."""
+        while self.tasks and not ((task := self.tasks[-1]()) and not task.done()):
+            self.tasks.pop()
+        return bool(self.tasks)
 
     def timeouts(self) -> Iterator[Timer]:
         """The pending timeouts of this task and of its creators, from the inside out."""
@@ -114,18 +132,16 @@ class Timer(asyncio.TimerHandle):
     @property
     def is_deadline(self) -> bool:
         """Whether the handler's path is likely to depend on it: it is a timeout, or a task that only sleeps."""
-        return self.kind == TIMEOUT or (self.branch.function == self.kind == SLEEP and not self._watchers("gather."))
+        return self.kind == TIMEOUT or (
+            self.branch.function == self.kind == SLEEP and not self.branch.watchers("gather.")
+        )
 
     @property
     def may_decide(self) -> bool:
         """Whether it is a deadline, or a sleep of a task that is in a race of `asyncio.wait`."""
-        waits = self._watchers("_wait.") if self.kind == SLEEP and self.of_app else ()
+        waits = self.branch.watchers("_wait.") if self.kind == SLEEP and self.of_app else ()
         ways = (inspect.getclosurevars(each).nonlocals.get("return_when") for each in waits)
         return self.is_deadline or asyncio.FIRST_COMPLETED in ways
-
-    def _watchers(self, function: str) -> list[Any]:
-        callbacks = getattr(self.branch.task(), "_callbacks", None) or ()
-        return [each for each, _ in callbacks if getattr(each, "__qualname__", "").startswith(function)]
 
     def ring(self) -> None:
         self.due, tree = True, self._tree
@@ -203,6 +219,9 @@ class Tree:
 
     def _adopt(self, task: asyncio.Task[Any], branch: Branch) -> Branch:
         self.branches[task], branch.task = branch, ref(task)
+        if branch.parent:
+            branch.parent.has_tasks()
+            branch.parent.tasks.append(branch.task)
         return branch
 
     def start_task(self, create: Callable[[], asyncio.Task[Any]], coroutine: object) -> asyncio.Task[Any]:

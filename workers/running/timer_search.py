@@ -86,18 +86,26 @@ class TimerSearch:
             if not rests and is_working(branch.task(), self._tree.branches):
                 yield branch
 
+    def is_on_its_way(self) -> bool:
+        """Whether a task may come to its next step at any time, so that even an unchanged handler can be out of order."""
+        outside = self._outside()
+        return any(self.working(outside)) or any_locked(outside)
+
+    def has_listeners(self) -> bool:
+        """Whether a task waits for an event or a queue. False if the run has too many tasks to look at each."""
+        return len(self._tree.branches) <= _MOST_TASKS and any(is_idle(each.task()) for each in self._outside())
+
     def row_of(self, timer: Timer) -> Firing | None:
         moved = (each for each in self._doubts.firings.values() if each.is_pause and each.is_like(timer))
         return self._doubts.by_key.get(timer.key) or (next(moved, None) if self._doubts.owes() else None)
 
     def stands_still(self, *, surely: bool) -> bool:
         """Whether the tasks only wait for each other and for the app's timers. `surely`: each sleeps until a stored place."""
-        outside = self._outside()
-        if any(self.working(outside)) or any_locked(outside):
+        if self.is_on_its_way():
             return False
         if not surely:
             return all(each.of_app and not each.is_internal for each in self.pending)
-        resting = (each for each in outside if is_working(each.task(), self._tree.branches))
+        resting = (each for each in self._outside() if is_working(each.task(), self._tree.branches))
         return all(any(timer.kind == SLEEP and self.row_of(timer) for timer in each.timers) for each in resting)
 
     def lags(self, firing: Firing, found: Found | None) -> bool:

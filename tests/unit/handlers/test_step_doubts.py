@@ -533,23 +533,3 @@ def test_a_deploy_lets_no_outcome_overtake_the_stored_sleep_before_it(start, add
     box, _ = start(flow)
     box.advance("1h")
     assert seen == [False] * 3
-
-
-@pytest.mark.parametrize("deployed", [["a", "b"], ["b"], ["a", "added", "b"]])
-@pytest.mark.parametrize("seconds", [0.001, BOUND])
-def test_a_changed_step_beside_a_sleeping_task_is_logged(start, monkeypatch, caplog, deployed, seconds):
-    names = ["a", "b"]
-
-    async def flow(ctx: Context):
-        sleeper = asyncio.create_task(asyncio.sleep(seconds))
-        await ctx.astep("first", until, lambda: seconds == BOUND or sleeper.done())
-        for name in names:
-            await ctx.astep(name, int)
-        sleeper.cancel()
-        await ctx.asleep("rest", 60)
-
-    box, _ = start(flow)
-    names[:] = deployed
-    monkeypatch.setattr(branches, "PATIENCE", 0.5)
-    box.advance("1h")
-    assert ("has gained or lost step" in caplog.text) == (deployed != ["a", "b"])
