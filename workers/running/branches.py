@@ -249,7 +249,11 @@ def is_locked(task: Any) -> bool:
 def is_idle(task: Any) -> bool:
     """Whether a task waits for an event, a queue or a plain future of the app. Libraries also use those to wait for a socket."""
     frames = [] if _is_ready(task) else [frame for _, frame in _chain(task) if frame]
-    callers = (frame for frame in reversed(frames) if not _module(frame).startswith("asyncio."))
+    callers = (
+        frame
+        for frame in reversed(frames)
+        if not _module(frame).startswith(("asyncio.", "anyio.streams.memory", "anyio.abc"))
+    )
     caller = next((frame for frame in callers if _function(frame) != "wait"), None)  # anyio wraps the event
     waits = any(_module(frame) in {"asyncio.locks", "asyncio.queues"} for frame in frames[-1:])
     if frames and caller is frames[-1]:  # the future of a thread has a second callback

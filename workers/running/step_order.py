@@ -28,6 +28,7 @@ from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
+from rota.workers.running.task_ties import Ties, is_fanned_out, ties_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -46,6 +47,8 @@ _DELAYED = (
 )
 _REMOVED_AFTER = 1.0
 """The seconds that a task gets which waits for an event or a queue, because a thread may feed those."""
+_MOST_ROUNDS = 10
+"""A stored outcome waits for at most this many new steps in a row, because a loop of them may be waiting for it."""
 _LOOKED = 100
 """A replay checks its tasks before each outcome only while at most this many calls are in line."""
 
@@ -63,6 +66,7 @@ class Call:
     absorbs: the number of cancels that did not end the call, and that its replay therefore ignores, too.
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     added, overtaken: only a deploy can explain it, and the replay has gone on while it was in line (`step_shifts.py`).
+    ties: for a new call in a replay, how other tasks may have led to it. None if there are no other tasks.
     settling: it has taken a turn, and has not returned.
     writes: it has begun to commit writes or jobs with its result.
     turn_at: when it has last joined the end of the line of turns, on the monotonic clock.
@@ -90,6 +94,7 @@ class Call:
     inserted: bool = False
     added: bool = False
     overtaken: bool = False
+    ties: Ties | None = None
     first: asyncio.Event | None = None
     awaited: bool = False
     order: Order | None = None
@@ -165,6 +170,10 @@ class Order:
         self._latest: Step | None = None
         self._since, self._patience = time.monotonic(), branches.PATIENCE
         """When `_latest` was replayed, and how much longer the replay may wait for tasks that work."""
+        self._rounds = 0
+        """How often new steps have begun ahead of the next stored outcome."""
+        self._last: Branch | None = None
+        """The task whose call has returned last."""
         self._events = 0
         """The number of stored outcomes and timers that were replayed while calls were in line."""
         self.entangled = False
@@ -200,6 +209,7 @@ class Order:
         if call.branch:
             added = call.outcome.step_name in self._added if call.outcome else call.inserted and not call.cancelled
             call.branch.end(call.occurrence, added=added)
+            self._last = call.branch
         if self.timers.pending and self._todo:
             self.tend()
         if not self._quiet():
@@ -222,7 +232,9 @@ class Order:
     async def begin(self, call: Call) -> None:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         call.branch = self.timers.begin(call.name)
-        self.entangled = self.entangled or bool((call.stored or call.row) and not call.branch.is_fanned_out)
+        self.entangled = self.entangled or bool((call.stored or call.row) and not is_fanned_out(call.branch))
+        if self._todo and not (call.stored or call.row):
+            call.ties = ties_of(call.branch, self._last, self._branches.tree)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
@@ -365,16 +377,17 @@ class Order:
         look, waited = self._branches.look(), time.monotonic() - self._since
         if behind and look.working and await self._pass_removed(asked, waited):
             return True
-        if behind and look.working and self.timers.stands_still(surely=True):
+        if behind and look.working and (self.timers.stands_still(surely=True) or self._needs_new_step(waited)):
             look = look._replace(working=None, timed=False)
         early = waited < _between(self._latest, stored) and any(self.timers.working())
         if look.working and self._patience > 0 and (behind or early):
             await self._be_patient(releases=behind)
             return True
-        if stored is None or not behind:
+        if stored is None or not behind or self._rounds >= _MOST_ROUNDS:
             return False
         took = 0 if stored.until else seconds_between(stored.begun_at, str(stored.ended_at))
         if any(map(_is_new_step, (call for *_, call, _ in self._line))):  # a deploy has added it
+            self._rounds += 1
             await self._admit(_is_new_step)
         elif self.inserted:
             self.timers.release()
@@ -384,6 +397,11 @@ class Order:
         else:
             return False
         return True
+
+    def _needs_new_step(self, waited: float) -> bool:
+        """Whether the other tasks have only been waiting for events and queues, which a task in a new step may feed."""
+        new = waited > _REMOVED_AFTER and any(_is_new_step(call) and not call.row for *_, call, _ in self._line)
+        return new and not self.timers.pending and self.timers.stands_still(surely=False)
 
     def _is_behind(self, stored: Step, asked: set[str]) -> bool:
         """Whether a step had begun before an outcome, and has not begun now. Or a new step delays a task's earlier timer."""
@@ -489,7 +507,7 @@ class Order:
             self._overdue[row] = firing
 
     def _note_event(self) -> None:
-        self._events += 1
+        self._events, self._rounds = self._events + 1, 0
         self.entangled = self.entangled or self.timers.has_listeners()
         self.overtaken = self.overtaken or min((call.name for call in self._unstored if call.added), default=None)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import math
 from bisect import bisect_right
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from rota.workers.running.step_order import Call, Order
     from rota.workers.running.step_state import StepState
 
-_SHIFTED = "has %s, after a deploy or because of data from outside its steps, so its asyncio tasks go on in another order than before"
+_SHIFTED = "has %s step %r, after a deploy or because of data from outside its steps, so its asyncio tasks may go on in another order than before"
 _WARNING = f"run %s {_SHIFTED}: if they share data, check the run's steps and its result"
 _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new handler"
 
@@ -34,90 +35,99 @@ class Shifts:
 
     def __init__(self, steps: StepState) -> None:
         self._steps = steps
+        self._rows: list[Step] = []
+        self._gaps: list[tuple[int, int]] = []
+        """For each number without a row, the `after_turn` of the rows before and after it."""
         self._turns: list[int] = []
         self._timers: list[Step] = []
-        self._ahead: list[Step] = []
-        self._missing: list[Step] = []
-        """The stored calls that began after the latest replayed outcome, and the earlier ones that have not begun again."""
-        self._accepted: set[str] = set()
-        """The steps for which the run has stopped before."""
-        self._added: str | None = None
-        self._late: str | None = None
-        """The first added step beside other tasks, and the first one that the replay has overtaken."""
-        self._warned = self._over = False
+        self._overlapped: list[Step] = []
+        """The stored calls during which another outcome or a timer has come, and that have not begun again."""
+        self._notes: list[list[str]] = []
+        self._gained: str | None = None
+        self._continues = self._over = self._warned = False
+        """`_continues`: a step has begun again that a crash has cut off or a redrive has deleted. New steps may follow from it."""
 
     def replay(self, rows: Sequence[Step]) -> list[Step]:
         """Reads the notes, and returns the other rows."""
-        notes = (row for row in rows if row.is_timer and not row.ended_at)
-        self._accepted = {name for row in notes for name in json.loads(str(row.result))["steps"]}
-        others = [row for row in rows if row.ended_at or not row.is_timer]
-        calls = [row for row in others if not (row.after_turn is None or row.is_cancelled or row.is_timer)]
+        self._notes = [json.loads(str(row.result))["shift"] for row in rows if row.is_timer and not row.ended_at]
+        self._rows = sorted(rows, key=lambda row: row.number)
+        pairs = pairwise([Step("", 0, "", None), *self._rows])
+        self._gaps = [(a.after_turn or 0, b.after_turn or 0) for a, b in pairs if b.number > a.number + 1]
+        calls = [row for row in self._rows if not (row.after_turn is None or row.is_cancelled or row.is_timer)]
         self._turns = sorted(row.seen_at for row in calls if row.ended_at)
-        self._timers = sorted((row for row in others if row.is_timer), key=lambda row: row.number)
-        owed = (row for row in calls if (row.ended_at or row.until) and _name(row) not in self._accepted)
-        self._ahead = sorted(owed, key=lambda row: (row.after_turn, row.number), reverse=True)
-        return others
+        self._timers = [row for row in self._rows if row.is_timer and row.ended_at]
+        self._overlapped = [row for row in calls if (row.ended_at or row.until) and self._is_overlapped(row)]
+        return [row for row in rows if row.ended_at or not row.is_timer]
+
+    def _is_overlapped(self, row: Step) -> bool:
+        outcome = bisect_right(self._turns, row.after_turn or 0)
+        timer = bisect_right(self._timers, row.number, key=lambda each: each.number)
+        turns = (*self._turns[outcome : outcome + 1], *(each.seen_at for each in self._timers[timer : timer + 1]))
+        return any(turn < row.seen_at or not row.ended_at for turn in turns)
 
     def check(self, call: Call, order: Order) -> Work[None]:
         """Refuses a call without a stored outcome after a shift."""
         steps = self._steps
-        if self._over or not (steps.doubts.owes() or self._added or self._find_missing(steps.seen)):
+        if self._over or not (steps.doubts.owes() or self._gained or order.overtaken or self._lost(steps.seen)):
             return
-        if order.timers.is_on_its_way():
-            return
-        if call.inserted and call.stored and all(each.stored for each in steps.calls):
+        settled = not order.timers.is_on_its_way()
+        if settled and call.inserted and all(each.stored for each in steps.calls) and call.stored:
             steps.seen = max(steps.seen, call.stored.after_turn or 0)
             order.pass_until(steps.seen)
-        call.added = not (call.stored or call.row) and steps.doubts.is_added(call.name)
-        if call.added and (branch := call.branch) and (call.overtaken or branch.parent or branch.has_tasks()):
-            self._added = self._added or call.name
-            self._late = self._late or (call.name if call.overtaken or branch.woken else None)
-        self._over = not steps.doubts.owes()
-        if change := self._change(order, steps.seen):
-            names = json.dumps({"steps": [*filter(None, [self._added]), *map(_name, self._missing)]})
+        call.added = not self._gained and self._is_added(call, order, settled=settled)
+        if call.added and (call.overtaken or self._may_follow_from_a_loss(call)):
+            self._gained = call.name
+        self._over = settled and not steps.doubts.owes()
+        if shift := self._stopping(order, steps.seen if settled else 0):
             with TURN:
                 steps.number += 1
-                note = Step(timer_name(steps.number), steps.number, "", None, names)
+                note = Step(timer_name(steps.number), steps.number, "", None, json.dumps({"shift": shift}))
             remedy = f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}"
-            error = steps.refuse(NoRetry(f"the handler {_SHIFTED % change}: {remedy}"))
+            error = steps.refuse(NoRetry(f"the handler {_SHIFTED % shift}: {remedy}"))
             yield from steps.keep(call, steps.keeping([note]))
             raise error
 
     def left_out(self, order: Order | None) -> NoRetry | None:
         """The error for a handler that has returned after a shift. It is too late for a note."""
-        change = order and not self._over and self._change(order, math.inf)
-        return NoRetry(f"the handler {_SHIFTED % change}: {_WAY_BACK}") if change else None
+        shift = self._stopping(order, math.inf) if order and not self._over else None
+        return NoRetry(f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else None
 
-    def _change(self, order: Order, seen: float) -> str | None:
-        """Describes a shift that stops the run, and logs any other."""
-        late, missing = self._late or order.overtaken, self._find_missing(seen)
-        if self._added in self._accepted:
+    def _may_follow_from_a_loss(self, call: Call) -> bool:
+        """Whether a new step may lie on a second path. Rota would learn of the lost step only after that one has run."""
+        if not (call.ties and call.branch):
+            return False
+        polls = call.ties.polls and self._steps.doubts.is_replaying()
+        return polls or call.branch.woken or bool(call.ties.shares and self._lost(math.inf))
+
+    def _is_added(self, call: Call, order: Order, *, settled: bool) -> bool:
+        """Whether a step is new at a place that the run has passed."""
+        if call.stored or call.row or self._continues or not self._steps.doubts.is_added(call.name):
+            return False
+        self._continues = self._has_gap(call.after_turn)
+        if self._continues or settled:
+            return not self._continues
+        passed = any((row.after_turn or 0) > call.after_turn for row in reversed(self._rows))
+        return passed and not order.timers.has_rivals(call.name)
+
+    def _has_gap(self, turn: int) -> bool:
+        """Whether a step that has left no row may have begun after this turn, and before the next."""
+        until = next(iter(self._turns[bisect_right(self._turns, turn) :]), math.inf)
+        return any(before < until and turn <= after for before, after in self._gaps)
+
+    def _lost(self, seen: float) -> list[str]:
+        self._overlapped = [row for row in self._overlapped if _name(row) not in self._steps.occurrences]
+        return [_name(row) for row in self._overlapped if (row.after_turn or 0) < seen]
+
+    def _stopping(self, order: Order, seen: float) -> tuple[str, str] | None:
+        """Returns a shift that stops the run, and logs any other. A redrive with the same change lifts the check for good."""
+        self._gained, lost = self._gained or order.overtaken, self._lost(seen)
+        shift = ("gained", self._gained) if self._gained else ("lost", lost[0]) if lost else None
+        if not shift or any((how == "gained") == (name in self._steps.occurrences) for how, name in self._notes):
             return None
-        lost = next((row for row in missing if self._is_overtaken(row, seen)), None)
-        strict = order.entangled
-        if self._added and strict and not lost:  # a loop may have gone past its end
-            lost = next((row for row in missing if row.ended_at and row.seen_at <= seen), None)
-        change = f"gained step {late!r}" if late else f"lost step {_name(lost)!r}" if lost else None
-        if change and not (strict or self._warned):
+        if not (order.entangled or self._warned):
             self._warned = True
-            log.warning(_WARNING, self._steps.attempt.run.key, change)
-        return change if strict else None
-
-    def _find_missing(self, seen: float) -> list[Step]:
-        while self._ahead and (self._ahead[-1].after_turn or 0) <= seen:
-            self._missing.append(self._ahead.pop())
-        self._missing = [row for row in self._missing if _name(row) not in self._steps.occurrences]
-        return self._missing
-
-    def _is_overtaken(self, row: Step, seen: float) -> bool:
-        """Whether the replay has passed an outcome or a timer that first came while a call was in progress."""
-        ended = row.seen_at if row.ended_at else math.inf
-        n = bisect_right(self._turns, row.after_turn or 0)
-        if any(turn < ended and turn <= seen for turn in self._turns[n : n + 1]):
-            return True
-        n = bisect_right(self._timers, row.number, key=lambda each: each.number)
-        during = (each for each in self._timers[n : n + 1] if each.seen_at < ended)
-        return any(each.seen_at < seen or each.step_name not in self._steps.doubts.firings for each in during)
+            log.warning(_WARNING, self._steps.attempt.run.key, *shift)
+        return shift if order.entangled else None
 
 
 def _name(row: Step) -> str:

@@ -353,7 +353,13 @@ class Steps(StepState):
                     self._checkpoints[step.call_of] = step.checkpoint
             numbers = {0, *(step.number for step in rows)}
             rows = self._shifts.replay(rows)
-            old = (step for step in rows if step.turn is None and step.ended_at and not self._retried)
+            old = (
+                step
+                for step in rows
+                if step.turn is None
+                and (step.ended_at or (step.until and step.after_turn is None))
+                and not self._retried
+            )
             self._after_gaps = [step.step_name for step in old if step.number - 1 not in numbers]
             self.threads.replay(rows)
             self.doubts.replay(rows)

@@ -26,7 +26,6 @@ _GO_BETWEENS = ("asyncio.", "anyio.", "async_timeout", "contextlib", "rota.worke
 _LOOPS = {"asyncio.events", "asyncio.runners", "rota.workers.runtime.event_loop"}
 _TIMEOUTS = {"_on_timeout", "_release_waiter", "_handle_timeout", "_timeout"}
 """The callbacks of the timeouts of asyncio, async_timeout and anyio."""
-_COLLECTORS = ("gather.", "TaskGroup.", "_release_waiter")
 _MOST_UNSEEN, _MOST_ENDED = 100, 100_000
 
 
@@ -77,11 +76,6 @@ class Branch:
             self._anchor, self._since_call = _name(self.call, occurrence), {}
         self.call, self.woken = None, False
 
-    @property
-    def is_fanned_out(self) -> bool:
-        """Whether it has no unfinished tasks, and nothing but a `gather`, a task group or a `wait_for` waits for it."""
-        return not self.has_tasks() and all(each.watchers(*_COLLECTORS) for each in self.lineage() if each.parent)
-
     def watchers(self, *functions: str) -> list[Any]:
         """The callbacks that wait for its task, by the beginning of their names."""
         callbacks = (getattr(each, "func", each) for each, _ in getattr(self.task(), "_callbacks", None) or ())
@@ -119,7 +113,7 @@ class Timer(asyncio.TimerHandle):
     def __init__(self, tree: Tree, when: float, callback: Any, args: tuple[Any, ...], context: Context | None) -> None:
         super().__init__(when, callback, args, tree.loop, context)
         name, starter = getattr(callback, "__name__", ""), _starter()
-        self._tree, self.branch, self.of_app = tree, tree.current(), starter is None or _is_app(starter)
+        self._tree, self.branch, self.of_app = tree, tree.current(), starter is None or is_app(starter)
         self.kind = _kind(name, of_app=self.of_app)
         limits = self.branch.task() is None or _is_acquiring(starter)
         self.is_internal = name not in _TIMEOUTS and (limits or not (self.of_app or self.kind == SLEEP))
@@ -264,7 +258,7 @@ def _starter() -> FrameType | None:
     return frame
 
 
-def _is_app(frame: FrameType) -> bool:
+def is_app(frame: FrameType) -> bool:
     return is_of_app(frame.f_code) and not frame.f_globals.get("__name__", "").startswith("rota.")
 
 

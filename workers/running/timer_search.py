@@ -95,6 +95,11 @@ class TimerSearch:
         """Whether a task waits for an event or a queue. False if the run has too many tasks to look at each."""
         return len(self._tree.branches) <= _MOST_TASKS and any(is_idle(each.task()) for each in self._outside())
 
+    def has_rivals(self, step: str) -> bool:
+        """Whether a task like that of a step waits for a lock, so that it may have had the lock in an earlier attempt."""
+        functions = {each.function for each in self._where[step].lineage()}
+        return any_locked(each for each in self._outside() if each.function in functions)
+
     def row_of(self, timer: Timer) -> Firing | None:
         moved = (each for each in self._doubts.firings.values() if each.is_pause and each.is_like(timer))
         return self._doubts.by_key.get(timer.key) or (next(moved, None) if self._doubts.owes() else None)

@@ -2,8 +2,9 @@
 
 import asyncio
 
+import anyio
 import pytest
-from rota import Context
+from rota import Context, NoRetry
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import outcomes
@@ -39,14 +40,14 @@ def watched(names, effects, *, rests=True):
     return flow
 
 
-@pytest.mark.parametrize(("old", "new", "path", "how"), [(*ADDS, "ship", "gained"), (*REMOVES, "refund", "lost")])
-def test_a_shift_stops_the_run_until_the_deploy_is_taken_back(start, caplog, old, new, path, how):
+@pytest.mark.parametrize(("old", "new", "path"), [(*ADDS, "ship"), (*REMOVES, "refund")])
+def test_a_shift_stops_the_run_until_the_deploy_is_taken_back(start, caplog, old, new, path):
     names, effects = [*old], []
     box, job = start(watched(names, effects))
     names[:] = new
     box.advance("1h")
     assert (outcomes(box), effects) == (["sleep", "dead"], [path])
-    assert f"has {how} step 'label'" in caplog.text
+    assert "take the deploy back" in caplog.text
     names[:] = old
     box.client.redrive(job)
     box.advance("1h")
@@ -98,23 +99,113 @@ def test_an_added_step_keeps_its_place_before_the_sleeps_of_another_task(start):
     deployed, seen = [], []
 
     async def flow(ctx: Context):
-        phases, phase = [], "early"
+        phase = "early"
 
         async def beat():
             await asyncio.sleep(1)
-            phases.append(phase)
+            return phase
 
         await ctx.astep("first", int)
         heart = asyncio.create_task(beat())
         if deployed:
             await ctx.astep("added", int)
         phase = "booking"
-        await ctx.astep("book", until, heart.done)
-        seen.append(phases)
+        await ctx.astep("book", until, lambda: heart.done())  # noqa: PLW0108 - the handler itself must not poll
+        seen.append(await heart)
         await ctx.asleep("rest", 60)
         await ctx.asleep("more", 60)
 
     box, _ = start(flow)
     deployed.append(True)
     box.advance("1h")
-    assert (seen, outcomes(box)[-1]) == ([["booking"]] * 3, "succeeded")
+    assert (seen, outcomes(box)[-1]) == (["booking"] * 3, "succeeded")
+
+
+@pytest.mark.parametrize("locked", [False, True])
+def test_a_task_that_gets_ahead_is_stopped_before_its_second_path(start, locked):
+    effects = []
+
+    async def flow(ctx: Context):
+        state, turn = {}, asyncio.Semaphore(1)
+
+        async def export():
+            state["ready"] = await ctx.astep("export", until, lambda: "asked" in state)
+
+        async def mail(n):
+            async with turn:
+                await ctx.astep(f"mail {n}", until, lambda: bool(effects))
+
+        tasks = asyncio.gather(export(), *map(mail, range(2 * locked)))
+        state["asked"] = await ctx.astep("ask", int)
+        if not effects:
+            await ctx.astep("removed", until, lambda: "ready" in state)
+        path = "ship" if "ready" in state else "refund"
+        await ctx.astep(path, effects.append, path)
+        await tasks
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), effects) == (["sleep", "dead"], ["ship"])
+
+
+@pytest.mark.parametrize("way", ["event", "stream"])
+def test_gathered_tasks_that_share_an_event_or_a_stream_are_no_plain_fan_out(start, way):
+    names = ["pack"]
+
+    async def flow(ctx: Context):
+        async def one(n, _shared):
+            for name in names:
+                await ctx.astep(f"{name} {n}", int)
+
+        sender, receiver = anyio.create_memory_object_stream()
+        with sender, receiver:
+            await asyncio.gather(*(one(n, asyncio.Event() if way == "event" else sender) for n in range(2)))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    names.append("label")
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "dead"]
+
+
+def test_a_loop_of_new_steps_does_not_starve_the_outcome_that_ends_it(start):
+    turns = []
+
+    async def flow(ctx: Context):
+        begun = []
+        export, n = asyncio.create_task(ctx.astep("export", until, lambda: bool(begun))), 0
+        while not export.done() and n < 50:
+            n = await ctx.astep(f"report {n}", int, n + 1)
+            if not turns:
+                await ctx.astep("removed", until, lambda: begun.append(1) or export.done())
+        turns.append(n)
+        await ctx.asleep("rest", 60)
+
+    box, job = start(flow)
+    box.advance("1h")
+    box.client.redrive(job)
+    box.advance("1h")
+    assert (outcomes(box), max(turns) < 50) == (["sleep", "dead", "succeeded"], True)
+
+
+def test_a_redriven_step_is_not_taken_for_an_added_one(start):
+    ends = []
+
+    async def flow(ctx: Context):
+        mailed = []
+
+        async def one(n):
+            mailed.append(await ctx.astep(f"mail {n}", until, lambda: n or bool(ends) or len(mailed) == 2))
+
+        async with asyncio.TaskGroup() as group:
+            for n in range(3):
+                group.create_task(one(n))
+                await asyncio.sleep(0.05)
+        if await ctx.astep("end", lambda: ends.append(1) or len(ends)) == 1:
+            raise NoRetry("wrong address")
+
+    box, job = start(flow)
+    box.client.redrive(job, from_step="mail 0")
+    box.advance("1h")
+    assert outcomes(box) == ["dead", "succeeded"]

@@ -180,6 +180,8 @@ def search_path_checks() -> Steps[list[Check]]:
         f"the search_path of role {role} begins with the schema rota, so Rota's tables, such as `member` and `job`, hide yours of "
         "the same names, and your new tables are created in that schema"
     )
+    if (yield Query(SCHEMA))[0][1] > LATEST:  # the strays may be tables of the newer release
+        return [Check("search_path", "warning", text, "run `rota doctor` of the release that has migrated the store")]
     moves = [f"alter table rota.{name} set schema public" for name in strays]
     statements = "; ".join([*moves, f"alter role {role} in database {database} set search_path = public"])
     return [Check("search_path", "warning", text, f"run `{statements}`, and restart the programs that use this role")]
