@@ -37,6 +37,7 @@ from rota.workers.running.loop_hooks import watch_running_loop
 from rota.workers.running.step_detours import Detours
 from rota.workers.running.step_failures import Failure, reads_errors
 from rota.workers.running.step_functions import Function, StepAttempt, conversion_of
+from rota.workers.running.step_gaps import Gaps
 from rota.workers.running.step_order import Call, Order
 from rota.workers.running.step_parking import ACTED, Parking, log
 from rota.workers.running.step_retries import Unsettled, begin_retry, fingerprint, is_only_holder
@@ -79,8 +80,7 @@ class Steps(StepState):
         self.threads, self.detours, self._shifts = Threads(self), Detours(self), Shifts(self)
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
-        self._after_gaps: list[str] = []
-        """The steps that version 0.5 has stored right after one that has failed. It gave that one a number, but no row."""
+        self._gaps = Gaps(self)
         self.errors: list[BaseException] = []
         """The errors and cancels that the functions of steps have raised in this attempt."""
         self.parking = Parking(self)
@@ -105,7 +105,7 @@ class Steps(StepState):
             if call.stored and self._unsettled:
                 self._unsettled.check_overtaken(call, whole)
             if self.stored and not (call.stored or call.row):
-                yield from self._refuse_lost_error(call)
+                yield from self._gaps.check(call)
             text = str(call.stored.result) if call.stored else (yield from self._perform(call, whole))
             return whole.loaded(name, text)
 
@@ -351,16 +351,8 @@ class Steps(StepState):
             for step in sorted(rows, key=lambda step: step.number):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
-            numbers = {0, *(step.number for step in rows)}
+            self._gaps.replay(rows)
             rows = self._shifts.replay(rows)
-            old = (
-                step
-                for step in rows
-                if step.turn is None
-                and (step.ended_at or (step.until and step.after_turn is None))
-                and not self._retried
-            )
-            self._after_gaps = [step.step_name for step in old if step.number - 1 not in numbers]
             self.threads.replay(rows)
             self.doubts.replay(rows)
             stored = {step.step_name: step for step in rows}
@@ -456,21 +448,6 @@ class Steps(StepState):
             seconds = backoff.end.seconds if backoff.end.fault is None else math.inf
             yield from self.parking.park(call, backoff, seconds, self.tasks_of(call))
             self.refuse_if_late(call)
-
-    def _refuse_lost_error(self, call: Call) -> Work[None]:
-        """Refuses, once, to call a step whose error or timeout the handler has probably acted on under version 0.5."""
-        then = len(self.calls) == 1 and next((n for n in self._after_gaps if n not in self.occurrences), None)
-        if not (then or self._retried):
-            then = self.doubts.after_unstored_timeout(call.name, gaps=bool(self._after_gaps))
-        if then:
-            error = NoRetry(
-                f"an error or a timeout has probably stopped or skipped step {call.name!r} under Rota 0.5, which stored neither, and "
-                f"the handler has gone on to step {then!r}: if it is safe to call {call.name!r} now, redrive the run. Otherwise first "
-                "deploy a handler that skips it"
-            )
-            self.new_number(call)
-            yield from self.keep(call, self.keeping([self.row_of(call)._replace(error=summary_of(error))]))
-            raise error
 
     def _continue_attempts(self, call: Call) -> Work[None]:
         """Takes over the failures of a call from earlier attempts of the run, and the rest of its backoff."""

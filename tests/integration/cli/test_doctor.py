@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 import socket
+from contextlib import closing
 from urllib.parse import urlsplit
 
 import pika
@@ -17,8 +18,10 @@ from rota.sched.broker.rabbitmq import policies
 from rota.sched.broker.topology import delay_route
 from rota.sched.member.settings import Settings
 from rota.sched.model.names import HandlerRow
+from rota.sched.store import open_store
 from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.reading.doctor import id_check
+from rota.sched.store.postgres.versions import LATEST
 from rota.sched.timing.zones import zone_source
 
 from tests.conftest import ALARMS, BOUND, NEXT, low_on
@@ -258,3 +261,16 @@ def test_doctor_does_not_ask_for_a_worker_for_the_message_of_a_cancelled_run(fle
         fleet.until("the message", lambda: fleet.doctor()[1].get("consumers"))
         client.cancel(job)
     fleet.until("the next figures of the scheduler", lambda: "consumers" not in fleet.doctor()[1])
+
+
+def test_the_tables_of_a_newer_release_are_not_taken_for_those_of_the_user(fleet):
+    def remedy():
+        with closing(open_store(fleet.store)) as store:
+            return " ".join(each.remedy for each in store.side_effects())
+
+    fleet.db.execute(f"alter database {fleet.db.info.dbname} set search_path = rota, public")
+    fleet.db.execute("create table rota.novelty ()")
+    fleet.db.execute("update rota.migration set version_num = %s", [LATEST])
+    assert "alter table rota.novelty" in remedy()
+    fleet.db.execute("update rota.migration set version_num = %s", [f"{int(LATEST) + 1:04}"])
+    assert "alter table" not in remedy()

@@ -533,19 +533,3 @@ def test_a_deploy_lets_no_outcome_overtake_the_stored_sleep_before_it(start, add
     box, _ = start(flow)
     box.advance("1h")
     assert seen == [False] * 3
-
-
-def test_an_error_that_version_0_5_has_caught_just_before_an_open_wait_is_not_retried(start):
-    upgraded, calls = [], []
-
-    def flow(ctx: Context):
-        if upgraded:
-            ctx.step("coupon", calls.append, 1)
-        ctx.sleep("rest", 60)
-
-    box, _ = start(flow)
-    with box.transaction() as connection:  # that version gave the failed step a number, but no row
-        connection.execute(sa.text("update rota_step set turn = null, after_turn = null, number = 2"))
-    upgraded.append(True)
-    box.advance("1h")
-    assert (outcomes(box), calls) == (["sleep", "dead"], [])

@@ -1,0 +1,55 @@
+"""A step whose error a handler has caught under version 0.5 runs again only after a redrive."""
+
+import asyncio
+
+import pytest
+import sqlalchemy as sa
+from rota import Context
+
+from tests.unit.handlers import test_steps
+from tests.unit.handlers.test_steps import outcomes
+
+start = test_steps.start
+
+
+def as_of_0_5(box):
+    """That version stored no turns, and gave a failed step a number, but no row."""
+    with box.transaction() as connection:
+        connection.execute(sa.text("delete from rota_step where call_of is not null"))
+        connection.execute(sa.text("update rota_step set turn = null, after_turn = null"))
+
+
+@pytest.mark.parametrize("retried", [False, True])
+@pytest.mark.parametrize("refunds", [False, True])
+@pytest.mark.parametrize("failing", [[True], [True, False], [True, True]])
+def test_a_caught_error_needs_one_redrive(start, failing, refunds, retried):
+    attempts, shipped = [], []
+
+    def ship(n):
+        if len(attempts) > 1:
+            shipped.append(n)
+        elif failing[n]:
+            raise KeyError
+
+    async def flow(ctx: Context):
+        async def one(n):
+            try:
+                await ctx.astep(f"ship {n}", ship, n)
+            except KeyError:
+                if refunds:
+                    await ctx.astep(f"refund {n}", int)
+
+        attempts.append(1)
+        if retried and len(attempts) == 2:
+            raise ConnectionError
+        await (asyncio.gather(one(0), one(1)) if len(failing) > 1 else one(0))
+        await ctx.asleep("rest", 60)
+        await ctx.astep("mail", int)
+
+    box, job = start(flow)
+    as_of_0_5(box)
+    box.advance("1h")
+    assert (outcomes(box)[-1], shipped) == ("dead", [])
+    box.client.redrive(job)
+    box.advance("1h")
+    assert (outcomes(box)[-1], len(shipped)) == ("succeeded", sum(failing))
