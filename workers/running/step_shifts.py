@@ -10,7 +10,6 @@ from __future__ import annotations
 import json
 import math
 from bisect import bisect_right
-from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
@@ -36,27 +35,30 @@ class Shifts:
     def __init__(self, steps: StepState) -> None:
         self._steps = steps
         self._rows: list[Step] = []
-        self._gaps: list[tuple[int, int]] = []
-        """For each number without a row, the `after_turn` of the rows before and after it."""
+        self._cut_off = False
+        """Whether a step has begun and left no row, because of a crash or a redrive. The rows do not say what it has overlapped."""
         self._turns: list[int] = []
         self._timers: list[Step] = []
         self._overlapped: list[Step] = []
         """The stored calls during which another outcome or a timer has come, and that have not begun again."""
-        self._notes: list[list[str]] = []
+        self._stopped: Sequence[str] = ()
+        """The shift for which the run has stopped, until a resume has got through its replay."""
         self._gained: str | None = None
-        self._continues = self._over = self._warned = False
-        """`_continues`: a step has begun again that a crash has cut off or a redrive has deleted. New steps may follow from it."""
+        self._over = self._warned = False
 
     def replay(self, rows: Sequence[Step]) -> list[Step]:
         """Reads the notes, and returns the other rows."""
-        self._notes = [json.loads(str(row.result))["shift"] for row in rows if row.is_timer and not row.ended_at]
         self._rows = sorted(rows, key=lambda row: row.number)
-        pairs = pairwise([Step("", 0, "", None), *self._rows])
-        self._gaps = [(a.after_turn or 0, b.after_turn or 0) for a, b in pairs if b.number > a.number + 1]
+        excused: set[str] = set()
+        for note in (json.loads(str(row.result)) for row in self._rows if row.is_timer and not row.ended_at):
+            self._stopped = note.get("shift", ())
+            excused.update(note.get("excused", ()))
+        self._cut_off = bool(rows) and len({row.number for row in rows}) < self._rows[-1].number
         calls = [row for row in self._rows if not (row.after_turn is None or row.is_cancelled or row.is_timer)]
         self._turns = sorted(row.seen_at for row in calls if row.ended_at)
         self._timers = [row for row in self._rows if row.is_timer and row.ended_at]
-        self._overlapped = [row for row in calls if (row.ended_at or row.until) and self._is_overlapped(row)]
+        owed = (row for row in calls if (row.ended_at or row.until) and _name(row) not in excused)
+        self._overlapped = [row for row in owed if self._is_overlapped(row)]
         return [row for row in rows if row.ended_at or not row.is_timer]
 
     def _is_overlapped(self, row: Step) -> bool:
@@ -68,7 +70,9 @@ class Shifts:
     def check(self, call: Call, order: Order) -> Work[None]:
         """Refuses a call without a stored outcome after a shift."""
         steps = self._steps
-        if self._over or not (steps.doubts.owes() or self._gained or order.overtaken or self._lost(steps.seen)):
+        if self._over or not (
+            steps.doubts.owes() or self._stopped or self._gained or order.overtaken or self._lost(steps.seen)
+        ):
             return
         settled = not order.timers.is_on_its_way()
         if settled and call.inserted and all(each.stored for each in steps.calls) and call.stored:
@@ -79,13 +83,19 @@ class Shifts:
             self._gained = call.name
         self._over = settled and not steps.doubts.owes()
         if shift := self._stopping(order, steps.seen if settled else 0):
-            with TURN:
-                steps.number += 1
-                note = Step(timer_name(steps.number), steps.number, "", None, json.dumps({"shift": shift}))
             remedy = f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}"
             error = steps.refuse(NoRetry(f"the handler {_SHIFTED % shift}: {remedy}"))
-            yield from steps.keep(call, steps.keeping([note]))
+            yield from self._note(call, shift=shift)
             raise error
+        if self._over and self._stopped:
+            yield from self._note(call, excused=self._lost(math.inf))
+
+    def _note(self, call: Call, **fields: Sequence[str]) -> Work[None]:
+        steps = self._steps
+        with TURN:
+            steps.number += 1
+            note = Step(timer_name(steps.number), steps.number, "", None, json.dumps(fields))
+        yield from steps.keep(call, steps.keeping([note]))
 
     def left_out(self, order: Order | None) -> NoRetry | None:
         """The error for a handler that has returned after a shift. It is too late for a note."""
@@ -96,38 +106,41 @@ class Shifts:
         """Whether a new step may lie on a second path. Rota would learn of the lost step only after that one has run."""
         if not (call.ties and call.branch):
             return False
-        polls = call.ties.polls and self._steps.doubts.is_replaying()
-        return polls or call.branch.woken or bool(call.ties.shares and self._lost(math.inf))
+        doubts, (polls, shares) = self._steps.doubts, call.ties
+        timed = polls and doubts.firings and doubts.is_replaying()
+        return bool(timed or call.branch.woken or ((polls or shares) and (self._cut_off or self._lost(math.inf))))
 
     def _is_added(self, call: Call, order: Order, *, settled: bool) -> bool:
         """Whether a step is new at a place that the run has passed."""
-        if call.stored or call.row or self._continues or not self._steps.doubts.is_added(call.name):
+        steps = self._steps
+        if call.stored or call.row or not steps.doubts.is_added(call.name):
             return False
-        self._continues = self._has_gap(call.after_turn)
-        if self._continues or settled:
-            return not self._continues
-        passed = any((row.after_turn or 0) > call.after_turn for row in reversed(self._rows))
-        return passed and not order.timers.has_rivals(call.name)
-
-    def _has_gap(self, turn: int) -> bool:
-        """Whether a step that has left no row may have begun after this turn, and before the next."""
-        until = next(iter(self._turns[bisect_right(self._turns, turn) :]), math.inf)
-        return any(before < until and turn <= after for before, after in self._gaps)
+        later = (row for row in reversed(self._rows) if not (row.is_timer or row.is_cancelled))
+        if settled:
+            return any(
+                _name(row) not in steps.occurrences and (not row.ended_at or row.seen_at > steps.seen) for row in later
+            )
+        passed = any((row.after_turn or 0) > call.after_turn for row in later)
+        return passed and not (self._cut_off or order.timers.has_rivals(call.name))
 
     def _lost(self, seen: float) -> list[str]:
         self._overlapped = [row for row in self._overlapped if _name(row) not in self._steps.occurrences]
         return [_name(row) for row in self._overlapped if (row.after_turn or 0) < seen]
 
     def _stopping(self, order: Order, seen: float) -> tuple[str, str] | None:
-        """Returns a shift that stops the run, and logs any other. A redrive with the same change lifts the check for good."""
+        """Returns a shift that stops the run, and logs any other."""
         self._gained, lost = self._gained or order.overtaken, self._lost(seen)
         shift = ("gained", self._gained) if self._gained else ("lost", lost[0]) if lost else None
-        if not shift or any((how == "gained") == (name in self._steps.occurrences) for how, name in self._notes):
+        if not shift or self._is_accepted():
             return None
         if not (order.entangled or self._warned):
             self._warned = True
             log.warning(_WARNING, self._steps.attempt.run.key, *shift)
         return shift if order.entangled else None
+
+    def _is_accepted(self) -> bool:
+        """Whether the run was redriven with the change for which it has stopped."""
+        return bool(self._stopped) and (self._stopped[0] == "gained") == (self._stopped[1] in self._steps.occurrences)
 
 
 def _name(row: Step) -> str:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rota.workers.running.task_tree import is_app
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
     from types import CodeType, FrameType
 
     from rota.workers.running.task_tree import Branch, Tree
@@ -34,13 +34,21 @@ class Ties(NamedTuple):
 
 
 def is_fanned_out(branch: Branch) -> bool:
-    """Whether a task has no unfinished tasks, event, queue or `nonlocal`, and a `gather`, task group or `wait_for` awaits it."""
+    """Whether a task has no unfinished tasks, watches no others, and a `gather`, task group or `wait_for` awaits it."""
     tasks = [each for each in branch.lineage() if each.parent]
     if branch.has_tasks() or not all(each.watchers(*_COLLECTORS) for each in tasks):
         return False
-    return not any(
-        _assigns_outside(each.f_code) or any(map(_is_channel, each.f_locals.values())) for each in _frames(tasks)
-    )
+    return not (tasks and any(map(_watches, {*_frames(tasks), *_callers()})))
+
+
+def _watches(frame: FrameType) -> bool:
+    """Whether a function polls, assigns to a variable of others, or has an event or a queue, also as an attribute."""
+    if _assigns_outside(frame.f_code) or _POLLS.intersection(frame.f_code.co_names):
+        return True
+    values = [*frame.f_locals.values()]
+    owners = [_attributes(each) for each in values if _can_change(type(each))]
+    used = (each.get(name) for each in owners for name in frame.f_code.co_names)
+    return any(map(_is_channel, (*values, *used)))
 
 
 def ties_of(branch: Branch, last: Branch | None, tree: Tree) -> Ties | None:
@@ -84,10 +92,23 @@ def _can_change(kind: type) -> bool:
     }
 
 
+def _attributes(value: object) -> Mapping[str, object]:
+    """Reads them without the object's own hooks, which may load data."""
+    try:
+        return dict(object.__getattribute__(value, "__dict__"))
+    except Exception:  # noqa: BLE001 - it has none, or is a proxy
+        return {}
+
+
 def _is_channel(value: object) -> bool:
     return type(value).__module__.startswith(("asyncio.", "anyio")) and type(value).__name__.endswith(_CHANNELS)
 
 
 @lru_cache(1000)
 def _assigns_outside(code: CodeType) -> bool:
-    return any(each.opname == "STORE_DEREF" and each.argval in code.co_freevars for each in dis.get_instructions(code))
+    """Whether code assigns to a `nonlocal` variable, or a method assigns to an attribute."""
+    method = "self" in (*code.co_varnames, *code.co_freevars)
+    return any(
+        (each.opname == "STORE_DEREF" and each.argval in code.co_freevars) or (method and each.opname == "STORE_ATTR")
+        for each in dis.get_instructions(code)
+    )

@@ -1,9 +1,11 @@
 """A deploy that shifts one asyncio task against the others does not lead to a second path."""
 
 import asyncio
+from types import SimpleNamespace
 
 import anyio
 import pytest
+import sqlalchemy as sa
 from rota import Context, NoRetry
 
 from tests.unit.handlers import test_steps
@@ -41,9 +43,13 @@ def watched(names, effects, *, rests=True):
 
 
 @pytest.mark.parametrize(("old", "new", "path"), [(*ADDS, "ship"), (*REMOVES, "refund")])
-def test_a_shift_stops_the_run_until_the_deploy_is_taken_back(start, caplog, old, new, path):
+@pytest.mark.parametrize("crashed", [False, True])
+def test_a_shift_stops_the_run_until_the_deploy_is_taken_back(start, caplog, old, new, path, crashed):
     names, effects = [*old], []
     box, job = start(watched(names, effects))
+    if crashed:  # steps that were cut off leave gaps in the numbers
+        with box.transaction() as connection:
+            connection.execute(sa.text("update rota_step set number = 10 * number"))
     names[:] = new
     box.advance("1h")
     assert (outcomes(box), effects) == (["sleep", "dead"], [path])
@@ -149,18 +155,20 @@ def test_a_task_that_gets_ahead_is_stopped_before_its_second_path(start, locked)
     assert (outcomes(box), effects) == (["sleep", "dead"], ["ship"])
 
 
-@pytest.mark.parametrize("way", ["event", "stream"])
+@pytest.mark.parametrize("way", ["event", "stream", "attribute"])
 def test_gathered_tasks_that_share_an_event_or_a_stream_are_no_plain_fan_out(start, way):
     names = ["pack"]
 
     async def flow(ctx: Context):
-        async def one(n, _shared):
+        async def one(n, shared):
+            assert way != "attribute" or shared.ready
             for name in names:
                 await ctx.astep(f"{name} {n}", int)
 
         sender, receiver = anyio.create_memory_object_stream()
         with sender, receiver:
-            await asyncio.gather(*(one(n, asyncio.Event() if way == "event" else sender) for n in range(2)))
+            ways = {"event": asyncio.Event(), "stream": sender, "attribute": SimpleNamespace(ready=asyncio.Event())}
+            await asyncio.gather(*(one(n, ways[way]) for n in range(2)))
         await ctx.asleep("rest", 60)
 
     box, _ = start(flow)
@@ -209,3 +217,27 @@ def test_a_redriven_step_is_not_taken_for_an_added_one(start):
     box.client.redrive(job, from_step="mail 0")
     box.advance("1h")
     assert outcomes(box) == ["dead", "succeeded"]
+
+
+@pytest.mark.parametrize("first", [["a", "b", "c"], ["b"]])
+def test_a_redrive_does_not_accept_the_next_deploy(start, first):
+    parts = {"early": ["a", "b"], "late": ["a", "b"]}
+
+    async def flow(ctx: Context):
+        async def one(part, n):
+            for name in parts[part]:
+                await ctx.astep(f"{part} {name} {n}", int)
+
+        for part in parts:
+            await asyncio.wait([asyncio.create_task(one(part, n)) for n in range(2)])
+        await ctx.asleep("rest", 60)
+        await ctx.asleep("more", "1d")
+
+    box, job = start(flow)
+    parts["early"] = first
+    box.advance("1h")
+    box.client.redrive(job)
+    box.advance("1h")
+    parts["late"] = first
+    box.advance("2d")
+    assert outcomes(box) == ["sleep", "dead", "sleep", "dead"]
