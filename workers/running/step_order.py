@@ -28,7 +28,7 @@ from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
-from rota.workers.running.task_ties import Ties, is_fanned_out, ties_of
+from rota.workers.running.task_ties import FanOut, Ties, ties_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -176,6 +176,7 @@ class Order:
         """The task whose call has returned last."""
         self._events = 0
         """The number of stored outcomes and timers that were replayed while calls were in line."""
+        self._fan_out = FanOut()
         self.entangled = False
         """Whether the stored steps are more than a plain fan-out, so that their tasks may well watch each other."""
         self.overtaken: str | None = None
@@ -232,7 +233,7 @@ class Order:
     async def begin(self, call: Call) -> None:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         call.branch = self.timers.begin(call.name)
-        self.entangled = self.entangled or bool((call.stored or call.row) and not is_fanned_out(call.branch))
+        self.entangled = self.entangled or bool((call.stored or call.row) and not self._fan_out.is_plain(call.branch))
         if self._todo and not (call.stored or call.row):
             call.ties = ties_of(call.branch, self._last, self._branches.tree)
         self._replaying.discard(call)

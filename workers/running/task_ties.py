@@ -1,4 +1,4 @@
-"""Looks for signs that the asyncio tasks of a handler watch each other (`step_shifts.py`). It cannot see global variables."""
+"""Looks for signs that the asyncio tasks of a handler watch each other (`step_shifts.py`)."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 _COLLECTORS = ("gather.", "TaskGroup.", "_release_waiter")
 _CHANNELS = ("Event", "Queue", "Condition", "SendStream", "ReceiveStream")
 _POLLS = {"done", "cancelled", "is_set", "empty", "full", "qsize", "get_nowait"}
+_ADDS = {"append", "appendleft", "add", "extend", "insert", "update", "remove", "discard", "clear"}
+_TAKES = {"pop", "popleft", "popitem", "setdefault"}
 _MOST_TASKS = 20
 
 
@@ -33,12 +35,32 @@ class Ties(NamedTuple):
     shares: bool
 
 
-def is_fanned_out(branch: Branch) -> bool:
-    """Whether a task has no unfinished tasks, watches no others, and a `gather`, task group or `wait_for` awaits it."""
-    tasks = [each for each in branch.lineage() if each.parent]
-    if branch.has_tasks() or not all(each.watchers(*_COLLECTORS) for each in tasks):
+class FanOut:
+    """The objects that the tasks of one replay use."""
+
+    def __init__(self) -> None:
+        self._users: dict[int, tuple[object, set[Branch], set[Branch]]] = {}
+        """Each object, its readers and its writers."""
+
+    def is_plain(self, branch: Branch) -> bool:
+        """Whether the current task has no unfinished tasks, watches no others, and only a `gather` or the like awaits it."""
+        tasks = [each for each in branch.lineage() if each.parent]
+        if branch.has_tasks() or not all(each.watchers(*_COLLECTORS) for each in tasks):
+            return False
+        frames = {frame: each for each in tasks for frame in _frames([each])}
+        frames = dict.fromkeys(_callers() if tasks else (), branch) | frames
+        return not any(_watches(frame) or self._exchanges(frame, each) for frame, each in frames.items())
+
+    def _exchanges(self, frame: FrameType, branch: Branch) -> bool:
+        """Whether a function changes an object that another task reads, or the other way round."""
+        variables = frame.f_locals
+        for name, writes in _uses(frame.f_code):
+            if _can_change(type(value := variables.get(name, frame.f_globals.get(name)))):
+                _, *users = self._users.setdefault(id(value), (value, set(), set()))
+                users[writes].add(branch)
+                if any(each not in branch.lineage() for each in users[not writes]):
+                    return True
         return False
-    return not (tasks and any(map(_watches, {*_frames(tasks), *_callers()})))
 
 
 def _watches(frame: FrameType) -> bool:
@@ -106,9 +128,27 @@ def _is_channel(value: object) -> bool:
 
 @lru_cache(1000)
 def _assigns_outside(code: CodeType) -> bool:
-    """Whether code assigns to a `nonlocal` variable, or a method assigns to an attribute."""
-    method = "self" in (*code.co_varnames, *code.co_freevars)
-    return any(
-        (each.opname == "STORE_DEREF" and each.argval in code.co_freevars) or (method and each.opname == "STORE_ATTR")
-        for each in dis.get_instructions(code)
+    stores = (each for each in dis.get_instructions(code) if each.opname in {"STORE_DEREF", "STORE_GLOBAL"})
+    return any(each.argval not in code.co_cellvars for each in stores)
+
+
+@lru_cache(1000)
+def _uses(code: CodeType) -> frozenset[tuple[str, bool]]:
+    """The variables that code uses, each with whether it changes the object. Such a change begins at its variable's column."""
+    placed = [((at.lineno, at.col_offset), each) for each in dis.get_instructions(code) if (at := each.positions)]
+    methods = [(at, each.argval) for at, each in placed if each.opname in {"LOAD_ATTR", "LOAD_METHOD"}]
+    adds = {at for at, each in placed if each.opname in {"STORE_SUBSCR", "STORE_ATTR", "DELETE_SUBSCR"}}
+    adds |= {at for at, name in methods if name in _ADDS}
+    changes = adds | {at for at, name in methods if name in _TAKES}
+    loads = [
+        (at, each.argval)
+        for at, each in placed
+        if each.opname.startswith(("LOAD_FAST", "LOAD_DEREF", "LOAD_GLOBAL", "LOAD_CLOSURE"))
+    ]
+    uses = {(name, at in where) for at, name in loads for where in (adds, changes) if isinstance(name, str)}
+    # Since Python 3.13, one instruction can load two variables. It has only one column, so each may be the changed one.
+    lines = {line for line, _ in changes}
+    pairs = ((line, names) for (line, _), names in loads if isinstance(names, tuple))
+    return frozenset(
+        uses | {(name, writes) for line, names in pairs for name in names for writes in (False, line in lines)}
     )

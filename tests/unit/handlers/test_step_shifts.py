@@ -241,3 +241,26 @@ def test_a_redrive_does_not_accept_the_next_deploy(start, first):
     parts["late"] = first
     box.advance("2d")
     assert outcomes(box) == ["sleep", "dead", "sleep", "dead"]
+
+
+@pytest.mark.parametrize(("reads", "end"), [(True, "dead"), (False, "succeeded")])
+def test_the_tasks_of_a_plain_fan_out_may_fill_a_dict_but_not_read_it(start, reads, end):
+    names = ["pack"]
+
+    async def flow(ctx: Context):
+        packed = {}
+
+        async def one(n):
+            for name in names:
+                packed[n] = await ctx.astep(f"{name} {n}", int)
+
+        async def count():
+            return await ctx.astep("count", int) + len(packed)
+
+        await asyncio.gather(one(0), one(1), count() if reads else one(2))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    names.append("label")
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", end]
