@@ -5,11 +5,15 @@ That version stored neither. But it gave a failed step a number, so the stored n
 
 from __future__ import annotations
 
+import asyncio
 import json
+import threading
+import time
 from typing import TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
 from rota.workers.attempts.judge_attempt import summary_of
+from rota.workers.running import branches
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -32,9 +36,6 @@ class Gaps:
 
     def replay(self, rows: Sequence[Step]) -> None:
         old = [row for row in rows if row.turn is None and (row.ended_at or (row.until and row.after_turn is None))]
-        if self._steps.attempt.run.attempt > 1:  # an error after the latest wait may have asked for this retry
-            slept = max((row.number for row in rows if row.until and not row.call_of), default=0)
-            old = [row for row in old if row.number <= slept]
         numbers = {0, *(row.number for row in rows)}
         self._old = sorted(old, key=lambda row: row.number)
         self._after = [row for row in self._old if row.number - 1 not in numbers]
@@ -46,6 +47,9 @@ class Gaps:
         steps = self._steps
         if not self._old or any(name in steps.occurrences for name in self._refused):
             return
+        tasks, limit = steps.tasks_of(call), time.monotonic() + branches.PATIENCE
+        while tasks and self._went_on(call) and time.monotonic() < limit and (yield tasks.look_from_outside()).working:
+            yield asyncio.sleep(branches.LOOK_SECONDS)
         if then := self._went_on(call) or steps.doubts.after_unstored_timeout(call.name, gaps=bool(self._after)):
             error = NoRetry(
                 f"an error or a timeout has probably stopped or skipped step {call.name!r} or a later one under Rota 0.5, which stored "
@@ -61,8 +65,11 @@ class Gaps:
     def _went_on(self, call: Call) -> str | None:
         """A stored call after a gap, to which the handler has not come back."""
         reached, rows = self._steps.occurrences, self._after
-        if rows and (len(self._steps.calls) > 1 or (call.branch and call.branch.parent)):
+        threaded = not call.order and threading.get_ident() != self._steps.thread
+        if rows and (threaded or len(self._steps.calls) > 1 or (call.branch and call.branch.parent)):
             rows = [row for row in self._old if row.number >= rows[0].number]  # the next row may be of another task
+            if not call.order or call.order.timers.is_on_its_way():  # others may yet come to their steps
+                rows = [row for row in rows if row.until]
         elif self._old[-1].step_name in reached:
             return None
         return next((row.step_name for row in rows if row.step_name not in reached), None)

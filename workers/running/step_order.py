@@ -66,7 +66,7 @@ class Call:
     absorbs: the number of cancels that did not end the call, and that its replay therefore ignores, too.
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     added, overtaken: only a deploy can explain it, and the replay has gone on while it was in line (`step_shifts.py`).
-    ties: for a new call in a replay, how other tasks may have led to it. None if there are no other tasks.
+    ties: for a new call in a replay, how other tasks may have led to it.
     settling: it has taken a turn, and has not returned.
     writes: it has begun to commit writes or jobs with its result.
     turn_at: when it has last joined the end of the line of turns, on the monotonic clock.
@@ -234,7 +234,7 @@ class Order:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         call.branch = self.timers.begin(call.name)
         self.entangled = self.entangled or bool((call.stored or call.row) and not self._fan_out.is_plain(call.branch))
-        if self._todo and not (call.stored or call.row):
+        if self._places and not (call.stored or call.row) and self._doubts.owes():
             call.ties = ties_of(call.branch, self._last, self._branches.tree)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:

@@ -2,7 +2,8 @@
 
 A task that gains a step falls behind in the replay, and one that loses a step gets ahead. Other tasks can notice that, for
 example with `task.done()`, and take a second path. Rota cannot see whether they do. So it stops the run and leaves a note,
-with which a redrive goes on. The tasks of a plain fan-out seldom depend on each other, so there it only warns.
+with which a redrive goes on. The tasks of a plain fan-out seldom depend on each other, so there it only warns, until
+the handler comes to a new step at another place in its code.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ if TYPE_CHECKING:
     from rota.workers.running.step_order import Call, Order
     from rota.workers.running.step_state import StepState
 
-_SHIFTED = "has %s step %r, after a deploy or because of data from outside its steps, so its asyncio tasks may go on in another order than before"
+_SHIFTED = (
+    "has %s step %r in this resume, because its code or data from outside its steps has changed, so its asyncio tasks may "
+    "go on in another order"
+)
 _WARNING = f"run %s {_SHIFTED}: if they share data, check the run's steps and its result"
 _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new handler"
 
@@ -44,6 +48,11 @@ class Shifts:
         self._stopped: Sequence[str] = ()
         """The shift for which the run has stopped, until a resume has got through its replay."""
         self._gained: str | None = None
+        self._places: set[object] = set()
+        self._late = False
+        """The places of the new steps in the app's code, and whether the replay has overtaken one."""
+        self._thinned = False
+        """Whether a retry has left out steps, probably whole tasks whose items it has found done."""
         self._over = self._warned = False
 
     def replay(self, rows: Sequence[Step]) -> list[Step]:
@@ -78,9 +87,7 @@ class Shifts:
         if settled and call.inserted and all(each.stored for each in steps.calls) and call.stored:
             steps.seen = max(steps.seen, call.stored.after_turn or 0)
             order.pass_until(steps.seen)
-        call.added = not self._gained and self._is_added(call, order, settled=settled)
-        if call.added and (call.overtaken or self._may_follow_from_a_loss(call)):
-            self._gained = call.name
+        self._look_for_gain(call, order, settled=settled)
         self._over = settled and not steps.doubts.owes()
         if shift := self._stopping(order, steps.seen if settled else 0):
             remedy = f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}"
@@ -102,11 +109,31 @@ class Shifts:
         shift = self._stopping(order, math.inf) if order and not self._over else None
         return NoRetry(f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else None
 
+    def _look_for_gain(self, call: Call, order: Order, *, settled: bool) -> None:
+        if not self._places and self._steps.attempt.run.attempt > 1:
+            self._thinned = bool(self._lost(max(call.after_turn, 1)))
+        call.added = self._is_added(call, order, settled=settled)
+        if call.added and self._follows_a_shift(call, order):
+            self._gained, order.entangled = self._gained or call.name, True
+        elif call.added and not self._gained and (call.overtaken or self._may_follow_from_a_loss(call)):
+            self._gained = call.name
+        if call.ties:
+            self._places.add(call.ties.place)
+            self._late |= call.overtaken and call.added
+
+    def _follows_a_shift(self, call: Call, order: Order) -> bool:
+        """Whether a new step may be the result of an earlier shift, which even a plain fan-out has to fear."""
+        if not call.ties or call.ties.place in self._places or self._thinned:
+            return False
+        if self._places:
+            return self._late or bool(order.overtaken)
+        return bool(self._lost(call.after_turn))
+
     def _may_follow_from_a_loss(self, call: Call) -> bool:
         """Whether a new step may lie on a second path. Rota would learn of the lost step only after that one has run."""
         if not (call.ties and call.branch):
             return False
-        doubts, (polls, shares) = self._steps.doubts, call.ties
+        doubts, (polls, shares, _) = self._steps.doubts, call.ties
         timed = polls and doubts.firings and doubts.is_replaying()
         return bool(timed or call.branch.woken or ((polls or shares) and (self._cut_off or self._lost(math.inf))))
 
@@ -115,7 +142,9 @@ class Shifts:
         steps = self._steps
         if call.stored or call.row or not steps.doubts.is_added(call.name):
             return False
-        later = (row for row in reversed(self._rows) if not (row.is_timer or row.is_cancelled))
+        later = (
+            row for row in reversed(self._rows) if not (row.is_timer or row.is_cancelled or row.after_turn is None)
+        )
         if settled:
             return any(
                 _name(row) not in steps.occurrences and (not row.ended_at or row.seen_at > steps.seen) for row in later
@@ -133,6 +162,8 @@ class Shifts:
         shift = ("gained", self._gained) if self._gained else ("lost", lost[0]) if lost else None
         if not shift or self._is_accepted():
             return None
+        if self._gained and self._steps.attempt.run.attempt == 1 and (self._over or seen == math.inf) and lost:
+            order.entangled = True  # the new step has taken the place of a stored one
         if not (order.entangled or self._warned):
             self._warned = True
             log.warning(_WARNING, self._steps.attempt.run.key, *shift)

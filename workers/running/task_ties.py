@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dis
 import inspect
+from collections import deque
 from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
@@ -21,6 +22,8 @@ _CHANNELS = ("Event", "Queue", "Condition", "SendStream", "ReceiveStream")
 _POLLS = {"done", "cancelled", "is_set", "empty", "full", "qsize", "get_nowait"}
 _ADDS = {"append", "appendleft", "add", "extend", "insert", "update", "remove", "discard", "clear"}
 _TAKES = {"pop", "popleft", "popitem", "setdefault"}
+_CONTAINERS = (list, dict, set, deque)
+_FIXED = {"builtins", "rota", "datetime", "decimal", "uuid"}
 _MOST_TASKS = 20
 
 
@@ -29,10 +32,12 @@ class Ties(NamedTuple):
 
     polls: its code asks a task, an event or a queue for its state.
     shares: another task has woken it, or both have an object that can change.
+    place: the calls in the app's code that have led to it.
     """
 
     polls: bool
     shares: bool
+    place: tuple[object, ...]
 
 
 class FanOut:
@@ -54,17 +59,25 @@ class FanOut:
     def _exchanges(self, frame: FrameType, branch: Branch) -> bool:
         """Whether a function changes an object that another task reads, or the other way round."""
         variables = frame.f_locals
-        for name, writes in _uses(frame.f_code):
-            if _can_change(type(value := variables.get(name, frame.f_globals.get(name)))):
-                _, *users = self._users.setdefault(id(value), (value, set(), set()))
-                users[writes].add(branch)
-                if any(each not in branch.lineage() for each in users[not writes]):
-                    return True
+        values = {
+            name: variables.get(name, frame.f_globals.get(name)) for name, _ in _uses(frame.f_code, methods=False)
+        }
+        for methods in (False, True):
+            for name, writes in _uses(frame.f_code, methods=methods):
+                if _can_change(kind := type(value := values[name])) and methods == issubclass(kind, _CONTAINERS):
+                    _, *users = self._users.setdefault(id(value), (value, set(), set()))
+                    users[writes].add(branch)
+                    if any(_is_beside(each, branch) for each in users[not writes]):
+                        return True
         return False
 
 
+def _is_beside(other: Branch, branch: Branch) -> bool:
+    return other not in branch.lineage() and (task := other.task()) is not None and not task.done()
+
+
 def _watches(frame: FrameType) -> bool:
-    """Whether a function polls, assigns to a variable of others, or has an event or a queue, also as an attribute."""
+    """Whether a function polls, assigns to a variable of others, or has an event, queue or iterator, also as an attribute."""
     if _assigns_outside(frame.f_code) or _POLLS.intersection(frame.f_code.co_names):
         return True
     values = [*frame.f_locals.values()]
@@ -73,10 +86,11 @@ def _watches(frame: FrameType) -> bool:
     return any(map(_is_channel, (*values, *used)))
 
 
-def ties_of(branch: Branch, last: Branch | None, tree: Tree) -> Ties | None:
-    """`branch` is the current task, and `last` has got the latest outcome. Returns None if the handler has no other task."""
+def ties_of(branch: Branch, last: Branch | None, tree: Tree) -> Ties:
+    """`branch` is the current task, and `last` has got the latest outcome."""
+    place = tuple((each.f_code, each.f_lineno) for each in _callers())
     if not (branch.parent or branch.has_tasks()):
-        return None
+        return Ties(polls=False, shares=False, place=place)
     line = [*branch.lineage()]
     own = [*_frames(line), *_callers()]
     live = (each for task, each in tree.branches.items() if each is not branch and not task.done())
@@ -84,7 +98,7 @@ def ties_of(branch: Branch, last: Branch | None, tree: Tree) -> Ties | None:
     in_line = last is None or last in line or (branch in last.lineage() and not branch.has_tasks())
     common = _objects([*_callers()] or own) & _objects(others)
     shares = not in_line or bool(common) or any(_assigns_outside(each.f_code) for each in others)
-    return Ties(any(_POLLS.intersection(each.f_code.co_names) for each in own), shares)
+    return Ties(any(_POLLS.intersection(each.f_code.co_names) for each in own), shares, place)
 
 
 def _frames(branches: Iterable[Branch]) -> Iterator[FrameType]:
@@ -105,13 +119,11 @@ def _objects(frames: Iterable[FrameType]) -> set[int]:
 
 
 def _can_change(kind: type) -> bool:
-    return kind in {list, dict, set} or kind.__module__.partition(".")[0] not in {
-        "builtins",
-        "rota",
-        "datetime",
-        "decimal",
-        "uuid",
-    }
+    return kind in _CONTAINERS or _is_iterator(kind) or str(kind.__module__).partition(".")[0] not in _FIXED
+
+
+def _is_iterator(kind: type) -> bool:
+    return hasattr(kind, "__next__") or hasattr(kind, "__anext__")
 
 
 def _attributes(value: object) -> Mapping[str, object]:
@@ -123,7 +135,10 @@ def _attributes(value: object) -> Mapping[str, object]:
 
 
 def _is_channel(value: object) -> bool:
-    return type(value).__module__.startswith(("asyncio.", "anyio")) and type(value).__name__.endswith(_CHANNELS)
+    kind = type(value)
+    return _is_iterator(kind) or (
+        str(kind.__module__).startswith(("asyncio.", "anyio")) and kind.__name__.endswith(_CHANNELS)
+    )
 
 
 @lru_cache(1000)
@@ -133,13 +148,16 @@ def _assigns_outside(code: CodeType) -> bool:
 
 
 @lru_cache(1000)
-def _uses(code: CodeType) -> frozenset[tuple[str, bool]]:
-    """The variables that code uses, each with whether it changes the object. Such a change begins at its variable's column."""
+def _uses(code: CodeType, *, methods: bool) -> frozenset[tuple[str, bool]]:
+    """The variables that code uses, each with whether it changes the object. Such a change begins at its variable's column.
+
+    methods: the methods of lists, dicts and sets count.
+    """
     placed = [((at.lineno, at.col_offset), each) for each in dis.get_instructions(code) if (at := each.positions)]
-    methods = [(at, each.argval) for at, each in placed if each.opname in {"LOAD_ATTR", "LOAD_METHOD"}]
+    called = [(at, each.argval) for at, each in placed if methods and each.opname in {"LOAD_ATTR", "LOAD_METHOD"}]
     adds = {at for at, each in placed if each.opname in {"STORE_SUBSCR", "STORE_ATTR", "DELETE_SUBSCR"}}
-    adds |= {at for at, name in methods if name in _ADDS}
-    changes = adds | {at for at, name in methods if name in _TAKES}
+    adds |= {at for at, name in called if name in _ADDS}
+    changes = adds | {at for at, name in called if name in _TAKES}
     loads = [
         (at, each.argval)
         for at, each in placed

@@ -93,7 +93,8 @@ class TimerSearch:
 
     def has_listeners(self) -> bool:
         """Whether a task waits for an event or a queue. False if the run has too many tasks to look at each."""
-        return len(self._tree.branches) <= _MOST_TASKS and any(is_idle(each.task()) for each in self._outside())
+        tasks = [each.task() for each in self._outside()] if len(self._tree.branches) <= _MOST_TASKS else []
+        return any(is_idle(task) and not is_locked(task) for task in tasks)
 
     def has_rivals(self, step: str) -> bool:
         """Whether a task like that of a step waits for a lock, so that it may have had the lock in an earlier attempt."""

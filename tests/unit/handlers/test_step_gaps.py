@@ -1,6 +1,7 @@
 """A step whose error a handler has caught under version 0.5 runs again only after a redrive."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import sqlalchemy as sa
@@ -53,3 +54,26 @@ def test_a_caught_error_needs_one_redrive(start, failing, refunds, retried):
     box.client.redrive(job)
     box.advance("1h")
     assert (outcomes(box)[-1], len(shipped)) == ("succeeded", sum(failing))
+
+
+@pytest.mark.parametrize("way", ["threads", "tasks"])
+def test_a_step_that_was_cut_off_beside_others_runs_again(start, way):
+    def threads(ctx: Context):
+        with ThreadPoolExecutor(1) as pool:
+            list(pool.map(lambda name: ctx.step(name, int), ["cut", "other"]))
+        if ctx.attempt == 1:
+            raise ConnectionError
+
+    async def tasks(ctx: Context):
+        async def other():
+            await asyncio.sleep(0.2)
+            await ctx.asleep("rest", 60)
+
+        await asyncio.gather(ctx.astep("cut", int), other())
+
+    box, _ = start(threads if way == "threads" else tasks)
+    with box.transaction() as connection:
+        connection.execute(sa.text("delete from rota_step where step_name not in ('other', 'rest')"))
+    as_of_0_5(box)
+    box.advance("1h")
+    assert outcomes(box)[-1] == "succeeded"

@@ -69,16 +69,19 @@ def test_a_handler_that_returns_after_a_shift_is_dead(start):
 
 
 @pytest.mark.parametrize(("old", "new"), [ADDS, REMOVES])
-@pytest.mark.parametrize("way", ["gather", "group", "tasks"])
+@pytest.mark.parametrize("way", ["gather", "semaphore", "group", "tasks"])
 def test_independent_tasks_go_on_at_once_in_a_fan_out_and_otherwise_after_one_redrive(start, caplog, old, new, way):
     names, effects = [*old], []
 
     async def flow(ctx: Context):
-        async def one(n):
-            for name in names:
-                await ctx.astep(f"{name} {n}", effects.append, (name, n))
+        turn = asyncio.Semaphore(2 if way == "semaphore" else 3)
 
-        if way == "gather":
+        async def one(n):
+            async with turn:
+                for name in names:
+                    await ctx.astep(f"{name} {n}", effects.append, (name, n))
+
+        if way in {"gather", "semaphore"}:
             await asyncio.gather(*map(one, range(3)))
         elif way == "group":
             async with asyncio.TaskGroup() as group:
@@ -97,7 +100,7 @@ def test_independent_tasks_go_on_at_once_in_a_fan_out_and_otherwise_after_one_re
         box.advance("1h")
     assert [each for each in outcomes(box) if each != "sleep"] == ["dead"] * (way == "tasks") + ["succeeded"]
     assert sorted(effects) == [(name, n) for name in ("label", "pack") for n in range(3)]
-    assert "in another order" in caplog.text
+    assert "in another order" in caplog.text or way == "semaphore"
     assert "second path" not in caplog.text
 
 
@@ -264,3 +267,32 @@ def test_the_tasks_of_a_plain_fan_out_may_fill_a_dict_but_not_read_it(start, rea
     names.append("label")
     box.advance("1h")
     assert outcomes(box) == ["sleep", end]
+
+
+@pytest.mark.parametrize(("old", "new", "path"), [(*ADDS, "ship"), (*REMOVES, "refund")])
+def test_a_second_path_stops_a_fan_out_whose_ties_are_hidden(start, old, new, path):
+    names, effects = [*old], []
+
+    async def flow(ctx: Context):
+        marks = set()
+        mark, has = marks.add, marks.__contains__
+
+        async def prepare():
+            for name in names:
+                await ctx.astep(name, until, lambda name=name: name == "pack" or has("check"))
+                mark(name)
+            mark("ready")
+
+        async def decide():
+            await ctx.astep("check", until, lambda: has("pack"))
+            mark("check")
+            path = "ship" if has("ready") else "refund"
+            await ctx.astep(path, effects.append, path)
+
+        await asyncio.gather(prepare(), decide())
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    names[:] = new
+    box.advance("1h")
+    assert (outcomes(box), effects) == (["sleep", "dead"], [path])
