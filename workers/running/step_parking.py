@@ -40,6 +40,8 @@ ACTED = (
 )
 LOCK_SECONDS, NAP_SECONDS = 1.0, (5.0, 600.0)
 """A run waits this long in the worker for a lock. Then it sleeps, but only for a time in this range, and tries again."""
+_MANY, _LOOKS = 20, 200
+"""Of more parked calls, only the oldest looks often. The others share this many looks a second, or they would starve the steps."""
 
 
 class Parking:
@@ -89,7 +91,7 @@ class Parking:
                 left = began + seconds - (now := time.monotonic())
                 if left <= 0 and self._busy_at > began:  # otherwise many waits would keep each other awake
                     return
-                pause = min(left if left > 0 else 0.1, 0.1, max(LOOK_SECONDS, (now - self._since) / 4))
+                pause = self._pause(call, left, now)
                 if tasks is None:
                     time.sleep(pause)
                 else:
@@ -102,6 +104,11 @@ class Parking:
         finally:
             del self._parked[call], self._due[call]
         raise Suspend
+
+    def _pause(self, call: Call, left: float, now: float) -> float:
+        if call.order and left > 0 and len(self._parked) > _MANY and call is not next(iter(self._parked.copy())):
+            return min(left, len(self._parked) / _LOOKS, 2.0)
+        return min(left if left > 0 else 0.1, 0.1, max(LOOK_SECONDS, (now - self._since) / 4))
 
     def _end_if_idle(self, call: Call, tasks: Branches | None) -> Work[bool]:
         """Halts the attempt if its tasks only wait. Returns whether it has done so, or has to look again at once."""

@@ -17,7 +17,7 @@ from rota.testing import Sandbox
 from rota.workers.running import branches, step_state, step_waits
 from rota.workers.runtime import event_loop
 
-from tests.waiting import BOUND
+from tests.waiting import BOUND, until
 
 
 @pytest.fixture
@@ -739,3 +739,21 @@ def test_many_waits_do_not_keep_each_other_in_the_worker(start, monkeypatch):
 
 async def test_rota_does_not_look_into_a_running_task():
     assert branches.held_by(asyncio.current_task()) == []
+
+
+def test_many_parked_calls_do_not_starve_a_running_step(start, monkeypatch):
+    wait, pauses = asyncio.wait, []
+    monkeypatch.setattr(
+        asyncio,
+        "wait",
+        lambda *some, **how: pauses.append((asyncio.current_task(), how.get("timeout") or 0)) or wait(*some, **how),
+    )
+
+    def most_rest():
+        return len({task for task, pause in pauses.copy() if pause > 0.1}) >= 30
+
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.astep("work", until, most_rest), *(ctx.asleep(f"rest {n}", "1d") for n in range(40)))
+
+    box, _ = start(flow)
+    assert outcomes(box) == ["sleep"]
