@@ -176,7 +176,9 @@ class Order:
         """The task whose call has returned last."""
         self._events = 0
         """The number of stored outcomes and timers that were replayed while calls were in line."""
-        self._fan_out = FanOut()
+        self.held_up: dict[Call, None] = {}
+        """The new steps that have followed an outcome of their tasks at once, and that the replay has not let begin."""
+        self.fan_out = FanOut()
         self.entangled = False
         """Whether the stored steps are more than a plain fan-out, so that their tasks may well watch each other."""
         self.overtaken: str | None = None
@@ -233,9 +235,7 @@ class Order:
     async def begin(self, call: Call) -> None:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         call.branch = self.timers.begin(call.name)
-        self.entangled = self.entangled or bool((call.stored or call.row) and not self._fan_out.is_plain(call.branch))
-        if self._places and not (call.stored or call.row) and self._doubts.owes():
-            call.ties = ties_of(call.branch, self._last, self._branches.tree)
+        self._note_ties(call, call.branch)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
@@ -256,12 +256,21 @@ class Order:
         finally:
             if call.outcome and self._todo:
                 self._todo.pop(call.outcome.step_name, None)
+        if self._doubts.owes():
+            self.held_up.pop(call, None)
         self._live, call.inserted = self._place(call) == math.inf, bool(self._todo) and not call.outcome
         (self._unstored if self._live else self._replaying).add(call)
         if call.inserted and call.signals is None:
             self.inserted.add(call)
         if self._live or not self._todo:
             self.timers.go_live()
+
+    def _note_ties(self, call: Call, branch: Branch) -> None:
+        self.entangled = self.entangled or bool((call.stored or call.row) and not self.fan_out.is_plain(branch))
+        if self._places and not (call.stored or call.row) and self._doubts.owes():
+            call.ties = ties_of(branch, self._last, self._branches.tree)
+            if call.signals is None and self._last is branch and branch.parent and self._quiet():
+                self.held_up[call] = None
 
     def _join_line(self, call: Call) -> asyncio.Future[None]:
         turn: asyncio.Future[None] = self._loop.create_future()

@@ -79,6 +79,7 @@ class Shifts:
     def check(self, call: Call, order: Order) -> Work[None]:
         """Refuses a call without a stored outcome after a shift."""
         steps = self._steps
+        self._look_for_abandoned(order)
         if self._over or not (
             steps.doubts.owes() or self._stopped or self._gained or order.overtaken or self._lost(steps.seen)
         ):
@@ -106,8 +107,19 @@ class Shifts:
 
     def left_out(self, order: Order | None) -> NoRetry | None:
         """The error for a handler that has returned after a shift. It is too late for a note."""
+        if order:
+            self._look_for_abandoned(order)
         shift = self._stopping(order, math.inf) if order and not self._over else None
         return NoRetry(f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else None
+
+    def _look_for_abandoned(self, order: Order) -> None:
+        """Finds a new step without which the handler has gone on after a sibling's error. The rest of its task has run before."""
+        if not order.held_up or self._steps.doubts.owes():
+            return
+        failed = max((row.seen_at for row in self._rows if row.error and row.ended_at), default=0)
+        if not self._cut_off and (call := next((each for each in order.held_up if each.after_turn < failed), None)):
+            self._gained, order.entangled = self._gained or call.name, True
+        order.held_up.clear()
 
     def _look_for_gain(self, call: Call, order: Order, *, settled: bool) -> None:
         if not self._places and self._steps.attempt.run.attempt > 1:
@@ -164,6 +176,7 @@ class Shifts:
             return None
         if self._gained and self._steps.attempt.run.attempt == 1 and (self._over or seen == math.inf) and lost:
             order.entangled = True  # the new step has taken the place of a stored one
+        order.entangled |= order.fan_out.collects and not self._thinned and bool(self._late or order.overtaken or lost)
         if not (order.entangled or self._warned):
             self._warned = True
             log.warning(_WARNING, self._steps.attempt.run.key, *shift)

@@ -46,6 +46,8 @@ class FanOut:
     def __init__(self) -> None:
         self._users: dict[int, tuple[object, set[Branch], set[Branch]]] = {}
         """Each object, its readers and its writers."""
+        self.collects = False
+        """Whether several tasks append to one list, whose order a shift changes."""
 
     def is_plain(self, branch: Branch) -> bool:
         """Whether the current task has no unfinished tasks, watches no others, and only a `gather` or the like awaits it."""
@@ -67,6 +69,7 @@ class FanOut:
                 if _can_change(kind := type(value := values[name])) and methods == issubclass(kind, _CONTAINERS):
                     _, *users = self._users.setdefault(id(value), (value, set(), set()))
                     users[writes].add(branch)
+                    self.collects |= writes and len(users[1]) > 1 and kind is list and _appends(frame.f_code)
                     if any(_is_beside(each, branch) for each in users[not writes]):
                         return True
         return False
@@ -170,3 +173,14 @@ def _uses(code: CodeType, *, methods: bool) -> frozenset[tuple[str, bool]]:
     return frozenset(
         uses | {(name, writes) for line, names in pairs for name in names for writes in (False, line in lines)}
     )
+
+
+@lru_cache(1000)
+def _appends(code: CodeType) -> bool:
+    """Whether code calls `append` or `extend`, and does not just pass it to a step."""
+    named = (
+        each
+        for each in dis.get_instructions(code)
+        if each.opname in {"LOAD_ATTR", "LOAD_METHOD"} and each.argval in {"append", "extend"}
+    )
+    return any(each.opname == "LOAD_METHOD" or "self" in each.argrepr for each in named)

@@ -1,6 +1,7 @@
 """A deploy that shifts one asyncio task against the others does not lead to a second path."""
 
 import asyncio
+from contextlib import suppress
 from types import SimpleNamespace
 
 import anyio
@@ -296,3 +297,40 @@ def test_a_second_path_stops_a_fan_out_whose_ties_are_hidden(start, old, new, pa
     names[:] = new
     box.advance("1h")
     assert (outcomes(box), effects) == (["sleep", "dead"], [path])
+
+
+@pytest.mark.parametrize("way", ["gather", "group", "list"])
+def test_a_list_does_not_change_because_an_added_step_holds_up_its_task(start, way):
+    seen = []
+
+    async def flow(ctx: Context):
+        booked = []
+        count = booked.__len__
+
+        def book(n):
+            until(lambda: count() == n)
+            if n and way != "list":
+                raise KeyError
+
+        async def one(n):
+            await ctx.astep(f"book {n}", book, n)
+            if seen and not n:
+                await ctx.astep("audit", int)
+            booked.append(n)
+
+        with suppress(KeyError, ExceptionGroup):
+            if way == "group":
+                async with asyncio.TaskGroup() as group:
+                    for n in range(2):
+                        group.create_task(one(n))
+            else:
+                await asyncio.gather(one(0), one(1))
+        seen.append([*booked])
+        await ctx.asleep("rest", 60)
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "dead"]
+    box.client.redrive(job)
+    box.advance("1h")
+    assert outcomes(box)[-1] == "succeeded"
