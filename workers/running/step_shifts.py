@@ -114,12 +114,14 @@ class Shifts:
 
     def _look_for_abandoned(self, order: Order) -> None:
         """Finds a new step without which the handler has gone on after a sibling's error. The rest of its task has run before."""
-        if not order.held_up or self._steps.doubts.owes():
+        over = not self._steps.doubts.owes()
+        if not (left := [each for each in order.held_up if over or each not in self._steps.calls]):
             return
         failed = max((row.seen_at for row in self._rows if row.error and row.ended_at), default=0)
-        if not self._cut_off and (call := next((each for each in order.held_up if each.after_turn < failed), None)):
-            self._gained, order.entangled = self._gained or call.name, True
-        order.held_up.clear()
+        for call in left:
+            del order.held_up[call]
+            if call.after_turn < failed and not self._cut_off:
+                self._gained, order.entangled = self._gained or call.name, True
 
     def _look_for_gain(self, call: Call, order: Order, *, settled: bool) -> None:
         if not self._places and self._steps.attempt.run.attempt > 1:

@@ -300,7 +300,8 @@ def test_a_second_path_stops_a_fan_out_whose_ties_are_hidden(start, old, new, pa
 
 
 @pytest.mark.parametrize("way", ["gather", "group", "list"])
-def test_a_list_does_not_change_because_an_added_step_holds_up_its_task(start, way):
+@pytest.mark.parametrize("undoes", [False, True])
+def test_a_list_does_not_change_because_an_added_step_holds_up_its_task(start, way, undoes):
     seen = []
 
     async def flow(ctx: Context):
@@ -326,6 +327,8 @@ def test_a_list_does_not_change_because_an_added_step_holds_up_its_task(start, w
             else:
                 await asyncio.gather(one(0), one(1))
         seen.append([*booked])
+        for n in booked * undoes:
+            await ctx.astep(f"undo {n}", int)
         await ctx.asleep("rest", 60)
 
     box, job = start(flow)
