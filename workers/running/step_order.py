@@ -64,6 +64,7 @@ class Call:
     attempts: how often its function has failed.
     failed_at: when it has first failed, on the monotonic clock.
     absorbs: the number of cancels that did not end the call, and that its replay therefore ignores, too.
+    left_its_task: an earlier attempt has raised an error here that did not become the outcome.
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     added, overtaken: only a deploy can explain it, and the replay has gone on while it was in line (`step_shifts.py`).
     ties: for a new call in a replay, how other tasks may have led to it.
@@ -91,6 +92,7 @@ class Call:
     writes: bool = False
     free: range = range(0)
     absorbs: int = 0
+    left_its_task: bool = False
     inserted: bool = False
     added: bool = False
     overtaken: bool = False
@@ -109,10 +111,16 @@ class Call:
         """The number of cancels that the task has received during the call."""
         return max(0, self.task.cancelling() - self._cancels) if self.task else 0
 
+    def read(self, stored: Step | None, row: Step | None) -> None:
+        notes = json.loads(row.result) if row and row.result else {}
+        self.stored, self.row, self.absorbs = stored, row, notes.get("absorbs", 0)
+        failed = bool(row and not self.retry and (row.attempts or 0) > bool(row.ended_at))
+        self.left_its_task = failed or "left" in notes
+
     @property
-    def left_its_task(self) -> bool:
-        """Whether an earlier attempt has raised an error here that did not become the outcome."""
-        return bool(self.row and not self.retry and (self.row.attempts or 0) > bool(self.row.ended_at))
+    def notes(self) -> dict[str, Any]:
+        """What its row has to keep for `read`. A cancel or a redrive resets the row's attempts."""
+        return {"left": True} if self.left_its_task else {}
 
     @property
     def outcome(self) -> Step | None:
@@ -177,7 +185,7 @@ class Order:
         self._events = 0
         """The number of stored outcomes and timers that were replayed while calls were in line."""
         self.held_up: dict[Call, None] = {}
-        """The new steps that have followed an outcome of their tasks at once, and that the replay has not let begin."""
+        """The new calls that have followed an outcome of their tasks at once, and that the replay has not let begin."""
         self.fan_out = FanOut()
         self.entangled = False
         """Whether the stored steps are more than a plain fan-out, so that their tasks may well watch each other."""
@@ -269,7 +277,7 @@ class Order:
         self.entangled = self.entangled or bool((call.stored or call.row) and not self.fan_out.is_plain(branch))
         if self._places and not (call.stored or call.row) and self._doubts.owes():
             call.ties = ties_of(branch, self._last, self._branches.tree)
-            if call.signals is None and self._last is branch and branch.parent and self._quiet():
+            if self._last is branch and branch.parent and self._quiet():
                 self.held_up[call] = None
 
     def _join_line(self, call: Call) -> asyncio.Future[None]:

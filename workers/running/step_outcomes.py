@@ -46,7 +46,9 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     call.number = call.number or (call.stored.number if call.stored else steps.new_number(call))
     row = steps.row_of(call)._replace(error=None, turn=steps.seen)
     # A commit or a clean-up may have delayed the cancel (`Order._delay_cancel`).
-    data = {"after": [steps.number, steps.changes]}
+    data = {"after": [steps.number, steps.changes]} | call.notes
+    if call.branch and call.branch.parent and not call.added:
+        data["tasks"] = [each.path for each in call.branch.lineage()]
     steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task, data))
 
 
@@ -142,7 +144,7 @@ def packed(call: Call, error: BaseException) -> dict[str, Any]:
         "error": Packer().error(error),
         "trace": json.loads(describe(0, error))["traceback"],
         "absorbs": call.cancelled,
-    }
+    } | call.notes
 
 
 def is_passing(error: BaseException | None) -> bool:

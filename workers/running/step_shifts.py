@@ -34,7 +34,7 @@ _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new
 
 
 class Shifts:
-    """The steps that one attempt has gained and lost beside other tasks."""
+    """The steps that one attempt has gained and lost in concurrent tasks."""
 
     def __init__(self, steps: StepState) -> None:
         self._steps = steps
@@ -45,6 +45,10 @@ class Shifts:
         self._timers: list[Step] = []
         self._overlapped: list[Step] = []
         """The stored calls during which another outcome or a timer has come, and that have not begun again."""
+        self._cancelled: list[Step] = []
+        """The cancelled calls of tasks that the replay has yet to look for, the earliest last."""
+        self._last_begin = -1
+        """The turn after which the latest call has begun that was not cancelled."""
         self._stopped: Sequence[str] = ()
         """The shift for which the run has stopped, until a resume has got through its replay."""
         self._gained: str | None = None
@@ -68,6 +72,9 @@ class Shifts:
         self._timers = [row for row in self._rows if row.is_timer and row.ended_at]
         owed = (row for row in calls if (row.ended_at or row.until) and _name(row) not in excused)
         self._overlapped = [row for row in owed if self._is_overlapped(row)]
+        cancelled = (row for row in rows if row.is_cancelled and _name(row) not in excused)
+        self._cancelled = sorted(cancelled, key=lambda row: -(row.after_turn or 0))
+        self._last_begin = max((row.after_turn or 0 for row in calls), default=-1)
         return [row for row in rows if row.ended_at or not row.is_timer]
 
     def _is_overlapped(self, row: Step) -> bool:
@@ -79,6 +86,9 @@ class Shifts:
     def check(self, call: Call, order: Order) -> Work[None]:
         """Refuses a call without a stored outcome after a shift."""
         steps = self._steps
+        if call.outcome:
+            self._look_for_cancelled(call.outcome, order)
+            return
         self._look_for_abandoned(order)
         if self._over or not (
             steps.doubts.owes() or self._stopped or self._gained or order.overtaken or self._lost(steps.seen)
@@ -111,6 +121,24 @@ class Shifts:
             self._look_for_abandoned(order)
         shift = self._stopping(order, math.inf) if order and not self._over else None
         return NoRetry(f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else None
+
+    def note_cancel(self, call: Call) -> None:
+        """Notes a cancel that has hit a new call at a place that the run has passed. The rest of its task has run before."""
+        order, steps = call.order, self._steps
+        if not order or call.stored or call.row or not steps.doubts.is_added(call.name):
+            return
+        if (call.added or call in order.held_up) and call.after_turn < steps.seen <= self._last_begin:
+            self._gained, order.entangled = self._gained or call.name, True
+        call.added = True  # a later resume must not miss it, because the deploy may be taken back
+
+    def _look_for_cancelled(self, outcome: Step, order: Order) -> None:
+        """Finds the cancelled calls that were in progress during an outcome, and to which no task is on its way now."""
+        while self._cancelled and (self._cancelled[-1].after_turn or 0) < outcome.seen_at and not outcome.is_cancelled:
+            row = self._cancelled.pop()
+            missing = _name(row) not in self._steps.occurrences and outcome.seen_at <= row.seen_at
+            tasks = missing and json.loads(str(row.result)).get("tasks")
+            if tasks and not (any(order.timers.working()) or order.timers.is_on_its_way(tasks)):
+                self._overlapped.append(row)
 
     def _look_for_abandoned(self, order: Order) -> None:
         """Finds a new step without which the handler has gone on after a sibling's error. The rest of its task has run before."""
@@ -163,7 +191,7 @@ class Shifts:
             return any(
                 _name(row) not in steps.occurrences and (not row.ended_at or row.seen_at > steps.seen) for row in later
             )
-        passed = any((row.after_turn or 0) > call.after_turn for row in later)
+        passed = self._last_begin > call.after_turn
         return passed and not (self._cut_off or order.timers.has_rivals(call.name))
 
     def _lost(self, seen: float) -> list[str]:
@@ -178,6 +206,7 @@ class Shifts:
             return None
         if self._gained and self._steps.attempt.run.attempt == 1 and (self._over or seen == math.inf) and lost:
             order.entangled = True  # the new step has taken the place of a stored one
+        order.entangled |= any(row.is_cancelled for row in self._overlapped)
         order.entangled |= order.fan_out.collects and not self._thinned and bool(self._late or order.overtaken or lost)
         if not (order.entangled or self._warned):
             self._warned = True

@@ -192,7 +192,7 @@ class Steps(StepState):
                 yield from self.detours.check(call, handled)
                 if self.stored and not (call.stored or call.row):
                     yield from self._check_doubts(call)
-                if self.stored and call.order and not call.outcome:
+                if self.stored and call.order:
                     yield from self._shifts.check(call, call.order)
                 if self.successors:
                     yield from self._notice_hand_over(call)
@@ -205,6 +205,7 @@ class Steps(StepState):
                 yield from self._deliver(call)
             except asyncio.CancelledError as error:
                 if call.occurrence and not self.failures.of(error):
+                    self._shifts.note_cancel(call)
                     yield from step_outcomes.cancelled(self, call, error)
                 raise
         except BaseException as error:
@@ -319,8 +320,7 @@ class Steps(StepState):
         call.occurrence, call.after_turn = self.occurrences[call.name], self.seen
         if not stored:
             return
-        call.stored, call.row = stored.get(call.name), stored.get(call_name(call.name, call.occurrence))
-        call.absorbs = json.loads(call.row.result).get("absorbs", 0) if call.row and call.row.result else 0
+        call.read(stored.get(call.name), stored.get(call_name(call.name, call.occurrence)))
         if call.stored and (call.signals is None) != (call.stored.until is None):
             kind = "a wait or a call" if call.signals is None else "the result of a function"
             raise NoRetry(f"step {call.name!r} is stored as {kind}: give the new step another name")
@@ -442,7 +442,8 @@ class Steps(StepState):
                 self.failures.unfinished.pop(call.name, None)
                 attempt.renewed, self.bytes = time.monotonic(), self.bytes + len(text)
                 if notes := notes | ({"absorbs": call.cancelled} if call.cancelled else {}):
-                    yield from self.keep(call, self.keeping([self.row_of(call)._replace(result=json.dumps(notes))]))
+                    row = self.row_of(call)._replace(result=json.dumps(notes | call.notes))
+                    yield from self.keep(call, self.keeping([row]))
                 return text or str((yield from self.ask(call, request))[0].result)
             self.give_up_turn(call)
             seconds = backoff.end.seconds if backoff.end.fault is None else math.inf

@@ -14,7 +14,7 @@ from rota.workers.running.step_doubts import Firing
 from rota.workers.running.task_tree import SLEEP, TIMEOUT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Container, Iterable, Iterator
 
     from rota.workers.running.branches import Branches
     from rota.workers.running.step_doubts import Doubts
@@ -86,9 +86,9 @@ class TimerSearch:
             if not rests and is_working(branch.task(), self._tree.branches):
                 yield branch
 
-    def is_on_its_way(self) -> bool:
+    def is_on_its_way(self, paths: Container[int] | None = None) -> bool:
         """Whether a task may come to its next step at any time, so that even an unchanged handler can be out of order."""
-        outside = self._outside()
+        outside = [each for each in self._outside() if paths is None or each.path in paths]
         return any(self.working(outside)) or any_locked(outside)
 
     def has_listeners(self) -> bool:

@@ -727,6 +727,45 @@ def test_a_retry_that_holds_a_semaphore_does_not_overtake_the_stored_steps(start
     assert turns[-1]._value == 2
 
 
+@pytest.mark.parametrize("end", ["cancel", "error", "result"])
+@pytest.mark.parametrize("first", [KeyError, NoRetry])
+def test_each_resume_frees_the_semaphore_of_a_step_that_has_failed_before(start, first, end):  # noqa: C901
+    orders = []
+
+    async def flow(ctx: Context):
+        orders.append(order := [])
+        turn = asyncio.Semaphore(2)
+
+        async def book(n):
+            if len(orders) == 1 and n == 0:
+                raise first("busy")
+            if len(orders) == 1 or n == 1 or (n, end) == (0, "cancel"):
+                await asyncio.Event().wait()
+            if n == 0 and end == "error":
+                raise OSError
+
+        async def one(n):
+            async with turn:
+                await ctx.astep(f"book {n}", book, n)
+                order.append(n)
+            if (n, end) in {(2, "cancel"), (0, "result")}:
+                raise OSError
+
+        try:
+            async with asyncio.TaskGroup() as group:
+                for n in range(3):
+                    group.create_task(one(n))
+        except* OSError:
+            pass
+        await ctx.asleep("rest", 60)
+
+    box, job = start(flow)
+    if first is NoRetry:
+        box.client.redrive(job)
+    box.advance("1h")
+    assert (outcomes(box)[1:], orders[-1]) == (["sleep", "succeeded"], orders[1])
+
+
 @pytest.mark.parametrize("way", ["wait_for", "gather", "task", "wait_for in a breaker"])
 def test_an_error_that_only_leaves_through_further_tasks_is_retried(start, way):
     ship = failing(KeyError())

@@ -337,3 +337,55 @@ def test_a_list_does_not_change_because_an_added_step_holds_up_its_task(start, w
     box.client.redrive(job)
     box.advance("1h")
     assert outcomes(box)[-1] == "succeeded"
+
+
+@pytest.mark.parametrize("change", ["added last", "added wait", "added first", "removed", "none"])
+@pytest.mark.parametrize("crashed", [False, True])
+@pytest.mark.parametrize("taken_back", [False, True])
+def test_a_cancel_does_not_meet_a_task_at_another_place(start, change, crashed, taken_back):  # noqa: C901
+    deployed, seen = [], []
+
+    async def flow(ctx: Context):
+        marks, turn = set(), asyncio.Semaphore(1)
+        mark, count = marks.add, marks.__len__
+
+        async def quick():
+            await ctx.astep("book", int)
+            if "added last" in deployed:
+                await ctx.astep("audit", int)
+            if "added wait" in deployed:
+                await ctx.asleep("cool", 1)
+            mark("booked")
+
+        async def slow(n):
+            async with turn:
+                if "added first" in deployed:
+                    await ctx.astep(f"audit {n}", int)
+                mark("begun")
+                if n or "removed" not in deployed:
+                    await ctx.astep(f"ship {n}", asyncio.Event().wait)
+                mark("shipped")
+
+        with suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                for each in (quick(), *map(slow, range(3))):
+                    group.create_task(each)
+                await ctx.astep("check", until, lambda: count() == 2)
+                raise KeyError
+        await ctx.asleep("rest", 60)
+        await ctx.astep("undo", seen.append, marks)
+        await ctx.asleep("more", 60)
+
+    box, job = start(flow)
+    if crashed:
+        with box.transaction() as connection:
+            connection.execute(sa.text("update rota_step set number = 10 * number"))
+    deployed.append(change)
+    box.advance("1h")
+    if change != "none":
+        assert (outcomes(box), seen) == (["sleep", "dead"], [])
+        deployed *= not taken_back
+        box.client.redrive(job)
+        box.advance("1h")
+    assert outcomes(box)[-1] == "succeeded"
+    assert deployed or seen == [{"booked", "begun"}]
