@@ -7,7 +7,7 @@ import os
 import re
 import socket
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import copy_context
 from dataclasses import replace
 from functools import cache, wraps
@@ -240,3 +240,15 @@ def need_unix(command: str, instead: str = "") -> None:
         raise UsageError(
             f"{command} does not run on Windows: run it in WSL (`wsl --install`) or in a Linux container{instead}"
         ) from None
+
+
+def still_paused(client: Client, target: str) -> str:
+    """Says which pauses hold up a job that a command has tried to start."""
+    from rota.sched.client.explain.reasons import action_of  # noqa: PLC0415 - most commands start without it
+
+    with suppress(RotaError):  # the change itself has succeeded
+        pauses = [
+            each for each in client.explain(target) if each.code == "paused" or action_of(each) == "limits_resume"
+        ]
+        return "".join(f"; it waits for `{each.remedy}`" for each in pauses)
+    return ""

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import asdict
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 import typer
-from rota.cli.common import command
+from rota.cli.common import command, still_paused
 from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
 from rota.sched.base.ids import RunKey, short
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.edits import PauseResult
+from rota.sched.model.filters import JOB_FILTERS
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.names import find_handler
 
@@ -109,10 +111,23 @@ def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
     lines = [f"{count_text(len(done.targets) - runs, 'job')} and {count_text(runs, 'single run')} {verb}"]
     if done.running > done.asked and not which["running"]:
         lines.append(_STILL_RUNNING.format(done.running - done.asked))
+    if which.get("state") == "waiting" and _has_jobs_in_line(client, which):
+        lines.append(
+            "--state waiting selects only runs, so the jobs that `rota jobs --state waiting` lists stay: "
+            "cancel them with --order-key KEY --state scheduled"
+        )
     if done.more:
         lines.append("more of them match: repeat the command, or give a higher --limit")
     counts = {"cancelled": len(done.targets), "more": done.more, "dry_run": which["dry_run"]}
     output.report({**done.to_json(), **counts}, *lines)
+
+
+def _has_jobs_in_line(client: Client, which: dict[str, Any]) -> bool:
+    with suppress(RotaError):
+        return any(
+            client.jobs(state="waiting", limit=1, **{name: which[name] for name in JOB_FILTERS if name in which})
+        )
+    return False
 
 
 def _cancelled(done: Cancelled) -> Iterator[str]:
@@ -173,6 +188,7 @@ def _pause_or_resume(
         try:
             done = job(target, members=members, reason=reason)
             row, words = _pause_result(done)
+            words += still_paused(client, done.id) if ids and not pausing else ""
             return row, words + _of_members(client, done, verb)
         except NotFound:
             if ids:
@@ -193,7 +209,10 @@ def _of_members(client: Client, done: PauseResult, verb: str) -> str:
         waits = done.waits or any(each["open"] for each in groups)
         return f"; its members go on, unless they are paused themselves: {remedy}" if waits else ""
     paused = sum(each["states"].get("paused", 0) for each in groups)
-    if not paused and any(client.get(member).state == "paused" for each in groups for member in each["open"]):
+    stopped = [its for each in groups for its in map(client.get, each["open"]) if its.state == "paused"]
+    if closed := next((its for its in stopped if its.job and its.job["queue_paused"]), None):
+        return f"; member {short(closed.id)} stays paused{still_paused(client, closed.id)}"
+    if stopped and not paused:
         return f"; a member stays paused: {remedy}"  # the counts show a paused run in its own state, such as asleep
     return f"; {count_text(paused, 'member stays', 'members stay')} paused: {remedy}" if paused else ""
 
@@ -283,6 +302,7 @@ def retry(runs: list[str] | None, client: Client) -> None:
         keys = client.retry(target)
         closed = sorted(paused & {run["queue"] for run in client.get(target).runs}) if paused else []
         text = f"{count_text(len(keys), 'run is', 'runs are')} due now"
-        return {"runs": list(map(str, keys))}, f"{text}, but queue {closed[0]} is paused" if closed else text
+        text += f", but queue {closed[0]} is paused" if closed else ""
+        return {"runs": list(map(str, keys))}, text + still_paused(client, target)
 
     _each(runs, one)

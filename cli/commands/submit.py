@@ -278,7 +278,7 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
         values["queue"] = queue
         advise_queue(queue, client.run(client.store.handlers()))
     done = client.update(target, when, **change, **values)
-    output.report(asdict(done), f"{target}: {', '.join(_edited(done))}")
+    output.report(asdict(done), f"{target}: {', '.join(_edited(done))}{common.still_paused(client, done.job_id)}")
     if "cron" in values and (row := client.get(done.job_id).job):
         advise(stored_schedule(row["schedule"]))
     runs = client.get(done.job_id).runs if queue is not None else []

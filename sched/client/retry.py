@@ -39,7 +39,7 @@ def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
 
 def _instead(view: JobView, name: str, *, of_run: bool) -> str:
     """Describes the state of a job or run that is not retrying, and names the command to use instead."""
-    if view.runs:
+    if view.runs or (view.state == "paused" and not (view.dead or of_run)):
         return f"it is {view.state}, and `rota explain {name}` says more"
     if view.dead:
         if any(run["refusal"] for run in view.dead):

@@ -172,3 +172,22 @@ def test_the_cancel_of_a_running_attempt_succeeds(box):
     box.run_due()
     assert "1 still running (--running stops them), and no further attempt begins" in box.client.wait(job)
     assert "nothing to cancel" in rota("cancel", job.id, code=1)
+
+
+def test_a_command_names_the_pause_that_it_does_not_end(box):
+    job = rota("submit", "report", "--needs", batch(1)).strip()
+    rota("pause", "--queue", "shop")
+    assert "--members" not in rota("resume", job)
+    later = rota("submit", "report", "--in", "1h").strip()
+    assert "it waits for `rota resume --queue shop`" in rota("resume", later)
+    rota("resume", "--queue", "shop")
+    rota("pause", later)
+    assert "it is paused" in rota("retry", later, code=1)
+    assert f"it waits for `rota resume {short(later)}`" in rota("update", later, "--in", "0s")
+
+
+def test_a_cancel_of_waiting_runs_says_that_it_leaves_the_jobs_in_line(box):
+    for _ in range(2):
+        rota("submit", "report", "--order-key", "a")
+    assert "--state scheduled" in rota("cancel", "--state", "waiting", "--order-key", "a")
+    assert "--state scheduled" not in rota("cancel", "--state", "waiting", "--order-key", "b")

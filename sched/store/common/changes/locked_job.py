@@ -191,7 +191,7 @@ class LockedJob:
     def _check_overlap(self, when: When | None) -> None:
         """Raises Refused for a one-off job, and if the overlap policy forbids a second run next to a live one."""
         if isinstance(when, Once):
-            remedy = f"`rota update {short(self.id)} --in 0s` starts it now"
+            remedy = f"`rota update {short(self.id)} --in 0s` makes it due now"
             raise Refused(f"job {self.id} runs once, and only schedules can have extra runs: {remedy}")
         if self.place.live and isinstance(when, Schedule) and when.overlap != "allow":
             raise Refused(
