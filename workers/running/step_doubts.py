@@ -182,6 +182,9 @@ class Doubts:
         """Whether the handler has not come back to a later stored call yet, even to an open one."""
         return self._owes(self._seen())
 
+    def has_begun(self, step: str) -> bool:
+        return step in self._begun
+
     def is_added(self, step: str) -> bool:
         """Whether a call without a row comes before stored ones, and nothing says that it has begun before."""
         return step not in self._begun and self.owes()

@@ -43,11 +43,12 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
         return
     if call.outcome and not call.settling:
         steps.cancelled_results.append(call.name)
+    only_replayed = call.ties and not call.number
     call.number = call.number or (call.stored.number if call.stored else steps.new_number(call))
     row = steps.row_of(call)._replace(error=None, turn=steps.seen)
     # A commit or a clean-up may have delayed the cancel (`Order._delay_cancel`).
     data = {"after": [steps.number, steps.changes]} | call.notes
-    if call.branch and call.branch.parent and not call.added:
+    if call.branch and call.branch.parent and not only_replayed:  # each resume has to reach it (`step_shifts.py`)
         data["tasks"] = [each.path for each in call.branch.lineage()]
     steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task, data))
 

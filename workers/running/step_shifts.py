@@ -31,6 +31,11 @@ _SHIFTED = (
 )
 _WARNING = f"run %s {_SHIFTED}: if they share data, check the run's steps and its result"
 _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new handler"
+_IF_HARMLESS = f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}"
+_IF_CUT = (
+    f"{_WAY_BACK}. Do not redrive it as it is: a cancel, a timeout or an error now meets that task at another place, so the "
+    "handler would count other work as done"
+)
 
 
 class Shifts:
@@ -52,6 +57,8 @@ class Shifts:
         self._stopped: Sequence[str] = ()
         """The shift for which the run has stopped, until a resume has got through its replay."""
         self._gained: str | None = None
+        self._cut = False
+        """Whether the handler has gone on without the gained step, and so without the rest of its task."""
         self._places: set[object] = set()
         self._late = False
         """The places of the new steps in the app's code, and whether the replay has overtaken one."""
@@ -84,12 +91,15 @@ class Shifts:
         return any(turn < row.seen_at or not row.ended_at for turn in turns)
 
     def check(self, call: Call, order: Order) -> Work[None]:
-        """Refuses a call without a stored outcome after a shift."""
+        """Refuses a call after a shift."""
         steps = self._steps
+        if steps.failures.pending or not call.outcome:
+            self._look_for_abandoned(order)
+        if self._cut and not self._is_accepted():  # before it stores that cancel, which a rollback would replay
+            yield from self._stop(call, ("gained", str(self._gained)))
         if call.outcome:
             self._look_for_cancelled(call.outcome, order)
             return
-        self._look_for_abandoned(order)
         if self._over or not (
             steps.doubts.owes() or self._stopped or self._gained or order.overtaken or self._lost(steps.seen)
         ):
@@ -101,12 +111,18 @@ class Shifts:
         self._look_for_gain(call, order, settled=settled)
         self._over = settled and not steps.doubts.owes()
         if shift := self._stopping(order, steps.seen if settled else 0):
-            remedy = f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}"
-            error = steps.refuse(NoRetry(f"the handler {_SHIFTED % shift}: {remedy}"))
-            yield from self._note(call, shift=shift)
-            raise error
+            yield from self._stop(call, shift)
         if self._over and self._stopped:
             yield from self._note(call, excused=self._lost(math.inf))
+
+    def _stop(self, call: Call, shift: tuple[str, str]) -> Work[None]:
+        remedy = _IF_CUT if self._has_moved_a_cancel() else _IF_HARMLESS
+        error = self._steps.refuse(NoRetry(f"the handler {_SHIFTED % shift}: {remedy}"))
+        yield from self._note(call, shift=shift)
+        raise error
+
+    def _has_moved_a_cancel(self) -> bool:
+        return self._cut or any(row.is_cancelled for row in self._overlapped)
 
     def _note(self, call: Call, **fields: Sequence[str]) -> Work[None]:
         steps = self._steps
@@ -119,17 +135,21 @@ class Shifts:
         """The error for a handler that has returned after a shift. It is too late for a note."""
         if order:
             self._look_for_abandoned(order)
-        shift = self._stopping(order, math.inf) if order and not self._over else None
+        shift = self._stopping(order, math.inf) if order and (self._cut or not self._over) else None
         return NoRetry(f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else None
 
     def note_cancel(self, call: Call) -> None:
         """Notes a cancel that has hit a new call at a place that the run has passed. The rest of its task has run before."""
         order, steps = call.order, self._steps
-        if not order or call.stored or call.row or not steps.doubts.is_added(call.name):
+        if not (order and call.ties) or steps.doubts.has_begun(call.name) or self._over:
             return
-        if (call.added or call in order.held_up) and call.after_turn < steps.seen <= self._last_begin:
-            self._gained, order.entangled = self._gained or call.name, True
-        call.added = True  # a later resume must not miss it, because the deploy may be taken back
+        passed = (call.inserted or call in order.held_up) and self._is_passed(call)
+        if (call.added or passed) and steps.seen <= self._last_begin:
+            self._gained, self._cut = self._gained or call.name, True
+
+    def _is_passed(self, call: Call) -> bool:
+        """Whether a stored call has begun, or a timer has fired, after the place of a call."""
+        return call.after_turn < self._last_begin or any(call.after_turn <= row.seen_at for row in self._timers[-1:])
 
     def _look_for_cancelled(self, outcome: Step, order: Order) -> None:
         """Finds the cancelled calls that were in progress during an outcome, and to which no task is on its way now."""
@@ -141,15 +161,16 @@ class Shifts:
                 self._overlapped.append(row)
 
     def _look_for_abandoned(self, order: Order) -> None:
-        """Finds a new step without which the handler has gone on after a sibling's error. The rest of its task has run before."""
-        over = not self._steps.doubts.owes()
-        if not (left := [each for each in order.held_up if over or each not in self._steps.calls]):
+        """Finds a new call without which the handler has gone on. The rest of its task has run before."""
+        if self._over or not (order.held_up or order.inserted):
             return
-        failed = max((row.seen_at for row in self._rows if row.error and row.ended_at), default=0)
-        for call in left:
+        for call in (each for each in (*order.held_up, *order.inserted) if each.cancelled):
+            self.note_cancel(call)
+        over = not self._steps.doubts.owes()
+        for call in [each for each in order.held_up if over or each not in self._steps.calls]:
+            if self._is_passed(call) and not self._cut_off:
+                self._gained, self._cut = self._gained or call.name, True
             del order.held_up[call]
-            if call.after_turn < failed and not self._cut_off:
-                self._gained, order.entangled = self._gained or call.name, True
 
     def _look_for_gain(self, call: Call, order: Order, *, settled: bool) -> None:
         if not self._places and self._steps.attempt.run.attempt > 1:
@@ -206,7 +227,7 @@ class Shifts:
             return None
         if self._gained and self._steps.attempt.run.attempt == 1 and (self._over or seen == math.inf) and lost:
             order.entangled = True  # the new step has taken the place of a stored one
-        order.entangled |= any(row.is_cancelled for row in self._overlapped)
+        order.entangled |= self._has_moved_a_cancel()
         order.entangled |= order.fan_out.collects and not self._thinned and bool(self._late or order.overtaken or lost)
         if not (order.entangled or self._warned):
             self._warned = True

@@ -194,6 +194,8 @@ class Steps(StepState):
                     yield from self._check_doubts(call)
                 if self.stored and call.order:
                     yield from self._shifts.check(call, call.order)
+                if self.cancelled_results and self.failures.pending and (overtaken := self.overtaken()):
+                    raise overtaken  # a stored cancel would hide that result for good
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)

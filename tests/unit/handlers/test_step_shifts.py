@@ -389,3 +389,65 @@ def test_a_cancel_does_not_meet_a_task_at_another_place(start, change, crashed, 
         box.advance("1h")
     assert outcomes(box)[-1] == "succeeded"
     assert deployed or seen == [{"booked", "begun"}]
+
+
+@pytest.mark.parametrize("way", ["cancel", "leave", "timeout", "locked timeout"])
+@pytest.mark.parametrize("stores", [False, True])
+def test_the_handler_does_not_go_on_without_a_task_that_it_has_seen_finish(start, caplog, way, stores):
+    deployed, seen = [], []
+
+    async def flow(ctx: Context):
+        booked, turn = set(), asyncio.Semaphore(1 if "locked" in way else 2)
+
+        async def one(n):
+            async with turn:
+                await ctx.astep(f"book {n}", int)
+                if deployed:
+                    await ctx.astep(f"audit {n}", asyncio.sleep, 30)
+            booked.add(n)
+
+        tasks = asyncio.gather(one(0), one(1), return_exceptions=True)
+        if "timeout" in way:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(tasks, 0.5 if deployed else 60)
+        else:
+            await ctx.asleep("grace", 60)
+        if way == "cancel":
+            tasks.cancel()
+        done = sorted(booked)
+        if stores:
+            await ctx.astep("mail", int)
+        await ctx.asleep("rest", "1d")
+        await ctx.astep("undo", seen.append, done)
+
+    box, job = start(flow)
+    box.advance("1h")
+    deployed.append(True)
+    box.advance("2d")
+    assert (outcomes(box)[-1], seen) == ("dead", [])
+    assert "Do not redrive it as it is" in caplog.text
+    deployed.clear()
+    box.client.redrive(job)
+    box.advance("2d")
+    assert seen == [[0, 1]]
+
+
+def test_a_resume_does_not_store_the_cancel_of_a_step_whose_result_the_handler_has_used(start):
+    deployed, seen = [], []
+
+    async def flow(ctx: Context):
+        ship = asyncio.create_task(ctx.astep("ship", until, lambda: bool(seen)))
+        seen.append(await ctx.astep("check", int))
+        if deployed:
+            ship.cancel()
+        await asyncio.wait([ship])
+        await ctx.astep("mail", int)
+        await ctx.asleep("rest", 60)
+
+    box, job = start(flow)
+    deployed.append(True)
+    box.advance("1h")
+    deployed.clear()
+    box.client.redrive(job)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "dead", "succeeded"]
