@@ -243,12 +243,8 @@ def need_unix(command: str, instead: str = "") -> None:
 
 
 def still_paused(client: Client, target: str) -> str:
-    """Says which pauses hold up a job that a command has tried to start."""
-    from rota.sched.client.explain.reasons import action_of  # noqa: PLC0415 - most commands start without it
-
+    """Says which pauses of jobs and queues hold up a job or run that a command has tried to start."""
     with suppress(RotaError):  # the change itself has succeeded
-        pauses = [
-            each for each in client.explain(target) if each.code == "paused" or action_of(each) == "limits_resume"
-        ]
-        return "".join(f"; it waits for `{each.remedy}`" for each in pauses)
+        remedies = dict.fromkeys(each.remedy for each in client.explain(target) if each.code == "paused")
+        return "".join(f"; it waits for `{each}`" for each in remedies)
     return ""

@@ -114,7 +114,7 @@ def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
     if which.get("state") == "waiting" and _has_jobs_in_line(client, which):
         lines.append(
             "--state waiting selects only runs, so the jobs that `rota jobs --state waiting` lists stay: "
-            "cancel them with --order-key KEY --state scheduled"
+            "cancel them by their ids"
         )
     if done.more:
         lines.append("more of them match: repeat the command, or give a higher --limit")
@@ -211,7 +211,7 @@ def _of_members(client: Client, done: PauseResult, verb: str) -> str:
     paused = sum(each["states"].get("paused", 0) for each in groups)
     stopped = [its for each in groups for its in map(client.get, each["open"]) if its.state == "paused"]
     if closed := next((its for its in stopped if its.job and its.job["queue_paused"]), None):
-        return f"; member {short(closed.id)} stays paused{still_paused(client, closed.id)}"
+        return f"; member {short(closed.id)} is in a paused queue"
     if stopped and not paused:
         return f"; a member stays paused: {remedy}"  # the counts show a paused run in its own state, such as asleep
     return f"; {count_text(paused, 'member stays', 'members stay')} paused: {remedy}" if paused else ""
@@ -303,6 +303,6 @@ def retry(runs: list[str] | None, client: Client) -> None:
         closed = sorted(paused & {run["queue"] for run in client.get(target).runs}) if paused else []
         text = f"{count_text(len(keys), 'run is', 'runs are')} due now"
         text += f", but queue {closed[0]} is paused" if closed else ""
-        return {"runs": list(map(str, keys))}, text + still_paused(client, target)
+        return {"runs": list(map(str, keys))}, text + still_paused(client, str(keys[0]))
 
     _each(runs, one)

@@ -31,6 +31,11 @@ def anything(**values) -> None: ...
 
 
 @app.handler
+def fails() -> None:
+    raise KeyError
+
+
+@app.handler
 def cancels_itself(ctx: Context) -> str:
     return rota("cancel", ctx.job_id)
 
@@ -177,7 +182,8 @@ def test_the_cancel_of_a_running_attempt_succeeds(box):
 def test_a_command_names_the_pause_that_it_does_not_end(box):
     job = rota("submit", "report", "--needs", batch(1)).strip()
     rota("pause", "--queue", "shop")
-    assert "--members" not in rota("resume", job)
+    said = rota("resume", job)
+    assert ("--members" in said, said.count("`rota resume --queue shop`")) == (False, 1)
     later = rota("submit", "report", "--in", "1h").strip()
     assert "it waits for `rota resume --queue shop`" in rota("resume", later)
     rota("resume", "--queue", "shop")
@@ -189,5 +195,14 @@ def test_a_command_names_the_pause_that_it_does_not_end(box):
 def test_a_cancel_of_waiting_runs_says_that_it_leaves_the_jobs_in_line(box):
     for _ in range(2):
         rota("submit", "report", "--order-key", "a")
-    assert "--state scheduled" in rota("cancel", "--state", "waiting", "--order-key", "a")
-    assert "--state scheduled" not in rota("cancel", "--state", "waiting", "--order-key", "b")
+    assert "by their ids" in rota("cancel", "--state", "waiting", "--order-key", "a")
+    assert "by their ids" not in rota("cancel", "--state", "waiting", "--order-key", "b")
+
+
+def test_a_retry_does_not_name_a_pause_that_spares_its_run(box):
+    rota("submit", "fails", "--every", "1d", "--name", "daily")
+    rota("pause", "daily")
+    box.advance("1s")
+    rota("trigger", "daily")
+    ran(box)
+    assert rota("retry", "daily") == "daily: 1 run is due now\n"
