@@ -191,6 +191,8 @@ class Order:
         """Whether the stored steps are more than a plain fan-out, so that their tasks may well watch each other."""
         self.overtaken: str | None = None
         """An `added` call during which the replay has gone on."""
+        self.before_timer: Callable[[Step, Order], None] = lambda *_: None
+        """Is called just before a stored sleep ends."""
         self.turns = Turns(tasks, calls)
 
     def replay(self, outcomes: Sequence[Step]) -> None:
@@ -277,7 +279,7 @@ class Order:
         self.entangled = self.entangled or bool((call.stored or call.row) and not self.fan_out.is_plain(branch))
         if self._places and not (call.stored or call.row) and self._doubts.owes():
             call.ties = ties_of(branch, self._last, self._branches.tree)
-            if self._last is branch and branch.parent and self._quiet():
+            if self._last is branch and (branch.parent or branch.has_tasks()) and self._quiet():
                 self.held_up[call] = None
 
     def _join_line(self, call: Call) -> asyncio.Future[None]:
@@ -554,6 +556,8 @@ class Order:
                 self._premature = {
                     call for *_, call, _ in self._line if not (found.same or call.name in firing.running)
                 }
+                if self._todo and firing.is_pause:
+                    self.before_timer(self._todo[firing.row], self)
                 self.timers.fire(firing, found)
                 self._since = time.monotonic()
                 return True

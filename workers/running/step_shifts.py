@@ -80,7 +80,7 @@ class Shifts:
         owed = (row for row in calls if (row.ended_at or row.until) and _name(row) not in excused)
         self._overlapped = [row for row in owed if self._is_overlapped(row)]
         cancelled = (row for row in rows if row.is_cancelled and _name(row) not in excused)
-        self._cancelled = sorted(cancelled, key=lambda row: -(row.after_turn or 0))
+        self._cancelled = sorted(cancelled, key=lambda row: (row.after_turn or 0, row.number), reverse=True)
         self._last_begin = max((row.after_turn or 0 for row in calls), default=-1)
         return [row for row in rows if row.ended_at or not row.is_timer]
 
@@ -98,7 +98,7 @@ class Shifts:
         if self._cut and not self._is_accepted():  # before it stores that cancel, which a rollback would replay
             yield from self._stop(call, ("gained", str(self._gained)))
         if call.outcome:
-            self._look_for_cancelled(call.outcome, order)
+            self.look_for_cancelled(call.outcome, order)
             return
         if self._over or not (
             steps.doubts.owes() or self._stopped or self._gained or order.overtaken or self._lost(steps.seen)
@@ -144,16 +144,18 @@ class Shifts:
         if not (order and call.ties) or steps.doubts.has_begun(call.name) or self._over:
             return
         passed = (call.inserted or call in order.held_up) and self._is_passed(call)
-        if (call.added or passed) and steps.seen <= self._last_begin:
+        ahead = call.number and steps.doubts.owes() and not (self._cut_off or order.timers.has_rivals(call.name))
+        if (call.added or passed or ahead) and steps.seen <= self._last_begin:
             self._gained, self._cut = self._gained or call.name, True
 
     def _is_passed(self, call: Call) -> bool:
         """Whether a stored call has begun, or a timer has fired, after the place of a call."""
         return call.after_turn < self._last_begin or any(call.after_turn <= row.seen_at for row in self._timers[-1:])
 
-    def _look_for_cancelled(self, outcome: Step, order: Order) -> None:
-        """Finds the cancelled calls that were in progress during an outcome, and to which no task is on its way now."""
-        while self._cancelled and (self._cancelled[-1].after_turn or 0) < outcome.seen_at and not outcome.is_cancelled:
+    def look_for_cancelled(self, outcome: Step, order: Order) -> None:
+        """Finds the cancelled calls that were in progress during an outcome or timer, and to which no task is on its way now."""
+        now = (-1, 0) if outcome.is_cancelled else (outcome.seen_at, outcome.number * outcome.is_timer)
+        while self._cancelled and (self._cancelled[-1].after_turn or 0, self._cancelled[-1].number) < now:
             row = self._cancelled.pop()
             missing = _name(row) not in self._steps.occurrences and outcome.seen_at <= row.seen_at
             tasks = missing and json.loads(str(row.result)).get("tasks")
@@ -217,7 +219,7 @@ class Shifts:
 
     def _lost(self, seen: float) -> list[str]:
         self._overlapped = [row for row in self._overlapped if _name(row) not in self._steps.occurrences]
-        return [_name(row) for row in self._overlapped if (row.after_turn or 0) < seen]
+        return [_name(row) for row in self._overlapped if (row.after_turn or 0) < seen + row.is_cancelled]
 
     def _stopping(self, order: Order, seen: float) -> tuple[str, str] | None:
         """Returns a shift that stops the run, and logs any other."""

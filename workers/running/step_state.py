@@ -114,7 +114,8 @@ class StepState:
             ):
                 return NoRetry(
                     f"the handler has got the result of step {name!r} before, but cancels or skips that step now, probably because a "
-                    "deadline has passed meanwhile: compute the length of the timeout in a step"
+                    "deadline has passed meanwhile: compute the length of the timeout in a step. If a deploy has changed the steps, "
+                    "take it back, and redrive the run"
                 )
         return None
 

@@ -282,6 +282,7 @@ class Steps(StepState):
             if self._order is None:
                 self.branches = tasks
                 self._order = Order(tasks, self.calls, self.doubts, partial(step_outcomes.fired, self), self._arranged)
+                self._order.before_timer = self._shifts.look_for_cancelled
                 if self.stored is not None:
                     rows = in_turns(self.stored.values())
                     rows = [row for row in rows if not self.seen or row.seen_at + row.is_timer > self.seen]

@@ -451,3 +451,40 @@ def test_a_resume_does_not_store_the_cancel_of_a_step_whose_result_the_handler_h
     box.client.redrive(job)
     box.advance("1h")
     assert outcomes(box) == ["sleep", "dead", "succeeded"]
+
+
+@pytest.mark.parametrize("adds", [False, True])
+@pytest.mark.parametrize("cancelled", ["body", "task"])
+def test_a_deploy_does_not_change_what_a_task_group_has_cut_off(start, adds, cancelled):
+    deployed, seen = [], []
+
+    async def flow(ctx: Context):
+        booked = []
+
+        async def book():
+            if cancelled == "body":
+                booked.append(await ctx.astep("ask", int))
+            if bool(deployed) == adds:
+                await ctx.astep("confirm", asyncio.Event().wait)
+            booked.append("hotel")
+
+        async def pay():
+            await (ctx.astep("pay", until, lambda: bool(booked)) if cancelled == "body" else asyncio.sleep(1))
+            raise KeyError
+
+        await ctx.astep("load", int)
+        with suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(pay())
+                await (book() if cancelled == "body" else group.create_task(book()))
+        await ctx.asleep("rest", 60)
+        await ctx.astep("undo", seen.append, "hotel" in booked)
+
+    box, job = start(flow)
+    deployed.append(True)
+    box.advance("1h")
+    assert (outcomes(box), seen) == (["sleep", "dead"], [])
+    deployed.clear()
+    box.client.redrive(job)
+    box.advance("1h")
+    assert seen == [adds]
