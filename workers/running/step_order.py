@@ -28,7 +28,7 @@ from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
-from rota.workers.running.task_ties import FanOut, Ties, ties_of
+from rota.workers.running.task_ties import FanOut, Ties, is_gated, ties_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -223,6 +223,8 @@ class Order:
             added = call.outcome.step_name in self._added if call.outcome else call.inserted and not call.cancelled
             call.branch.end(call.occurrence, added=added)
             self._last = call.branch
+            if call.outcome:
+                call.branch.react(self._loop)
         if self.timers.pending and self._todo:
             self.tend()
         if not self._quiet():
@@ -279,7 +281,7 @@ class Order:
         self.entangled = self.entangled or bool((call.stored or call.row) and not self.fan_out.is_plain(branch))
         if self._places and not (call.stored or call.row) and self._doubts.owes():
             call.ties = ties_of(branch, self._last, self._branches.tree)
-            if self._last is branch and (branch.parent or branch.has_tasks()) and self._quiet():
+            if branch.reacts and (branch.parent or branch.has_tasks()) and not is_gated(branch):
                 self.held_up[call] = None
 
     def _join_line(self, call: Call) -> asyncio.Future[None]:

@@ -27,6 +27,8 @@ _LOOPS = {"asyncio.events", "asyncio.runners", "rota.workers.runtime.event_loop"
 _TIMEOUTS = {"_on_timeout", "_release_waiter", "_handle_timeout", "_timeout"}
 """The callbacks of the timeouts of asyncio, async_timeout and anyio."""
 _MOST_UNSEEN, _MOST_ENDED = 100, 100_000
+_WAKING = 3
+"""The turns of the event loop within which a task's end wakes the task that awaits it."""
 
 
 def _name(*parts: object) -> int:
@@ -46,6 +48,8 @@ class Branch:
     """Whether a timeout of its own has ended just before its latest call, and since that call has begun."""
     woken = False
     """Whether a timer without a row has fired for it during the replay, and it has finished no step since."""
+    reacts = 0
+    """Above 0 if it has waited for nothing since a stored outcome: its own, its creator's, or the last one of its task."""
 
     def __init__(self, parent: Branch | None, function: str) -> None:
         self.parent, self.function = parent, function
@@ -75,6 +79,19 @@ class Branch:
         if not added:
             self._anchor, self._since_call = _name(self.call, occurrence), {}
         self.call, self.woken = None, False
+
+    def react(self, loop: asyncio.AbstractEventLoop, turns: int = 1) -> None:
+        """Sets `reacts` for some turns of the event loop."""
+        if not self.reacts:
+            loop.call_soon(self._count_down, loop, context=Context())
+        self.reacts = max(self.reacts, turns)
+
+    def _count_down(self, loop: asyncio.AbstractEventLoop) -> None:
+        turns, self.reacts = self.reacts - 1, 0
+        if self.parent and not ((task := self.task()) and not task.done()):
+            self.parent.react(loop, _WAKING)
+        elif turns:
+            self.react(loop, turns)
 
     def watchers(self, *functions: str) -> list[Any]:
         """The callbacks that wait for its task, by the beginning of their names."""
@@ -216,6 +233,8 @@ class Tree:
         if branch.parent:
             branch.parent.has_tasks()
             branch.parent.tasks.append(branch.task)
+            if branch.parent.reacts:
+                branch.react(self.loop)
         return branch
 
     def start_task(self, create: Callable[[], asyncio.Task[Any]], coroutine: object) -> asyncio.Task[Any]:

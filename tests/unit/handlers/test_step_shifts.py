@@ -488,3 +488,40 @@ def test_a_deploy_does_not_change_what_a_task_group_has_cut_off(start, adds, can
     box.client.redrive(job)
     box.advance("1h")
     assert seen == [adds]
+
+
+@pytest.mark.parametrize("change", ["first step", "after a task", "in a task", "free semaphore", "free limiter"])
+def test_a_new_call_that_a_cancel_hits_is_an_added_one_unless_it_had_to_acquire_something(start, change):
+    changed = []
+
+    async def flow(ctx: Context):
+        shared, booked = asyncio.Semaphore(len(changed)), []
+
+        async def gated():
+            async with shared:
+                await ctx.astep("audit", int)
+
+        async def book():
+            if change != "first step":
+                await (asyncio.gather(ctx.astep("book", int)) if change == "after a task" else ctx.astep("book", int))
+            booked.append(True)
+            if changed and "free" not in change:
+                await (asyncio.gather(ctx.astep("audit", int)) if change == "in a task" else ctx.astep("audit", int))
+            if change == "free semaphore":
+                await gated()
+            if change == "free limiter":
+                await shared.acquire()
+                await asyncio.gather(ctx.astep("audit", int))
+
+        await ctx.astep("load", int)
+        with suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(book())
+                await ctx.astep("check", until, lambda: bool(booked))
+                raise KeyError
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    changed.append(True)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded" if "free" in change else "dead"]
