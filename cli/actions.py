@@ -150,7 +150,9 @@ ACTIONS: dict[str, Action] = {
         "No run with this limit starts. Runs that have started continue.",
         [Input("for", "Duration", "10m", "leave empty to pause until you resume it"), REASON],
     ),
-    "resume-limit": Action("limits resume", "Resume", "The pause of the limit ends, and its breaker closes.", ()),
+    "resume-limit": Action(
+        "limits resume", "Resume", "The pauses of the limit and of all its keys end, and its breaker closes.", ()
+    ),
 }
 
 

@@ -113,8 +113,8 @@ def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
         lines.append(_STILL_RUNNING.format(done.running - done.asked))
     if which.get("state") == "waiting" and _has_jobs_in_line(client, which):
         lines.append(
-            "--state waiting selects only runs, so the jobs that `rota jobs --state waiting` lists stay: "
-            "cancel them by their ids"
+            "--state waiting selects only runs, so matching jobs stay in the line of their order key: "
+            "list them with `rota jobs` and the same filters, and cancel them by their ids"
         )
     if done.more:
         lines.append("more of them match: repeat the command, or give a higher --limit")

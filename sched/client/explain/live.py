@@ -15,6 +15,7 @@ from rota.sched.base.stalls import CONNECTION_LIMIT
 from rota.sched.base.stored_words import WORKS_ON
 from rota.sched.client.explain.reasons import (
     Reason,
+    action_of,
     command,
     is_sleep,
     missing_members,
@@ -151,7 +152,10 @@ def _limit(run: Row, cause: Row) -> Reason:
         text = f"{run_text(run)} waits for the job that it replaces to finish its current attempt."
         return Reason("replaces", text, f"rota explain {before}" if before else "rota runs --state running")
     text = f"Limit {limit} has held {run_text(run, 'the')} since {time_text(run['due_at'])}: {why}."
-    return Reason("held", text, _more_room(run, cause))
+    reason = Reason("held", text, _more_room(run, cause))
+    if action_of(reason) == "limits_resume" and not cause.get("of_key"):
+        return reason._replace(text=f"{text} A resume of the limit also ends the pauses of its keys.")
+    return reason
 
 
 def _more_room(run: Row, cause: Row) -> str:
