@@ -113,6 +113,8 @@ PARTS = (
          "The same, for a task group."),
     Part("asyncio.taskgroups:TaskGroup", "_parent_task", None,
          "Rota sees that the steps of a task group run inside an `except` block."),
+    Part("asyncio.taskgroups:TaskGroup", "_aborting", None,
+         "A resume notices a step that a deploy has added to the body of a failed task group."),
     Part("asyncpg.connection:Connection", "_params", None,
          "Rota warns of a submit on a connection to another database. Asking the server would cost each submit a round trip."),
     Part("pika.connection:Connection", "_terminate_stream(self,error)", (_MEMBER,),

@@ -14,6 +14,8 @@ import gc
 import inspect
 from contextvars import Context, ContextVar
 from functools import cached_property
+from itertools import pairwise
+from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from rota.sched.handlers.callables import is_of_app
@@ -213,6 +215,22 @@ def held_by(task: asyncio.Task[Any]) -> list[Any]:
     return gc.get_referents(*(part for part, _ in _chain(task)))
 
 
+def entered(held: list[Any]) -> Iterator[Any]:
+    """The objects of the open `async with` blocks among `held_by`. Since Python 3.14, each lies next to its unbound exit."""
+    for method, following in pairwise([*held, None]):
+        function, owner = (method.__func__, method.__self__) if type(method) is MethodType else (method, following)
+        if type(function) is FunctionType and function.__name__ == "__aexit__":
+            yield owner
+            if type(owner).__name__ == "_AsyncGeneratorContextManager":
+                yield from entered(gc.get_referents(vars(owner)["gen"]))
+
+
+def awaited_locks(task: asyncio.Task[Any]) -> list[object]:
+    """The lock or semaphore for which a task waits, with the objects in which anyio wraps it."""
+    frames = _frames(task) if is_locked(task) else []
+    return [frame.f_locals.get("self") for frame in frames if _function(frame)]
+
+
 def handled_by(task: asyncio.Task[Any]) -> BaseException | None:
     """`sys.exception()` for a suspended task. A coroutine lists that error as the last of its objects."""
     last = [each for part, frame in _chain(task) if frame for each in gc.get_referents(part)[-1:]]
@@ -244,6 +262,13 @@ def _frames(task: asyncio.Task[Any]) -> list[FrameType]:
 
 def is_locked(task: Any) -> bool:
     return not _is_ready(task) and any(_function(frame).startswith("acquire") for frame in _frames(task)[-1:])
+
+
+def ends_failed_group(task: Any) -> bool:
+    """Whether a task has finished the body of a task group in which a task has failed."""
+    return any(
+        _function(each) and getattr(each.f_locals.get("self"), "_aborting", False) for each in _frames(task)[-1:]
+    )
 
 
 def is_idle(task: Any) -> bool:

@@ -28,7 +28,7 @@ from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
-from rota.workers.running.task_ties import FanOut, Ties, is_gated, ties_of
+from rota.workers.running.task_ties import FanOut, Ties, ties_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -36,7 +36,9 @@ if TYPE_CHECKING:
     from rota.sched.model.policy import Retry
     from rota.sched.model.steps import Step
     from rota.workers.running.branches import Branches
+    from rota.workers.running.shared_locks import SharedLocks
     from rota.workers.running.step_doubts import Doubts, Firing
+    from rota.workers.running.task_cancels import Cancels
     from rota.workers.running.task_tree import Branch
 
 log = logging.getLogger("rota.workers.steps")
@@ -137,14 +139,19 @@ class Order:
     arrange: sorts new calls that begin together. Those that it leaves out stay in line until its last one has returned.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the parts of the attempt
         self,
         tasks: Branches,
         calls: set[Call],
         doubts: Doubts,
+        *,
+        cancels: Cancels,
+        locks: SharedLocks,
         fired: Callable[[str], object],
         arrange: Callable[[list[Call]], Awaitable[list[Call]]],
     ) -> None:
+        self._cancels, self._locks = cancels, locks
+        tasks.tree.watch_cancels(cancels.note)
         self._branches, self._calls, self._doubts, self._arrange = tasks, calls, doubts, arrange
         self.timers = Timers(tasks, self, doubts, fired)
         self.timeouts = Timeouts(tasks, partial(_running_steps, calls))
@@ -184,15 +191,13 @@ class Order:
         """The task whose call has returned last."""
         self._events = 0
         """The number of stored outcomes and timers that were replayed while calls were in line."""
-        self.held_up: dict[Call, None] = {}
-        """The new calls that have followed an outcome of their tasks at once, and that the replay has not let begin."""
+        self.held_up: dict[Call, bool] = {}
+        """The new calls that the replay has not let begin, each with whether it has followed an outcome of its task at once."""
         self.fan_out = FanOut()
         self.entangled = False
         """Whether the stored steps are more than a plain fan-out, so that their tasks may well watch each other."""
         self.overtaken: str | None = None
         """An `added` call during which the replay has gone on."""
-        self.before_timer: Callable[[Step, Order], None] = lambda *_: None
-        """Is called just before a stored sleep ends."""
         self.turns = Turns(tasks, calls)
 
     def replay(self, outcomes: Sequence[Step]) -> None:
@@ -223,8 +228,6 @@ class Order:
             added = call.outcome.step_name in self._added if call.outcome else call.inserted and not call.cancelled
             call.branch.end(call.occurrence, added=added)
             self._last = call.branch
-            if call.outcome:
-                call.branch.react(self._loop)
         if self.timers.pending and self._todo:
             self.tend()
         if not self._quiet():
@@ -281,8 +284,10 @@ class Order:
         self.entangled = self.entangled or bool((call.stored or call.row) and not self.fan_out.is_plain(branch))
         if self._places and not (call.stored or call.row) and self._doubts.owes():
             call.ties = ties_of(branch, self._last, self._branches.tree)
-            if branch.reacts and (branch.parent or branch.has_tasks()) and not is_gated(branch):
-                self.held_up[call] = None
+            if branch.parent or branch.has_tasks():
+                self.held_up[call] = self._last is branch and self._quiet()
+        for each in branch.lineage() if call.stored or call.row else ():
+            each.replays = True
 
     def _join_line(self, call: Call) -> asyncio.Future[None]:
         turn: asyncio.Future[None] = self._loop.create_future()
@@ -317,6 +322,7 @@ class Order:
         try:
             while self._line or self._awaits_timer():
                 await self._settle()
+                await self._await_locks()
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
                 if await self._replay_timer():
@@ -342,6 +348,17 @@ class Order:
                 turn.set_exception(error)
         finally:
             self._free_giver()
+
+    async def _await_locks(self) -> None:
+        if await self._locks.wait(self._lacks_call):
+            self._since = time.monotonic()
+
+    def _lacks_call(self) -> bool:
+        """Whether no task has come to the next stored outcome, or to a cancelled call that had begun before it."""
+        if not (head := next(iter((self._todo or {}).values()), None)):
+            return False
+        asked = head.is_timer or (self._line and self._line[0][0] <= self._places[head.step_name])
+        return not asked or self._cancels.lacks(head)
 
     async def _await_call(self) -> None:
         """Waits a moment for the next call. After a deploy, it may never come while timers are held back."""
@@ -559,7 +576,7 @@ class Order:
                     call for *_, call, _ in self._line if not (found.same or call.name in firing.running)
                 }
                 if self._todo and firing.is_pause:
-                    self.before_timer(self._todo[firing.row], self)
+                    self._cancels.pass_to(self._todo[firing.row])
                 self.timers.fire(firing, found)
                 self._since = time.monotonic()
                 return True

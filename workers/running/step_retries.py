@@ -10,13 +10,11 @@ import json
 import zlib
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from itertools import pairwise
-from types import MethodType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.exceptions import NoRetry
 from rota.workers.attempts.judge_attempt import DETAILS
-from rota.workers.running.branches import BRANCHES, held_by
+from rota.workers.running.branches import BRANCHES, entered, held_by
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -154,11 +152,7 @@ def begin_retry(steps: StepState, call: Call, order: Order) -> Work[None]:
 
 
 def _semaphores(held: list[Any]) -> Iterator[asyncio.Semaphore]:
-    """The semaphores of open `async with` blocks. Since Python 3.14, a block keeps its object next to the unbound exit."""
-    for method, following in pairwise([*held, None]):
-        function, owner = (method.__func__, method.__self__) if type(method) is MethodType else (method, following)
-        if function is asyncio.Semaphore.__aexit__ and isinstance(owner, asyncio.Semaphore):
-            yield owner
+    return (each for each in entered(held) if isinstance(each, asyncio.Semaphore))
 
 
 def _skip_release(semaphore: Any) -> None:

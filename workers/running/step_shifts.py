@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.steps import Step, timer_name
 from rota.workers.commits.transaction import TURN
+from rota.workers.running.shared_locks import held_locks
 from rota.workers.running.step_outcomes import log
+from rota.workers.running.task_cancels import Cancels
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -30,6 +32,10 @@ _SHIFTED = (
     "go on in another order"
 )
 _WARNING = f"run %s {_SHIFTED}: if they share data, check the run's steps and its result"
+_FURTHER = (
+    "run %s has come to step %r in this resume, in a task that the handler had given up on before, either because of a deploy "
+    "or because work outside the steps was faster: if that task shares data, check the run's steps and its result"
+)
 _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new handler"
 _IF_HARMLESS = f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}"
 _IF_CUT = (
@@ -42,7 +48,7 @@ class Shifts:
     """The steps that one attempt has gained and lost in concurrent tasks."""
 
     def __init__(self, steps: StepState) -> None:
-        self._steps = steps
+        self._steps, self.cancels = steps, Cancels(steps.doubts, steps.occurrences, lambda: steps.seen)
         self._rows: list[Step] = []
         self._cut_off = False
         """Whether a step has begun and left no row, because of a crash or a redrive. The rows do not say what it has overlapped."""
@@ -50,10 +56,8 @@ class Shifts:
         self._timers: list[Step] = []
         self._overlapped: list[Step] = []
         """The stored calls during which another outcome or a timer has come, and that have not begun again."""
-        self._cancelled: list[Step] = []
-        """The cancelled calls of tasks that the replay has yet to look for, the earliest last."""
-        self._last_begin = -1
-        """The turn after which the latest call has begun that was not cancelled."""
+        self._last_begin = self._last_error = -1
+        """The turn after which the latest call has begun that was not cancelled, and the turn of the latest error."""
         self._stopped: Sequence[str] = ()
         """The shift for which the run has stopped, until a resume has got through its replay."""
         self._gained: str | None = None
@@ -71,7 +75,8 @@ class Shifts:
         self._rows = sorted(rows, key=lambda row: row.number)
         excused: set[str] = set()
         for note in (json.loads(str(row.result)) for row in self._rows if row.is_timer and not row.ended_at):
-            self._stopped = note.get("shift", ())
+            self.cancels.stored.update(note.get("cancels", ()))
+            self._stopped = self._stopped if "cancels" in note else note.get("shift", ())
             excused.update(note.get("excused", ()))
         self._cut_off = bool(rows) and len({row.number for row in rows}) < self._rows[-1].number
         calls = [row for row in self._rows if not (row.after_turn is None or row.is_cancelled or row.is_timer)]
@@ -79,8 +84,8 @@ class Shifts:
         self._timers = [row for row in self._rows if row.is_timer and row.ended_at]
         owed = (row for row in calls if (row.ended_at or row.until) and _name(row) not in excused)
         self._overlapped = [row for row in owed if self._is_overlapped(row)]
-        cancelled = (row for row in rows if row.is_cancelled and _name(row) not in excused)
-        self._cancelled = sorted(cancelled, key=lambda row: (row.after_turn or 0, row.number), reverse=True)
+        self.cancels.replay(row for row in rows if row.is_cancelled and _name(row) not in excused)
+        self._last_error = max((row.seen_at for row in calls if row.error and row.ended_at), default=-1)
         self._last_begin = max((row.after_turn or 0 for row in calls), default=-1)
         return [row for row in rows if row.ended_at or not row.is_timer]
 
@@ -98,7 +103,7 @@ class Shifts:
         if self._cut and not self._is_accepted():  # before it stores that cancel, which a rollback would replay
             yield from self._stop(call, ("gained", str(self._gained)))
         if call.outcome:
-            self.look_for_cancelled(call.outcome, order)
+            self.cancels.pass_to(call.outcome)
             return
         if self._over or not (
             steps.doubts.owes() or self._stopped or self._gained or order.overtaken or self._lost(steps.seen)
@@ -122,14 +127,19 @@ class Shifts:
         raise error
 
     def _has_moved_a_cancel(self) -> bool:
-        return self._cut or any(row.is_cancelled for row in self._overlapped)
+        return self._cut or bool(self.cancels.lost())
 
-    def _note(self, call: Call, **fields: Sequence[str]) -> Work[None]:
+    def _note(self, call: Call, **fields: Sequence[object]) -> Work[None]:
         steps = self._steps
         with TURN:
             steps.number += 1
             note = Step(timer_name(steps.number), steps.number, "", None, json.dumps(fields))
         yield from steps.keep(call, steps.keeping([note]))
+
+    def store_cancels(self, call: Call) -> Work[None]:
+        if new := [*self.cancels.new.items()]:
+            yield from self._note(call, cancels=new)
+            self.cancels.new = dict(self.cancels.new.items() - new)
 
     def left_out(self, order: Order | None) -> NoRetry | None:
         """The error for a handler that has returned after a shift. It is too late for a note."""
@@ -141,26 +151,24 @@ class Shifts:
     def note_cancel(self, call: Call) -> None:
         """Notes a cancel that has hit a new call at a place that the run has passed. The rest of its task has run before."""
         order, steps = call.order, self._steps
-        if not (order and call.ties) or steps.doubts.has_begun(call.name) or self._over:
+        if not (order and call.ties and call.branch) or steps.doubts.has_begun(call.name) or self._over:
             return
         passed = (call.inserted or call in order.held_up) and self._is_passed(call)
         ahead = call.number and steps.doubts.owes() and not (self._cut_off or order.timers.has_rivals(call.name))
         if (call.added or passed or ahead) and steps.seen <= self._last_begin:
+            self._note_cut(call, sure=call.added or not self.cancels.may_explain(call.branch, call.after_turn))
+        order.held_up.pop(call, None)
+
+    def _note_cut(self, call: Call, *, sure: bool) -> None:
+        if sure:
             self._gained, self._cut = self._gained or call.name, True
+        elif not self._warned:
+            self._warned = True
+            log.warning(_FURTHER, self._steps.attempt.run.key, call.name)
 
     def _is_passed(self, call: Call) -> bool:
         """Whether a stored call has begun, or a timer has fired, after the place of a call."""
         return call.after_turn < self._last_begin or any(call.after_turn <= row.seen_at for row in self._timers[-1:])
-
-    def look_for_cancelled(self, outcome: Step, order: Order) -> None:
-        """Finds the cancelled calls that were in progress during an outcome or timer, and to which no task is on its way now."""
-        now = (-1, 0) if outcome.is_cancelled else (outcome.seen_at, outcome.number * outcome.is_timer)
-        while self._cancelled and (self._cancelled[-1].after_turn or 0, self._cancelled[-1].number) < now:
-            row = self._cancelled.pop()
-            missing = _name(row) not in self._steps.occurrences and outcome.seen_at <= row.seen_at
-            tasks = missing and json.loads(str(row.result)).get("tasks")
-            if tasks and not (any(order.timers.working()) or order.timers.is_on_its_way(tasks)):
-                self._overlapped.append(row)
 
     def _look_for_abandoned(self, order: Order) -> None:
         """Finds a new call without which the handler has gone on. The rest of its task has run before."""
@@ -170,14 +178,18 @@ class Shifts:
             self.note_cancel(call)
         over = not self._steps.doubts.owes()
         for call in [each for each in order.held_up if over or each not in self._steps.calls]:
+            at_once = order.held_up.pop(call)
             if self._is_passed(call) and not self._cut_off:
-                self._gained, self._cut = self._gained or call.name, True
-            del order.held_up[call]
+                # Another run may have had its lock. But a saga must not go on in doubt.
+                unsure = call.task and held_locks(call.task) and call.after_turn >= self._last_error
+                self._note_cut(call, sure=at_once and not unsure)
 
     def _look_for_gain(self, call: Call, order: Order, *, settled: bool) -> None:
         if not self._places and self._steps.attempt.run.attempt > 1:
             self._thinned = bool(self._lost(max(call.after_turn, 1)))
         call.added = self._is_added(call, order, settled=settled)
+        if call.added and call.branch and call.branch.parent and self.cancels.displaces(call.branch, call.after_turn):
+            self._note_cut(call, sure=True)  # it may be the step that this cancel has prevented
         if call.added and self._follows_a_shift(call, order):
             self._gained, order.entangled = self._gained or call.name, True
         elif call.added and not self._gained and (call.overtaken or self._may_follow_from_a_loss(call)):
@@ -219,7 +231,11 @@ class Shifts:
 
     def _lost(self, seen: float) -> list[str]:
         self._overlapped = [row for row in self._overlapped if _name(row) not in self._steps.occurrences]
-        return [_name(row) for row in self._overlapped if (row.after_turn or 0) < seen + row.is_cancelled]
+        return [
+            _name(row)
+            for row in (*self._overlapped, *self.cancels.lost())
+            if (row.after_turn or 0) < seen + row.is_cancelled
+        ]
 
     def _stopping(self, order: Order, seen: float) -> tuple[str, str] | None:
         """Returns a shift that stops the run, and logs any other."""
@@ -229,7 +245,7 @@ class Shifts:
             return None
         if self._gained and self._steps.attempt.run.attempt == 1 and (self._over or seen == math.inf) and lost:
             order.entangled = True  # the new step has taken the place of a stored one
-        order.entangled |= self._has_moved_a_cancel()
+        order.entangled |= self._has_moved_a_cancel() or bool(lost and self.cancels.at_lock)
         order.entangled |= order.fan_out.collects and not self._thinned and bool(self._late or order.overtaken or lost)
         if not (order.entangled or self._warned):
             self._warned = True

@@ -34,6 +34,7 @@ from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import branches, step_outcomes
 from rota.workers.running.branches import BRANCHES, Branches
 from rota.workers.running.loop_hooks import watch_running_loop
+from rota.workers.running.shared_locks import SharedLocks
 from rota.workers.running.step_detours import Detours
 from rota.workers.running.step_failures import Failure, reads_errors
 from rota.workers.running.step_functions import Function, StepAttempt, conversion_of
@@ -196,6 +197,8 @@ class Steps(StepState):
                     yield from self._shifts.check(call, call.order)
                 if self.cancelled_results and self.failures.pending and (overtaken := self.overtaken()):
                     raise overtaken  # a stored cancel would hide that result for good
+                if call.order and self._shifts.cancels.new:
+                    yield from self.locked(call, self._shifts.store_cancels(call))
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
@@ -281,8 +284,15 @@ class Steps(StepState):
         if tasks:
             if self._order is None:
                 self.branches = tasks
-                self._order = Order(tasks, self.calls, self.doubts, partial(step_outcomes.fired, self), self._arranged)
-                self._order.before_timer = self._shifts.look_for_cancelled
+                self._order = Order(
+                    tasks,
+                    self.calls,
+                    self.doubts,
+                    cancels=self._shifts.cancels,
+                    locks=SharedLocks(tasks, self.attempt.run.key, self.refuse),
+                    fired=partial(step_outcomes.fired, self),
+                    arrange=self._arranged,
+                )
                 if self.stored is not None:
                     rows = in_turns(self.stored.values())
                     rows = [row for row in rows if not self.seen or row.seen_at + row.is_timer > self.seen]

@@ -6,7 +6,7 @@ import dis
 import inspect
 from collections import deque
 from functools import lru_cache
-from itertools import islice, takewhile
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from rota.workers.running.task_tree import is_app
@@ -22,7 +22,6 @@ _CHANNELS = ("Event", "Queue", "Condition", "SendStream", "ReceiveStream")
 _POLLS = {"done", "cancelled", "is_set", "empty", "full", "qsize", "get_nowait"}
 _ADDS = {"append", "appendleft", "add", "extend", "insert", "update", "remove", "discard", "clear"}
 _TAKES = {"pop", "popleft", "popitem", "setdefault"}
-_SCOPES = {"timeout", "timeout_at", "TaskGroup", "create_task_group"}
 _CONTAINERS = (list, dict, set, deque)
 _FIXED = {"builtins", "rota", "datetime", "decimal", "uuid"}
 _MOST_TASKS = 20
@@ -103,32 +102,6 @@ def ties_of(branch: Branch, last: Branch | None, tree: Tree) -> Ties:
     common = _objects([*_callers()] or own) & _objects(others)
     shares = not in_line or bool(common) or any(_assigns_outside(each.f_code) for each in others)
     return Ties(any(_POLLS.intersection(each.f_code.co_names) for each in own), shares, place)
-
-
-def is_gated(branch: Branch) -> bool:
-    """Whether the current task has just passed a lock or limiter, at which other runs may have stopped it before."""
-    frames = [*_callers()]
-    for task in filter(None, (each.task() for each in islice(branch.lineage(), 1, None))):
-        coroutine: object = task.get_coro()
-        end = len(frames)
-        while frame := getattr(coroutine, "cr_frame", None):
-            frames[end:end], coroutine = [frame] * is_app(frame), getattr(coroutine, "cr_await", None)
-    gates = (_follows_gate(each.f_code, each.f_lasti) for each in frames)
-    return next((each for each in gates if each is not None), False)
-
-
-@lru_cache(1000)
-def _follows_gate(code: CodeType, offset: int) -> bool | None:
-    """Whether the `await` before the current one is an `async with` or an `acquire`. None if there is none."""
-    gates: list[bool | None] = []
-    names: set[object] = set()
-    for each in takewhile(lambda each: each.offset < offset, dis.get_instructions(code)):
-        names.add(each.argval if isinstance(each.argval, str) else None)
-        if each.opname == "GET_AWAITABLE":
-            enters = each.arg == 1
-            gates.append(None if enters and names & _SCOPES else enters or "acquire" in names)
-            names = set()
-    return next((each for each in reversed(gates[:-1]) if each is not None), None)
 
 
 def _frames(branches: Iterable[Branch]) -> Iterator[FrameType]:

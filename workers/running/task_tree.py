@@ -11,7 +11,7 @@ import math
 from contextlib import contextmanager
 from contextvars import Context
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary, ref
+from weakref import WeakKeyDictionary, WeakMethod, ref
 from zlib import crc32
 
 from rota.sched.handlers.callables import is_of_app
@@ -27,8 +27,6 @@ _LOOPS = {"asyncio.events", "asyncio.runners", "rota.workers.runtime.event_loop"
 _TIMEOUTS = {"_on_timeout", "_release_waiter", "_handle_timeout", "_timeout"}
 """The callbacks of the timeouts of asyncio, async_timeout and anyio."""
 _MOST_UNSEEN, _MOST_ENDED = 100, 100_000
-_WAKING = 3
-"""The turns of the event loop within which a task's end wakes the task that awaits it."""
 
 
 def _name(*parts: object) -> int:
@@ -48,8 +46,9 @@ class Branch:
     """Whether a timeout of its own has ended just before its latest call, and since that call has begun."""
     woken = False
     """Whether a timer without a row has fired for it during the replay, and it has finished no step since."""
-    reacts = 0
-    """Above 0 if it has waited for nothing since a stored outcome: its own, its creator's, or the last one of its task."""
+    replays = False
+    """Whether it, or a task of it, has come to a stored call."""
+    on_cancel: Callable[[], Callable[[Branch, Any], None] | None] = type(None)
 
     def __init__(self, parent: Branch | None, function: str) -> None:
         self.parent, self.function = parent, function
@@ -80,18 +79,11 @@ class Branch:
             self._anchor, self._since_call = _name(self.call, occurrence), {}
         self.call, self.woken = None, False
 
-    def react(self, loop: asyncio.AbstractEventLoop, turns: int = 1) -> None:
-        """Sets `reacts` for some turns of the event loop."""
-        if not self.reacts:
-            loop.call_soon(self._count_down, loop, context=Context())
-        self.reacts = max(self.reacts, turns)
-
-    def _count_down(self, loop: asyncio.AbstractEventLoop) -> None:
-        turns, self.reacts = self.reacts - 1, 0
-        if self.parent and not ((task := self.task()) and not task.done()):
-            self.parent.react(loop, _WAKING)
-        elif turns:
-            self.react(loop, turns)
+    def cancel(self, msg: object = None) -> bool:
+        """Stands in for its task's method, because asyncio reports a cancel to nobody but the task."""
+        if (task := self.task()) and not (self.call or task.done()) and (note := self.on_cancel()):
+            note(self, task)
+        return task is not None and type(task).cancel(task, msg)
 
     def watchers(self, *functions: str) -> list[Any]:
         """The callbacks that wait for its task, by the beginning of their names."""
@@ -222,6 +214,17 @@ class Tree:
         self.unseen: list[tuple[Timer, bool]] = []
         """The timers that have fired since the latest step, without a race against one, each with its `may_decide`."""
         self._newborn: Branch | None = None
+        self._on_cancel: WeakMethod[Callable[[Branch, Any], None]] | None = None
+
+    def watch_cancels(self, note: Callable[[Branch, Any], None]) -> None:
+        """Calls a method whenever a task is cancelled outside its steps. The tasks do not keep its object alive."""
+        self._on_cancel = WeakMethod(note)
+        for task, branch in self.branches.items():
+            self._watch(task, branch)
+
+    def _watch(self, task: Any, branch: Branch) -> None:
+        if self._on_cancel:
+            task.cancel, branch.on_cancel = branch.cancel, self._on_cancel
 
     def current(self) -> Branch:
         if (task := asyncio.current_task(self.loop)) is None:
@@ -230,11 +233,10 @@ class Tree:
 
     def _adopt(self, task: asyncio.Task[Any], branch: Branch) -> Branch:
         self.branches[task], branch.task = branch, ref(task)
+        self._watch(task, branch)
         if branch.parent:
             branch.parent.has_tasks()
             branch.parent.tasks.append(branch.task)
-            if branch.parent.reacts:
-                branch.react(self.loop)
         return branch
 
     def start_task(self, create: Callable[[], asyncio.Task[Any]], coroutine: object) -> asyncio.Task[Any]:

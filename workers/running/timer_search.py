@@ -89,7 +89,8 @@ class TimerSearch:
     def is_on_its_way(self, paths: Container[int] | None = None) -> bool:
         """Whether a task may come to its next step at any time, so that even an unchanged handler can be out of order."""
         outside = [each for each in self._outside() if paths is None or each.path in paths]
-        return any(self.working(outside)) or any_locked(outside)
+        pooled = paths is not None and any(each.parent and is_idle(each.task()) for each in outside)
+        return pooled or any(self.working(outside)) or any_locked(outside)
 
     def has_listeners(self) -> bool:
         """Whether a task waits for an event or a queue. False if the run has too many tasks to look at each."""

@@ -1,13 +1,17 @@
 """A deploy that shifts one asyncio task against the others does not lead to a second path."""
 
 import asyncio
-from contextlib import suppress
+import contextvars
+from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
 
 import anyio
 import pytest
 import sqlalchemy as sa
-from rota import Context, NoRetry
+from rota import Context, NoRetry, Snooze
+from rota.workers.running.branches import Branches
+from rota.workers.running.loop_hooks import watch_running_loop
+from rota.workers.running.shared_locks import SharedLocks
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import outcomes
@@ -525,3 +529,96 @@ def test_a_new_call_that_a_cancel_hits_is_an_added_one_unless_it_had_to_acquire_
     changed.append(True)
     box.advance("1h")
     assert outcomes(box) == ["sleep", "succeeded" if "free" in change else "dead"]
+
+
+@pytest.mark.parametrize("way", ["booked", "cancelled", "wrapped", "one place"])
+def test_a_replay_waits_for_a_semaphore_that_another_run_holds(start, way):
+    seen = []
+
+    async def flow(ctx: Context):
+        shared, booked, marks = asyncio.Semaphore(2), [], []
+
+        @asynccontextmanager
+        async def wrapped():
+            async with shared:
+                yield
+
+        async def other_run():
+            async with wrapped() if way == "wrapped" else shared:
+                await asyncio.sleep(0.5)
+
+        async def book(n):
+            async with shared:
+                marks.append(n)
+                ready = lambda: n or bool(booked)  # noqa: E731
+                await (
+                    ctx.astep(f"book {n}", asyncio.Event().wait)
+                    if way == "cancelled"
+                    else ctx.astep(f"book {n}", until, ready)
+                )
+            booked.append(n)
+
+        others = [
+            asyncio.create_task(other_run(), context=contextvars.Context()) for _ in seen * (1 + (way != "one place"))
+        ]
+        await ctx.astep("load", int)
+        with suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                for n in range(2):
+                    group.create_task(book(n))
+                await ctx.astep("pay", until, lambda: len(marks if way == "cancelled" else booked) == 2)
+                raise KeyError
+        seen.append((marks, booked))
+        await asyncio.gather(*others)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), seen[1]) == (["sleep", "succeeded"], seen[0])
+
+
+def test_a_task_that_has_lost_its_cancelled_step_does_not_run_the_next_one(start):
+    deployed, shipped = [], []
+
+    async def flow(ctx: Context):
+        asked = []
+
+        async def one(n):
+            if not deployed:
+                await ctx.astep(f"check {n}", *([asyncio.Event().wait] if n else [until, lambda: bool(asked)]))
+            await ctx.astep(f"ship {n}", shipped.append, n)
+
+        with suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                first, _ = (group.create_task(one(n)) for n in range(2))
+                asked.append(await ctx.astep("ask", int))
+                await first
+                raise KeyError
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    deployed.append(True)
+    box.advance("1h")
+    assert (outcomes(box), shipped) == (["sleep", "dead"], [0])
+
+
+def test_one_of_two_replays_that_wait_for_each_other_makes_way():
+    halts = []
+
+    async def replay(shared):
+        tasks = Branches()
+        async with shared:
+            await asyncio.sleep(0)
+            second = asyncio.create_task(shared.acquire())
+            await asyncio.sleep(0)
+            waiting = SharedLocks(tasks, "run", halts.append).wait(lambda: not second.done())
+            await asyncio.create_task(waiting, context=contextvars.Context())
+            second.cancel()
+
+    async def main():
+        watch_running_loop()
+        shared = asyncio.Semaphore(2)
+        await asyncio.gather(replay(shared), replay(shared))
+
+    asyncio.run(main())
+    assert [type(each) for each in halts] == [Snooze]
