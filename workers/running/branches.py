@@ -225,12 +225,6 @@ def entered(held: list[Any]) -> Iterator[Any]:
                 yield from entered(gc.get_referents(vars(owner)["gen"]))
 
 
-def awaited_locks(task: asyncio.Task[Any]) -> list[object]:
-    """The lock or semaphore for which a task waits, with the objects in which anyio wraps it."""
-    frames = _frames(task) if is_locked(task) else []
-    return [frame.f_locals.get("self") for frame in frames if _function(frame)]
-
-
 def handled_by(task: asyncio.Task[Any]) -> BaseException | None:
     """`sys.exception()` for a suspended task. A coroutine lists that error as the last of its objects."""
     last = [each for part, frame in _chain(task) if frame for each in gc.get_referents(part)[-1:]]
@@ -256,18 +250,18 @@ def _is_ready(task: Any) -> bool:
     return (awaited := getattr(task, "_fut_waiter", None)) is None or awaited.done()
 
 
-def _frames(task: asyncio.Task[Any]) -> list[FrameType]:
+def frames_of(task: asyncio.Task[Any]) -> list[FrameType]:
     return [frame for _, frame in _chain(task) if frame and frame.f_code.co_name != "wait"]
 
 
 def is_locked(task: Any) -> bool:
-    return not _is_ready(task) and any(_function(frame).startswith("acquire") for frame in _frames(task)[-1:])
+    return not _is_ready(task) and any(_function(frame).startswith("acquire") for frame in frames_of(task)[-1:])
 
 
 def ends_failed_group(task: Any) -> bool:
     """Whether a task has finished the body of a task group in which a task has failed."""
     return any(
-        _function(each) and getattr(each.f_locals.get("self"), "_aborting", False) for each in _frames(task)[-1:]
+        _function(each) and getattr(each.f_locals.get("self"), "_aborting", False) for each in frames_of(task)[-1:]
     )
 
 
@@ -306,7 +300,7 @@ def awaited_tasks(task: Any, tasks: Collection[object]) -> set[asyncio.Task[Any]
 
 def _awaited(task: Any, tasks: Collection[object]) -> Iterator[Any]:
     """The unfinished tasks and other futures for which a suspended task waits."""
-    awaited, frames = [task._fut_waiter], _frames(task)  # noqa: SLF001
+    awaited, frames = [task._fut_waiter], frames_of(task)  # noqa: SLF001
     if len(frames) > 1 and (_function(frames[-2]), _function(frames[-1])) == ("_wait_for_one", "get"):
         frames = frames[:-1]
     names = frames[-1].f_locals if frames else {}

@@ -8,15 +8,17 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.chance import CHANCE
 from rota.sched.handlers.exceptions import Snooze
 from rota.workers.running import branches
-from rota.workers.running.branches import awaited_locks, entered, held_by
+from rota.workers.running.branches import entered, frames_of, held_by, is_idle, is_locked
+from rota.workers.running.task_ties import attributes
+from rota.workers.running.task_tree import is_app
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection, Iterable
 
     from rota.workers.running.branches import Branches
 
@@ -27,26 +29,35 @@ _STALLED: dict[SharedLocks, frozenset[object]] = {}
 """The tasks of the replays that are held back. They free no lock meanwhile."""
 _PAUSE = 0.02
 
+Gate = tuple[object, frozenset[int]]
+"""A function or context manager of the app that calls `acquire`, or the `get` of a pool, with the locks in its variables."""
+
 
 class SharedLocks:
     """The wait of one attempt. `halt` ends that attempt with an error."""
 
     def __init__(self, tasks: Branches, run: object, halt: Callable[[Exception], object]) -> None:
-        self._tasks, self._run, self._halt, self._halted = tasks, run, halt, False
+        self._tasks, self._run, self._halt, self.halted = tasks, run, halt, False
+        self._guesses = True
+        """A wrong guess at a holder may delay the replay only once."""
 
     async def wait(self, is_behind: Callable[[], bool]) -> bool:
         """Returns whether it has waited. If replays may be waiting for each other, this one makes way, and starts again later."""
         since, waited = time.monotonic(), False
         try:
-            while not (self._halted or self._tasks.ended) and is_behind():
+            while not (self.halted or self._tasks.ended) and is_behind():
                 own = self._tasks.look().tasks
-                if not (holders := _holders(own)):
+                users = _holders(own, guesses=self._guesses)
+                if not (holders := users - own):
                     break
                 if overdue := time.monotonic() - since > branches.PATIENCE:
-                    since = time.monotonic()
+                    since, self._guesses = time.monotonic(), False
                     log.warning(_OVERDUE, self._run)
-                if (overdue or not holders.difference(*_STALLED.copy().values())) and any(map(held_locks, own)):
-                    self._halted = True
+                stuck = (
+                    _holders(own, guesses=False) - own if overdue else not holders.difference(*_STALLED.copy().values())
+                )
+                if stuck and (users & own or any(map(held_locks, own))):
+                    self.halted = True
                     self._halt(Snooze(1 + 4 * CHANCE.random()))
                     break
                 _STALLED[self], waited = own, True
@@ -57,12 +68,47 @@ class SharedLocks:
         return waited
 
 
-def _holders(own: frozenset[asyncio.Task[object]]) -> set[asyncio.Task[object]]:
-    """The other tasks that have a lock for which one of these waits."""
-    wanted = {id(lock) for task in own for lock in awaited_locks(task)}
-    return {task for task in asyncio.all_tasks() - own if wanted and wanted & held_locks(task)}
+def _holders(waiters: Collection[asyncio.Task[Any]], *, guesses: bool) -> set[asyncio.Task[Any]]:
+    """The tasks that have a lock for which one of these waits. A guess adds those that are inside the same gate."""
+    locks = {lock for task in waiters for lock in _awaited_locks(task)}
+    gates = {gate for task in waiters if guesses and (gate := _awaited_gate(task))}
+    tasks = asyncio.all_tasks() if locks or gates else ()
+    return {task for task in tasks if locks & held_locks(task) or (gates and _is_inside(task, gates))}
 
 
-def held_locks(task: asyncio.Task[object]) -> set[int]:
-    locks = (each for each in entered(held_by(task)) if hasattr(type(each), "acquire"))
-    return {*map(id, locks)} - {*map(id, awaited_locks(task))}
+def _awaited_locks(task: asyncio.Task[Any]) -> set[int]:
+    """The lock or semaphore for which a task waits, with the objects that wrap it."""
+    return {id(each.f_locals.get("self")) for each in frames_of(task) if not is_app(each)} if is_locked(task) else set()
+
+
+def held_locks(task: asyncio.Task[Any]) -> set[int]:
+    return {id(each) for each in entered(held_by(task)) if _is_lock(each)} - _awaited_locks(task)
+
+
+def _is_lock(value: object) -> bool:
+    return hasattr(type(value), "acquire") or issubclass(type(value), asyncio.Queue)
+
+
+def _gate(place: object, values: Iterable[object]) -> Gate:
+    near = (each for value in values for each in (value, *attributes(value).values()))
+    return place, frozenset(id(each) for each in near if _is_lock(each))
+
+
+def _awaited_gate(task: asyncio.Task[Any]) -> Gate | None:
+    frames = frames_of(task) if is_locked(task) or is_idle(task) else []
+    last = max((n for n, each in enumerate(frames) if is_app(each)), default=len(frames))
+    if not any(each.f_code.co_name in {"acquire", "get"} for each in frames[last + 1 : last + 2]):
+        return None
+    code, values = frames[last].f_code, frames[last].f_locals
+    if code.co_name == "__aenter__":
+        manager = values.get(code.co_varnames[0])
+        return _gate(type(manager), attributes(manager).values())
+    return _gate(code, values.values())
+
+
+def _is_inside(task: asyncio.Task[Any], gates: set[Gate]) -> bool:
+    places, managers = {place for place, _ in gates}, [*entered(held_by(task))]
+    frames = (*frames_of(task), *(getattr(attributes(each).get("gen"), "ag_frame", None) for each in managers))
+    found = {_gate(type(each), attributes(each).values()) for each in managers if type(each) in places}
+    found |= {_gate(each.f_code, each.f_locals.values()) for each in frames if each and each.f_code in places}
+    return bool(found & gates - {_awaited_gate(task)})

@@ -39,6 +39,7 @@ class Firing(NamedTuple):
     busy: the number of all tasks that were doing such work, by their functions. None if the run had too many tasks.
     deadline: as `Timer.is_deadline`.
     alone: it has raced with no step, so a resume lets it take its time.
+    locked: it has cut into a wait for a lock, which may be free in a resume.
     then: the call that has stored it.
     row, turn: the name and the turn of its row.
     """
@@ -55,6 +56,7 @@ class Firing(NamedTuple):
     busy: Mapping[str, int] | None = None
     deadline: bool = False
     alone: bool = False
+    locked: bool = False
     then: str = ""
     row: str = ""
     turn: int = 0
@@ -62,7 +64,7 @@ class Firing(NamedTuple):
     @property
     def is_pause(self) -> bool:
         """Whether it is a sleep, or a timeout around nothing but an event or a queue, as in a heartbeat."""
-        return not (self.places or self.works or self.alone)
+        return not (self.places or self.works or self.alone or self.locked)
 
     def as_json(self) -> str:
         fields = self._asdict() | {"running": tuple(self.running), "places": self.places or None}

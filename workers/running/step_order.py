@@ -322,7 +322,7 @@ class Order:
         try:
             while self._line or self._awaits_timer():
                 await self._settle()
-                await self._await_locks()
+                await self._await_locks(self._lacks_call)
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
                 if await self._replay_timer():
@@ -349,9 +349,11 @@ class Order:
         finally:
             self._free_giver()
 
-    async def _await_locks(self) -> None:
-        if await self._locks.wait(self._lacks_call):
+    async def _await_locks(self, is_behind: Callable[[], bool]) -> None:
+        if await self._locks.wait(is_behind):
             self._since = time.monotonic()
+        if self._locks.halted:  # its calls have to end, and free their locks
+            self._patience = 0
 
     def _lacks_call(self) -> bool:
         """Whether no task has come to the next stored outcome, or to a cancelled call that had begun before it."""
@@ -420,6 +422,8 @@ class Order:
             look = look._replace(working=None, timed=False)
         early = waited < _between(self._latest, stored) and any(self.timers.working())
         if look.working and self._patience > 0 and (behind or early):
+            waiting = len(self._line)
+            await self._await_locks(lambda: behind and len(self._line) == waiting)  # a pool's `get` counts as work
             await self._be_patient(releases=behind)
             return True
         if stored is None or not behind or self._rounds >= _MOST_ROUNDS:
@@ -475,7 +479,7 @@ class Order:
         began = time.monotonic()
         await asyncio.sleep(LOOK_SECONDS)
         self._patience -= time.monotonic() - began
-        if self._patience <= 0:
+        if self._patience <= 0 and not self._locks.halted:
             self._lose_patience()
 
     def _lose_patience(self) -> None:
@@ -541,7 +545,9 @@ class Order:
 
     def _pass(self, row: str) -> None:
         assert self._todo is not None
-        del self._todo[row]
+        step = self._todo.pop(row)
+        if step.turn and not step.is_timer and (self._patience <= 0 or self.timers.is_on_its_way()):
+            self._cancels.skipped.append(step.call_of or row)
         if (firing := self._doubts.firings.get(row)) and firing.running:
             self._overdue[row] = firing
 

@@ -93,7 +93,7 @@ class Timers(TimerSearch):
     def _fire_or_hold(self, timer: Timer) -> None:
         if timer not in self.pending or not timer.due:
             return
-        if self._tasks.ended or self._is_alone(timer):
+        if self._tasks.ended or (self._is_alone(timer) and not self._is_at_lock(timer)):
             self._tree.note_unseen(timer)
             timer.fire()
         elif self._replay.holds():

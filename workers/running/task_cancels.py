@@ -10,7 +10,8 @@ import json
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
-from rota.workers.running.branches import ends_failed_group, is_locked
+from rota.sched.base.errors import Refused
+from rota.workers.running.branches import ends_failed_group, is_idle, is_locked
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
@@ -33,6 +34,10 @@ class Cancels:
         """The turn of the latest cancel outside the steps, by the path of its task."""
         self.at_lock = False
         """Whether the replay has cancelled a task that was waiting for a lock."""
+        self.skipped: list[str] = []
+        """The outcomes that the replay has passed while a task was waiting for a lock or a queue."""
+        self.kept_from: str | None = None
+        """One of these, if the replay has then cancelled a task there that was not cancelled there before."""
 
     # Inside the steps.
 
@@ -66,9 +71,20 @@ class Cancels:
 
     def note(self, branch: Branch, task: Any) -> None:
         self.at_lock = self.at_lock or (self._doubts.owes() and is_locked(task))
+        if self._doubts.owes() and branch.path not in self.stored and (is_locked(task) or is_idle(task)):
+            self.kept_from = self.kept_from or next((name for name in self.skipped if name not in self._reached), None)
         known = self.stored.get(branch.path, -1) >= self._seen() or self._doubts.is_replaying()
         if not (known or ends_failed_group(task)):
             self.new[branch.path] = self._seen()
+
+    def left_out(self) -> Refused | None:
+        """Fails only the attempt, because the lock may be free in the next one."""
+        if self.kept_from is None:
+            return None
+        return Refused(
+            f"this resume has cancelled a task at a lock or pool before it came back to its stored step {self.kept_from!r}: "
+            "retry or redrive the run when other runs leave that lock free. If a deploy has changed the steps, take it back"
+        )
 
     def may_explain(self, branch: Branch, turn: int) -> bool:
         """Whether a cancel after a turn has stopped this task, or a creator that may not have started it yet."""

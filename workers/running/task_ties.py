@@ -84,7 +84,7 @@ def _watches(frame: FrameType) -> bool:
     if _assigns_outside(frame.f_code) or _POLLS.intersection(frame.f_code.co_names):
         return True
     values = [*frame.f_locals.values()]
-    owners = [_attributes(each) for each in values if _can_change(type(each))]
+    owners = [attributes(each) for each in values if _can_change(type(each))]
     used = (each.get(name) for each in owners for name in frame.f_code.co_names)
     return any(map(_is_channel, (*values, *used)))
 
@@ -129,7 +129,7 @@ def _is_iterator(kind: type) -> bool:
     return hasattr(kind, "__next__") or hasattr(kind, "__anext__")
 
 
-def _attributes(value: object) -> Mapping[str, object]:
+def attributes(value: object) -> Mapping[str, object]:
     """Reads them without the object's own hooks, which may load data."""
     try:
         return dict(object.__getattribute__(value, "__dict__"))

@@ -50,7 +50,16 @@ class TimerSearch:
         many = max(len(self.pending), len(self._tasks.calls)) > _MOST_TASKS or len(self._outside()) > _MOST_TASKS
         busy = None if many else Counter(each.function for each in self.working())
         inside = running[:_LISTED], len(running), timer.first, places, any(self.working(self._inside(timer)))
-        return Firing(timer.kind, timer.key, timer.branch.path, timer.length, *inside, busy, timer.is_deadline)
+        return Firing(
+            timer.kind,
+            timer.key,
+            timer.branch.path,
+            timer.length,
+            *inside,
+            busy,
+            timer.is_deadline,
+            locked=self._is_at_lock(timer),
+        )
 
     # The state of the tasks.
 
@@ -59,6 +68,9 @@ class TimerSearch:
         firing, begun = self._doubts.by_key.get(timer.key), bool(self._where)
         alone = firing.alone if firing else begun and not (timer.of_app or timer.kind == SLEEP)
         return not timer.races or timer.is_internal or (alone and not (timer.first or self._running(timer)))
+
+    def _is_at_lock(self, timer: Timer) -> bool:
+        return timer.kind == TIMEOUT and any_locked(self._inside(timer))
 
     def _inside(self, timer: Timer) -> list[Branch]:
         """The task of a timeout, and the tasks that it awaits."""
@@ -134,7 +146,9 @@ class TimerSearch:
             return Found(timer, same=bool(running) or timer.first == firing.first)
         if running:  # either other tasks were faster, or this is another timeout
             inside = self._inside(timer)
-            fits = not self._doubts.has_ended(running) and (any_locked(inside) or any(self.working(inside)))
+            fits = not self._doubts.has_ended(running) and (
+                firing.locked or any_locked(inside) or any(self.working(inside))
+            )
         else:
             fits = timer.due or not any(map(self._sleeps, self._inside(timer)))
         return Found(timer, same=False) if fits else None

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextvars
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from types import SimpleNamespace
 
 import anyio
@@ -622,3 +622,73 @@ def test_one_of_two_replays_that_wait_for_each_other_makes_way():
 
     asyncio.run(main())
     assert [type(each) for each in halts] == [Snooze]
+
+
+class Gate:
+    def __init__(self, lock):
+        self.lock = lock
+
+    async def __aenter__(self):
+        await self.lock.acquire()
+
+    async def __aexit__(self, *_):
+        self.lock.release()
+
+
+@asynccontextmanager
+async def gate(lock):
+    await lock.acquire()
+    try:
+        yield
+    finally:
+        lock.release()
+
+
+@pytest.mark.parametrize("way", [Gate, gate, "unseen"])
+def test_a_saga_does_not_forget_a_booking_behind_a_busy_gate(start, way):
+    attempts, undone = [], []
+
+    async def flow(ctx: Context):
+        shared, booked = asyncio.Semaphore(), []
+        enter = way if callable(way) else Gate
+
+        async def other_run():
+            await shared.acquire() if way == "unseen" else None
+            async with nullcontext() if way == "unseen" else enter(shared):
+                await asyncio.sleep(0.5)
+
+        async def book():
+            async with enter(shared):
+                booked.append(await ctx.astep("book", int))
+
+        attempts.append(len(attempts) == 1 and asyncio.create_task(other_run(), context=contextvars.Context()))
+        with suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(book())
+                await ctx.astep("pay", until, lambda: bool(booked))
+                raise KeyError
+        await asyncio.gather(*filter(None, attempts[-1:]))
+        await ctx.asleep("rest", 60)
+        await ctx.astep("undo", undone.extend, booked)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), undone) == (["sleep", *["retry"] * (way == "unseen"), "succeeded"], [0])
+
+
+def test_a_timeout_at_a_lock_fires_again_although_the_lock_is_free(start):
+    paths = []
+
+    async def flow(ctx: Context):
+        await ctx.astep("load", int)
+        try:
+            async with asyncio.timeout(0.1), asyncio.Semaphore(len(paths)):
+                await ctx.astep("ship", paths.append, "ship")
+        except TimeoutError:
+            await ctx.astep("refund", paths.append, "refund")
+        await ctx.asleep("rest", 60)
+        await ctx.asleep("more", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box)[-1], paths) == ("succeeded", ["refund"])
