@@ -94,16 +94,23 @@ def _gate(place: object, values: Iterable[object]) -> Gate:
     return place, frozenset(id(each) for each in near if _is_lock(each))
 
 
-def _awaited_gate(task: asyncio.Task[Any]) -> Gate | None:
-    frames = frames_of(task) if is_locked(task) or is_idle(task) else []
-    last = max((n for n, each in enumerate(frames) if is_app(each)), default=len(frames))
-    if not any(each.f_code.co_name in {"acquire", "get"} for each in frames[last + 1 : last + 2]):
+def _awaited_gate(task: Any) -> Gate | None:
+    inner = [each for each in held_by(task) if type(each) is asyncio.Task] if _is_in_wait_for(task) else []
+    frames = [frame for each in (task, *inner[:1]) for frame in frames_of(each)]
+    names = [each.f_code.co_name for each in frames]
+    if not (any(is_locked(each) or is_idle(each) for each in (task, *inner)) and {"acquire", "get"} & {*names}):
         return None
-    code, values = frames[last].f_code, frames[last].f_locals
-    if code.co_name == "__aenter__":
-        manager = values.get(code.co_varnames[0])
+    if entry := next((each for each in frames if is_app(each) and each.f_code.co_name == "__aenter__"), None):
+        manager = entry.f_locals.get(entry.f_code.co_varnames[0])
         return _gate(type(manager), attributes(manager).values())
-    return _gate(code, values.values())
+    last = max((n for n, each in enumerate(frames) if is_app(each) and names[n] != "acquire"), default=None)
+    if last is None or names[last + 1 : last + 2] == ["__aenter__"]:  # `held_locks` sees those holders
+        return None
+    return _gate(frames[last].f_code, frames[last].f_locals.values())
+
+
+def _is_in_wait_for(task: Any) -> bool:
+    return any(each.f_code.co_name == "wait_for" for each in frames_of(task)[-1:])
 
 
 def _is_inside(task: asyncio.Task[Any], gates: set[Gate]) -> bool:

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextvars
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from types import SimpleNamespace
 
 import anyio
@@ -635,6 +635,23 @@ class Gate:
         self.lock.release()
 
 
+class TimedGate(Gate):
+    async def __aenter__(self):
+        await asyncio.wait_for(self.lock.acquire(), 60)
+
+
+class DelegatingGate(Gate):
+    async def __aenter__(self):
+        await self.lock.__aenter__()
+
+
+@asynccontextmanager
+async def stacked(lock):
+    async with AsyncExitStack() as stack:
+        await stack.enter_async_context(lock)
+        yield
+
+
 @asynccontextmanager
 async def gate(lock):
     await lock.acquire()
@@ -644,7 +661,7 @@ async def gate(lock):
         lock.release()
 
 
-@pytest.mark.parametrize("way", [Gate, gate, "unseen"])
+@pytest.mark.parametrize("way", [Gate, TimedGate, DelegatingGate, gate, stacked, "unseen"])
 def test_a_saga_does_not_forget_a_booking_behind_a_busy_gate(start, way):
     attempts, undone = [], []
 
