@@ -103,7 +103,8 @@ def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[
         if isinstance(change, Resume):
             return PauseResult(job_id, paused=False, changed=False)
         raise NotFound(
-            f"job {job_id} has no further ticks, so it can have no extra run: `rota explain` says what its run waits for"
+            f"job {job_id} has no further ticks, so it can have no extra run: if its run is retrying, "
+            "`rota retry` starts it now. Otherwise see `rota explain`"
         )
     raise NotFound(
         f"job {job_id} has no future run to change: its run is already queued, has begun or has ended; see `rota show`"
