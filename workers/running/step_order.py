@@ -121,7 +121,7 @@ class Call:
 
     @property
     def notes(self) -> dict[str, Any]:
-        """What its row has to keep for `read`. A cancel or a redrive resets the row's attempts."""
+        """The facts that its row keeps for `read`. A cancel or a redrive resets the row's attempts."""
         return {"left": True} if self.left_its_task else {}
 
     @property

@@ -80,7 +80,7 @@ class Branch:
         self.call, self.woken = None, False
 
     def cancel(self, msg: object = None) -> bool:
-        """Stands in for its task's method, because asyncio reports a cancel to nobody but the task."""
+        """Replaces its task's method, because asyncio reports a cancel only to that task."""
         if (task := self.task()) and not (self.call or task.done()) and (note := self.on_cancel()):
             note(self, task)
         return task is not None and type(task).cancel(task, msg)
