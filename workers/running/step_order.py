@@ -322,7 +322,7 @@ class Order:
         try:
             while self._line or self._awaits_timer():
                 await self._settle()
-                await self._await_locks(self._lacks_call)
+                await self._await_locks()
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
                 if await self._replay_timer():
@@ -349,8 +349,8 @@ class Order:
         finally:
             self._free_giver()
 
-    async def _await_locks(self, is_behind: Callable[[], bool]) -> None:
-        if await self._locks.wait(is_behind):
+    async def _await_locks(self) -> None:
+        if await self._locks.wait(self._lacks_call):
             self._since = time.monotonic()
         if self._locks.halted:  # its calls have to end, and free their locks
             self._patience = 0
@@ -422,8 +422,6 @@ class Order:
             look = look._replace(working=None, timed=False)
         early = waited < _between(self._latest, stored) and any(self.timers.working())
         if look.working and self._patience > 0 and (behind or early):
-            waiting = len(self._line)
-            await self._await_locks(lambda: behind and len(self._line) == waiting)  # a pool's `get` counts as work
             await self._be_patient(releases=behind)
             return True
         if stored is None or not behind or self._rounds >= _MOST_ROUNDS:

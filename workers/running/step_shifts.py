@@ -36,6 +36,10 @@ _FURTHER = (
     "run %s has come to step %r in this resume, in a task that the handler had given up on before, either because of a deploy "
     "or because work outside the steps was faster: if that task shares data, check the run's steps and its result"
 )
+_LATE = (
+    "run %s has come back to its stored step %r later than the first time, because of a lock, other work outside the steps "
+    "or a deploy: if the order of its tasks matters, check the run's steps and its result"
+)
 _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new handler"
 _IF_HARMLESS = f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}"
 _IF_CUT = (
@@ -106,6 +110,8 @@ class Shifts:
             raise error
         if call.outcome:
             self.cancels.pass_to(call.outcome)
+            if call.name in self.cancels.skipped:
+                self._warn(_LATE, call.name)
             return
         if self._over or not (
             steps.doubts.owes() or self._stopped or self._gained or order.overtaken or self._lost(steps.seen)
@@ -164,9 +170,13 @@ class Shifts:
     def _note_cut(self, call: Call, *, sure: bool) -> None:
         if sure:
             self._gained, self._cut = self._gained or call.name, True
-        elif not self._warned:
+        else:
+            self._warn(_FURTHER, call.name)
+
+    def _warn(self, text: str, *values: str) -> None:
+        if not self._warned:
             self._warned = True
-            log.warning(_FURTHER, self._steps.attempt.run.key, call.name)
+            log.warning(text, self._steps.attempt.run.key, *values)
 
     def _is_passed(self, call: Call) -> bool:
         """Whether a stored call has begun, or a timer has fired, after the place of a call."""
@@ -249,9 +259,8 @@ class Shifts:
             order.entangled = True  # the new step has taken the place of a stored one
         order.entangled |= self._has_moved_a_cancel() or bool(lost and self.cancels.at_lock)
         order.entangled |= order.fan_out.collects and not self._thinned and bool(self._late or order.overtaken or lost)
-        if not (order.entangled or self._warned):
-            self._warned = True
-            log.warning(_WARNING, self._steps.attempt.run.key, *shift)
+        if not order.entangled:
+            self._warn(_WARNING, *shift)
         return shift if order.entangled else None
 
     def _is_accepted(self) -> bool:

@@ -709,3 +709,46 @@ def test_a_timeout_at_a_lock_fires_again_although_the_lock_is_free(start):
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box)[-1], paths) == ("succeeded", ["refund"])
+
+
+@pytest.mark.parametrize("holder", ["seen", "unseen", "in a pool"])
+def test_a_resume_behind_a_busy_lock_keeps_its_order_or_warns(start, caplog, holder):
+    orders = []
+
+    async def flow(ctx: Context):
+        shared, pool, order = asyncio.Semaphore(), asyncio.Queue(), []
+        pool.put_nowait("token")
+
+        @asynccontextmanager
+        async def borrowed():
+            token = await pool.get()
+            yield
+            pool.put_nowait(token)
+
+        async def other_run():
+            if holder == "unseen":
+                await shared.acquire()
+                asyncio.get_running_loop().call_later(0.5, shared.release)
+                return
+            async with borrowed() if holder == "in a pool" else shared:
+                await asyncio.sleep(0.5)
+
+        async def book():
+            async with borrowed() if holder == "in a pool" else shared:
+                order.append(await ctx.astep("book", str, "book"))
+
+        async def pay():
+            await ctx.astep("pay", until, lambda: bool(order))
+            order.append("pay")
+
+        others = [asyncio.create_task(other_run(), context=contextvars.Context()) for _ in orders]
+        await asyncio.gather(book(), pay())
+        await asyncio.gather(*others)
+        orders.append(order)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]
+    assert holder == "unseen" or orders == [["book", "pay"]] * 2
+    assert caplog.text.count("stored step 'book' later than") == (orders[0] != orders[1])
