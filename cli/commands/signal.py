@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
-from rota.cli.common import command
+from rota.cli.common import command, still_paused
 from rota.cli.options import argument, text
 from rota.cli.render import output
 from rota.sched.base.errors import UsageError
@@ -41,7 +41,7 @@ def signal(
     words = f"sent signal {name!r} with the value {output.brief(signal_value(value))}"
     if sent.duplicate:
         words = f"already has signal {name!r} with key {key!r}"
-    output.report(sent._asdict(), f"{job}: {words}")
+    output.report(sent._asdict(), f"{job}: {words}{still_paused(client, job)}")
 
 
 def signal_value(value: str | None) -> Any:
