@@ -8,17 +8,20 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.chance import CHANCE
+from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Snooze
 from rota.workers.running import branches
 from rota.workers.running.branches import entered, frames_of, held_by, is_idle, is_locked
 from rota.workers.running.task_ties import attributes
 from rota.workers.running.task_tree import is_app
+from rota.workers.runtime.left_tasks import variables_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
+    from collections.abc import Callable, Collection, Iterable, Iterator
 
     from rota.workers.running.branches import Branches
 
@@ -28,6 +31,7 @@ _OVERDUE = "the resume of run %s waits for a lock or semaphore that other runs h
 _STALLED: dict[SharedLocks, frozenset[object]] = {}
 """The tasks of the replays that are held back. They free no lock meanwhile."""
 _PAUSE = 0.02
+_MOST_PARTS = 1000
 
 Gate = tuple[object, frozenset[int]]
 """A function or context manager of the app that calls `acquire`, or the `get` of a pool, with the locks in its variables."""
@@ -40,6 +44,8 @@ class SharedLocks:
         self._tasks, self._run, self._halt, self.halted = tasks, run, halt, False
         self._guesses = True
         """A wrong guess at a holder may delay the replay only once."""
+        self._shared: dict[int, tuple[object, bool]] = {}
+        """Whether other runs can reach a lock, by its id. Keeping the lock keeps that id its own."""
 
     async def wait(self, is_behind: Callable[[], bool]) -> bool:
         """Returns whether it has waited. If replays may be waiting for each other, this one makes way, and starts again later."""
@@ -48,7 +54,8 @@ class SharedLocks:
             while not (self.halted or self._tasks.ended) and is_behind():
                 own = self._tasks.look().tasks
                 users = _holders(own, guesses=self._guesses)
-                if not (holders := users - own):
+                unseen = self._guesses and not users and any(map(self.is_at_shared, own))
+                if not ((holders := users - own) or unseen):
                     break
                 if overdue := time.monotonic() - since > branches.PATIENCE:
                     since, self._guesses = time.monotonic(), False
@@ -56,7 +63,7 @@ class SharedLocks:
                 stuck = (
                     _holders(own, guesses=False) - own if overdue else not holders.difference(*_STALLED.copy().values())
                 )
-                if stuck and (users & own or any(map(held_locks, own))):
+                if holders and stuck and (users & own or any(map(held_locks, own))):
                     self.halted = True
                     self._halt(Snooze(1 + 4 * CHANCE.random()))
                     break
@@ -66,6 +73,33 @@ class SharedLocks:
         finally:
             _STALLED.pop(self, None)
         return waited
+
+    def is_at_shared(self, task: Any) -> bool:
+        """Whether a task waits for a lock or pool that lies in the app's globals, or that a task of another run knows."""
+        if task in self._tasks.calls or not (is_locked(task) or is_idle(task)):
+            return False
+        if not _is_lock(lock := next((each.f_locals.get("self") for each in frames_of(task)[-1:]), None)):
+            return False
+        if id(lock) not in self._shared:
+            self._shared[id(lock)] = lock, id(lock) in _around(self._shared_variables())
+        return self._shared[id(lock)][1]
+
+    def _shared_variables(self) -> Iterator[object]:
+        for task in asyncio.all_tasks():
+            foreign = not getattr(variables_of(task).get(CURRENT), "idempotency_key", "").startswith(str(self._run))
+            for frame in filter(is_app, frames_of(task)):
+                yield from map(frame.f_globals.get, frame.f_code.co_names)
+                yield from frame.f_locals.values() if foreign else ()
+
+
+def _around(values: Iterable[object]) -> dict[int, object]:
+    """Some values, their attributes and the values of their dicts, two levels deep."""
+    found = {id(each): each for each in values}
+    for _ in range(2):
+        for value in [*found.values()]:
+            parts = dict.values(value) if issubclass(type(value), dict) else attributes(value).values()  # type: ignore[arg-type]
+            found.update((id(each), each) for each in [*islice(parts, _MOST_PARTS)])
+    return found
 
 
 def _holders(waiters: Collection[asyncio.Task[Any]], *, guesses: bool) -> set[asyncio.Task[Any]]:

@@ -322,7 +322,7 @@ class Order:
         try:
             while self._line or self._awaits_timer():
                 await self._settle()
-                await self._await_locks()
+                await self._await_locks(self._lacks_call)
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
                 if await self._replay_timer():
@@ -349,8 +349,8 @@ class Order:
         finally:
             self._free_giver()
 
-    async def _await_locks(self) -> None:
-        if await self._locks.wait(self._lacks_call):
+    async def _await_locks(self, is_behind: Callable[[], bool]) -> None:
+        if await self._locks.wait(is_behind):
             self._since = time.monotonic()
         if self._locks.halted:  # its calls have to end, and free their locks
             self._patience = 0
@@ -422,6 +422,9 @@ class Order:
             look = look._replace(working=None, timed=False)
         early = waited < _between(self._latest, stored) and any(self.timers.working())
         if look.working and self._patience > 0 and (behind or early):
+            waiting = len(self._line)
+            # A pool's `get` counts as work, so replays that hold each other's tokens would use up their patience here.
+            await self._await_locks(lambda: behind and len(self._line) == waiting)
             await self._be_patient(releases=behind)
             return True
         if stored is None or not behind or self._rounds >= _MOST_ROUNDS:
@@ -544,8 +547,11 @@ class Order:
     def _pass(self, row: str) -> None:
         assert self._todo is not None
         step = self._todo.pop(row)
-        if step.turn and not step.is_timer and (self._patience <= 0 or self.timers.is_on_its_way()):
-            self._cancels.skipped.append(step.call_of or row)
+        if step.turn and not step.is_timer:
+            tasks = self._branches.tree.branches
+            stranded = {branch for task, branch in tasks.items() if self._locks.is_at_shared(task)}
+            if stranded or self._patience <= 0 or self.timers.is_on_its_way():
+                self._cancels.skip(step.call_of or row, stranded, tasks.values())
         if (firing := self._doubts.firings.get(row)) and firing.running:
             self._overdue[row] = firing
 

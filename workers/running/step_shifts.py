@@ -106,7 +106,7 @@ class Shifts:
             self._look_for_abandoned(order)
         if self._cut and not self._is_accepted():  # before it stores that cancel, which a rollback would replay
             yield from self._stop(call, ("gained", str(self._gained)))
-        if error := self.cancels.left_out():
+        if error := self.cancels.left_out(call.branch, replays=bool(call.outcome)):
             raise error
         if call.outcome:
             self.cancels.pass_to(call.outcome)

@@ -37,7 +37,10 @@ class Cancels:
         self.skipped: list[str] = []
         """The outcomes that the replay has passed while a task was waiting for a lock or a queue."""
         self.kept_from: str | None = None
-        """One of these, if the replay has then cancelled a task there that was not cancelled there before."""
+        """One of these, if the replay has then cancelled a task there that was not cancelled there before, or left it there."""
+        self._stranded: set[Branch] = set()
+        self._present: set[Branch] = set()
+        """The tasks that were then at a lock which runs share, until they begin a call, and all tasks at that time."""
 
     # Inside the steps.
 
@@ -72,17 +75,37 @@ class Cancels:
     def note(self, branch: Branch, task: Any) -> None:
         self.at_lock = self.at_lock or (self._doubts.owes() and is_locked(task))
         if self._doubts.owes() and branch.path not in self.stored and (is_locked(task) or is_idle(task)):
-            self.kept_from = self.kept_from or next((name for name in self.skipped if name not in self._reached), None)
+            self._note_kept()
         known = self.stored.get(branch.path, -1) >= self._seen() or self._doubts.is_replaying()
         if not (known or ends_failed_group(task)):
             self.new[branch.path] = self._seen()
 
-    def left_out(self) -> Refused | None:
-        """Fails only the attempt, because the lock may be free in the next one."""
+    def skip(self, step: str, stranded: set[Branch], present: Iterable[Branch]) -> None:
+        self.skipped.append(step)
+        self._stranded |= {each for each in stranded if each.path not in self.stored}
+        self._present.update(present if stranded else ())
+
+    def _note_kept(self) -> None:
+        self.kept_from = self.kept_from or next((name for name in self.skipped if name not in self._reached), None)
+
+    def _leaves_stranded(self, caller: Branch | None) -> bool:
+        """Whether a creator of a stranded task has gone on without it, itself or in a new task."""
+        origin = next((each for each in caller.lineage() if each in self._present), None) if caller else None
+        if origin and not origin.tasks:
+            return False
+        tasks = (each.task() for each in self._stranded if not origin or origin in each.lineage())
+        return any(task and (task.cancelled() or not task.done()) for task in tasks)
+
+    def left_out(self, caller: Branch | None = None, *, replays: bool = False) -> Refused | None:
+        """The error for a call, or for the handler's return. It fails only the attempt, because the lock may be free in the next."""
+        if caller and self._stranded:
+            self._stranded.difference_update(caller.lineage())
+        if self._stranded and not replays and self._leaves_stranded(caller):
+            self._note_kept()
         if self.kept_from is None:
             return None
         return Refused(
-            f"this resume has cancelled a task at a lock or pool before it came back to its stored step {self.kept_from!r}: "
+            f"this resume has given up on a task at a lock or pool before it came back to its stored step {self.kept_from!r}: "
             "retry or redrive the run when other runs leave that lock free. If a deploy has changed the steps, take it back"
         )
 

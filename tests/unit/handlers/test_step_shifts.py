@@ -9,6 +9,7 @@ import anyio
 import pytest
 import sqlalchemy as sa
 from rota import Context, NoRetry, Snooze
+from rota.workers.running import branches, shared_locks
 from rota.workers.running.branches import Branches
 from rota.workers.running.loop_hooks import watch_running_loop
 from rota.workers.running.shared_locks import SharedLocks
@@ -662,8 +663,9 @@ async def gate(lock):
 
 
 @pytest.mark.parametrize("way", [Gate, TimedGate, DelegatingGate, gate, stacked, "unseen"])
-def test_a_saga_does_not_forget_a_booking_behind_a_busy_gate(start, way):
+def test_a_saga_does_not_forget_a_booking_behind_a_busy_gate(start, monkeypatch, way):
     attempts, undone = [], []
+    monkeypatch.setattr(branches, "PATIENCE", 0.3 if way == "unseen" else 30)
 
     async def flow(ctx: Context):
         shared, booked = asyncio.Semaphore(), []
@@ -752,3 +754,74 @@ def test_a_resume_behind_a_busy_lock_keeps_its_order_or_warns(start, caplog, hol
     assert outcomes(box) == ["sleep", "succeeded"]
     assert holder == "unseen" or orders == [["book", "pay"]] * 2
     assert caplog.text.count("stored step 'book' later than") == (orders[0] != orders[1])
+
+
+SHARED = SimpleNamespace()
+
+
+@pytest.mark.parametrize("pooled", [False, True])
+@pytest.mark.parametrize("freed", [False, True])
+@pytest.mark.parametrize("undo", ["at once", "in a task", "never"])
+def test_a_saga_does_not_leave_a_booking_behind_a_lock_with_an_unseen_holder(start, monkeypatch, pooled, freed, undo):
+    attempts, undone = [], []
+    monkeypatch.setattr(branches, "PATIENCE", 30 if freed else 0.3)
+
+    async def flow(ctx: Context):
+        attempts.append(booked := [])
+        SHARED.locks = {"bank": asyncio.Queue() if pooled else asyncio.Semaphore(0)}
+
+        def free():
+            SHARED.locks["bank"].put_nowait("token") if pooled else SHARED.locks["bank"].release()
+
+        if len(attempts) != 2:
+            free()
+        elif freed:
+            asyncio.get_running_loop().call_later(1.5 if pooled else 0.3, free, context=contextvars.Context())
+
+        async def book():
+            await (SHARED.locks["bank"].get() if pooled else SHARED.locks["bank"].acquire())
+            booked.append(await ctx.astep("book", int))
+
+        async def pay():
+            await asyncio.sleep(0.2)
+            await ctx.astep("pay", until, lambda: bool(booked))
+            raise KeyError
+
+        with suppress(KeyError):
+            await asyncio.gather(book(), pay())
+        await ctx.asleep("rest", 60)
+        if undo != "never":
+            step = ctx.astep("undo", undone.append, [*booked])
+            await (asyncio.gather(step) if undo == "in a task" else step)
+        return booked
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", *["retry"] * (not freed), "succeeded"]
+    assert (box.client.wait(job), undone) == ([0], [[0]] * (undo != "never"))
+
+
+def test_a_replay_that_holds_a_token_makes_way_for_a_stalled_one_that_holds_the_other(start, monkeypatch):
+    attempts = []
+
+    async def flow(ctx: Context):
+        attempts.append(pool := asyncio.Queue())
+        pool.put_nowait(1), pool.put_nowait(2)
+
+        async def with_token(work):
+            token = await pool.get()
+            await work()
+            pool.put_nowait(token)
+
+        if len(attempts) == 2:
+            other = asyncio.create_task(with_token(lambda: asyncio.sleep(2)), context=contextvars.Context())
+            monkeypatch.setitem(shared_locks._STALLED, "other replay", frozenset([other]))
+        await asyncio.gather(
+            with_token(lambda: ctx.astep("first", asyncio.sleep, 0.1)),
+            with_token(lambda: ctx.astep("second", until, pool.qsize)),
+        )
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "snooze", "succeeded"]
