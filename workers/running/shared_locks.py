@@ -6,9 +6,11 @@ Otherwise later outcomes would overtake these tasks, and a saga would forget wha
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import time
 from itertools import islice
+from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.chance import CHANCE
@@ -31,7 +33,9 @@ _OVERDUE = "the resume of run %s waits for a lock or semaphore that other runs h
 _STALLED: dict[SharedLocks, frozenset[object]] = {}
 """The tasks of the replays that are held back. They free no lock meanwhile."""
 _PAUSE = 0.02
-_MOST_PARTS = 1000
+_DEPTH, _MOST_PARTS = 7, 10_000
+"""The search for a shared lock follows this many references in a row, and opens this many objects at each depth."""
+_MACHINERY = {"builtins", "asyncio", "_asyncio", "_contextvars", "anyio", "uvloop", "rota"}
 
 Gate = tuple[object, frozenset[int]]
 """A function or context manager of the app that calls `acquire`, or the `get` of a pool, with the locks in its variables."""
@@ -42,8 +46,8 @@ class SharedLocks:
 
     def __init__(self, tasks: Branches, run: object, halt: Callable[[Exception], object]) -> None:
         self._tasks, self._run, self._halt, self.halted = tasks, run, halt, False
-        self._guesses = True
-        """A wrong guess at a holder may delay the replay only once."""
+        self.outlasted = False
+        """Whether a wait has used up its patience. A wrong guess at a holder may delay the replay only once."""
         self._shared: dict[int, tuple[object, bool]] = {}
         """Whether other runs can reach a lock, by its id. Keeping the lock keeps that id its own."""
 
@@ -53,12 +57,12 @@ class SharedLocks:
         try:
             while not (self.halted or self._tasks.ended) and is_behind():
                 own = self._tasks.look().tasks
-                users = _holders(own, guesses=self._guesses)
-                unseen = self._guesses and not users and any(map(self.is_at_shared, own))
+                users = _holders(own, guesses=not self.outlasted)
+                unseen = not (self.outlasted or users) and any(map(self.is_at_shared, own))
                 if not ((holders := users - own) or unseen):
                     break
                 if overdue := time.monotonic() - since > branches.PATIENCE:
-                    since, self._guesses = time.monotonic(), False
+                    since, self.outlasted = time.monotonic(), True
                     log.warning(_OVERDUE, self._run)
                 stuck = (
                     _holders(own, guesses=False) - own if overdue else not holders.difference(*_STALLED.copy().values())
@@ -76,9 +80,10 @@ class SharedLocks:
 
     def is_at_shared(self, task: Any) -> bool:
         """Whether a task waits for a lock or pool that lies in the app's globals, or that a task of another run knows."""
-        if task in self._tasks.calls or not (is_locked(task) or is_idle(task)):
+        if task in self._tasks.calls or not (is_locked(task) or (is_idle(task) and not _only_listens(task))):
             return False
-        if not _is_lock(lock := next((each.f_locals.get("self") for each in frames_of(task)[-1:]), None)):
+        owners = (each.f_locals.get("self") for each in frames_of(task) if not is_app(each))
+        if (lock := next(filter(_is_lock, owners), None)) is None:
             return False
         if id(lock) not in self._shared:
             self._shared[id(lock)] = lock, id(lock) in _around(self._shared_variables())
@@ -93,13 +98,27 @@ class SharedLocks:
 
 
 def _around(values: Iterable[object]) -> dict[int, object]:
-    """Some values, their attributes and the values of their dicts, two levels deep."""
-    found = {id(each): each for each in values}
-    for _ in range(2):
-        for value in [*found.values()]:
-            parts = dict.values(value) if issubclass(type(value), dict) else attributes(value).values()  # type: ignore[arg-type]
-            found.update((id(each), each) for each in [*islice(parts, _MOST_PARTS)])
+    """Some values, and the nearest objects that they contain."""
+    found = new = {id(each): each for each in values}
+    found |= {id(vars(each)): vars(each) for each in new.values() if type(each) is ModuleType}
+    for _ in range(_DEPTH):
+        parts = gc.get_referents(*islice(filter(_is_container, new.values()), _MOST_PARTS))
+        new = {id(each): each for each in filter(gc.is_tracked, parts) if id(each) not in found}
+        found |= new
     return found
+
+
+def _is_container(value: Any) -> bool:
+    """False for tasks, frames and functions, which would lead to the variables of the run itself."""
+    if issubclass(kind := type(value), dict | list | tuple):
+        return kind not in (dict, list, tuple) or len(value) < _MOST_PARTS // 10
+    return kind is type or str(kind.__module__).partition(".")[0] not in _MACHINERY
+
+
+def _only_listens(task: Any) -> bool:
+    """Whether a task reads a queue in a function that neither gives tokens back nor calls a step."""
+    codes = [each.f_code for each in frames_of(task) if is_app(each)]
+    return len(codes) == 1 and not {"put", "put_nowait", "astep"}.intersection(codes[0].co_names)
 
 
 def _holders(waiters: Collection[asyncio.Task[Any]], *, guesses: bool) -> set[asyncio.Task[Any]]:

@@ -551,7 +551,7 @@ class Order:
             tasks = self._branches.tree.branches
             stranded = {branch for task, branch in tasks.items() if self._locks.is_at_shared(task)}
             if stranded or self._patience <= 0 or self.timers.is_on_its_way():
-                self._cancels.skip(step.call_of or row, stranded, tasks.values())
+                self._cancels.skip(step.call_of or row, stranded, tasks.values(), outlasted=self._locks.outlasted)
         if (firing := self._doubts.firings.get(row)) and firing.running:
             self._overdue[row] = firing
 

@@ -41,6 +41,8 @@ class Cancels:
         self._stranded: set[Branch] = set()
         self._present: set[Branch] = set()
         """The tasks that were then at a lock which runs share, until they begin a call, and all tasks at that time."""
+        self._overtaken: list[str] = []
+        """The skipped outcomes for whose lock the replay has waited in vain. If a task comes to one, no deploy has removed it."""
 
     # Inside the steps.
 
@@ -80,8 +82,10 @@ class Cancels:
         if not (known or ends_failed_group(task)):
             self.new[branch.path] = self._seen()
 
-    def skip(self, step: str, stranded: set[Branch], present: Iterable[Branch]) -> None:
+    def skip(self, step: str, stranded: set[Branch], present: Iterable[Branch], *, outlasted: bool) -> None:
         self.skipped.append(step)
+        if outlasted and stranded:
+            self._overtaken.append(step)
         self._stranded |= {each for each in stranded if each.path not in self.stored}
         self._present.update(present if stranded else ())
 
@@ -102,6 +106,7 @@ class Cancels:
             self._stranded.difference_update(caller.lineage())
         if self._stranded and not replays and self._leaves_stranded(caller):
             self._note_kept()
+        self.kept_from = self.kept_from or next((name for name in self._overtaken if name in self._reached), None)
         if self.kept_from is None:
             return None
         return Refused(

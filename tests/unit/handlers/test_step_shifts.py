@@ -3,6 +3,8 @@
 import asyncio
 import contextvars
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
+from dataclasses import make_dataclass
+from functools import cache
 from types import SimpleNamespace
 
 import anyio
@@ -825,3 +827,63 @@ def test_a_replay_that_holds_a_token_makes_way_for_a_stalled_one_that_holds_the_
     box, _ = start(flow)
     box.advance("1h")
     assert outcomes(box) == ["sleep", "snooze", "succeeded"]
+
+
+@pytest.mark.parametrize("home", ["anyio", "slots", "class", "cache", "list", "deep"])
+def test_a_resume_that_has_passed_a_task_at_a_busy_lock_is_retried(start, monkeypatch, home):
+    attempts = []
+    monkeypatch.setattr(branches, "PATIENCE", 0.2)
+
+    async def flow(ctx: Context):
+        attempts.append(order := [])
+        lock = (anyio if home == "anyio" else asyncio).Semaphore(int(len(attempts) != 2))
+        (cached := cache(lambda: lock))()
+        SHARED.locks = {
+            "anyio": lock,
+            "slots": make_dataclass("Client", ["lock"], slots=True)(lock),
+            "class": type("Client", (), {"lock": lock})(),
+            "cache": cached,
+            "list": [lock],
+            "deep": SimpleNamespace(bank=SimpleNamespace(lock=lock)),
+        }[home]
+
+        async def book():
+            async with lock:
+                order.append(await ctx.astep("book", str, "book"))
+
+        async def pay():
+            await ctx.astep("pay", until, lambda: bool(order))
+            order.append("pay")
+            lock.release()
+
+        await asyncio.gather(book(), pay())
+        await ctx.asleep("rest", 60)
+        return order
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), box.client.wait(job)) == (["sleep", "retry", "succeeded"], ["book", "pay"])
+
+
+def test_a_deploy_may_remove_a_step_beside_a_task_that_listens_to_a_shared_queue(start, monkeypatch):
+    attempts = []
+    monkeypatch.setattr(branches, "PATIENCE", 2)
+
+    async def listen():
+        while True:
+            await SHARED.events.get()
+
+    async def flow(ctx: Context):
+        SHARED.events = asyncio.Queue()
+        attempts.append(asyncio.create_task(listen()))
+        if len(attempts) == 1:
+            await ctx.astep("audit", int)
+        await ctx.astep("book", int)
+        if len(attempts) == 1:
+            raise Snooze(60)
+        await ctx.astep("ship", int)
+        attempts[-1].cancel()
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["snooze", "succeeded"]
