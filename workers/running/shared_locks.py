@@ -10,10 +10,11 @@ import gc
 import logging
 import time
 from itertools import islice
-from types import ModuleType
+from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.chance import CHANCE
+from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Snooze
 from rota.workers.running import branches
@@ -23,7 +24,7 @@ from rota.workers.running.task_tree import is_app
 from rota.workers.runtime.left_tasks import variables_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator
+    from collections.abc import Callable, Collection, Iterable
 
     from rota.workers.running.branches import Branches
 
@@ -79,22 +80,28 @@ class SharedLocks:
         return waited
 
     def is_at_shared(self, task: Any) -> bool:
-        """Whether a task waits for a lock or pool that lies in the app's globals, or that a task of another run knows."""
+        """Whether a task waits for a lock or pool that other runs can reach, or for a lock of unknown origin."""
         if task in self._tasks.calls or not (is_locked(task) or (is_idle(task) and not _only_listens(task))):
             return False
         owners = (each.f_locals.get("self") for each in frames_of(task) if not is_app(each))
         if (lock := next(filter(_is_lock, owners), None)) is None:
             return False
         if id(lock) not in self._shared:
-            self._shared[id(lock)] = lock, id(lock) in _around(self._shared_variables())
+            own, others = self._variables()
+            shared = (is_locked(task) and id(lock) not in _around(own)) or id(lock) in _around(others)
+            self._shared[id(lock)] = lock, shared
         return self._shared[id(lock)][1]
 
-    def _shared_variables(self) -> Iterator[object]:
+    def _variables(self) -> tuple[list[object], list[object]]:
+        """The variables of this run's tasks, and those of other tasks together with the globals."""
+        own: list[object] = []
+        others: list[object] = []
         for task in asyncio.all_tasks():
-            foreign = not getattr(variables_of(task).get(CURRENT), "idempotency_key", "").startswith(str(self._run))
+            is_own = getattr(variables_of(task).get(CURRENT), "idempotency_key", "").startswith(str(self._run))
             for frame in filter(is_app, frames_of(task)):
-                yield from map(frame.f_globals.get, frame.f_code.co_names)
-                yield from frame.f_locals.values() if foreign else ()
+                others += map(frame.f_globals.get, frame.f_code.co_names)
+                (own if is_own else others).extend(frame.f_locals.values())
+        return own, others
 
 
 def _around(values: Iterable[object]) -> dict[int, object]:
@@ -103,6 +110,8 @@ def _around(values: Iterable[object]) -> dict[int, object]:
     found |= {id(vars(each)): vars(each) for each in new.values() if type(each) is ModuleType}
     for _ in range(_DEPTH):
         parts = gc.get_referents(*islice(filter(_is_container, new.values()), _MOST_PARTS))
+        for getter in (each for each in new.values() if type(each) is FunctionType and is_of_app(each.__code__)):
+            parts += map(getter.__globals__.get, getter.__code__.co_names)
         new = {id(each): each for each in filter(gc.is_tracked, parts) if id(each) not in found}
         found |= new
     return found
@@ -111,7 +120,7 @@ def _around(values: Iterable[object]) -> dict[int, object]:
 def _is_container(value: Any) -> bool:
     """False for tasks, frames and functions, which would lead to the variables of the run itself."""
     if issubclass(kind := type(value), dict | list | tuple):
-        return kind not in (dict, list, tuple) or len(value) < _MOST_PARTS // 10
+        return kind not in (dict, list, tuple) or len(value) <= 10 * _MOST_PARTS
     return kind is type or str(kind.__module__).partition(".")[0] not in _MACHINERY
 
 

@@ -829,7 +829,7 @@ def test_a_replay_that_holds_a_token_makes_way_for_a_stalled_one_that_holds_the_
     assert outcomes(box) == ["sleep", "snooze", "succeeded"]
 
 
-@pytest.mark.parametrize("home", ["anyio", "slots", "class", "cache", "list", "deep"])
+@pytest.mark.parametrize("home", ["anyio", "slots", "class", "cache", "list", "deep", "large"])
 def test_a_resume_that_has_passed_a_task_at_a_busy_lock_is_retried(start, monkeypatch, home):
     attempts = []
     monkeypatch.setattr(branches, "PATIENCE", 0.2)
@@ -844,6 +844,7 @@ def test_a_resume_that_has_passed_a_task_at_a_busy_lock_is_retried(start, monkey
             "class": type("Client", (), {"lock": lock})(),
             "cache": cached,
             "list": [lock],
+            "large": dict.fromkeys(range(1500), lock),
             "deep": SimpleNamespace(bank=SimpleNamespace(lock=lock)),
         }[home]
 
@@ -887,3 +888,44 @@ def test_a_deploy_may_remove_a_step_beside_a_task_that_listens_to_a_shared_queue
     box, _ = start(flow)
     box.advance("1h")
     assert outcomes(box) == ["snooze", "succeeded"]
+
+
+def bank_lock():
+    return SHARED.bank()
+
+
+def bank_pool():
+    return SHARED.pool
+
+
+@pytest.mark.parametrize("pooled", [False, True])
+def test_a_resume_waits_for_a_lock_that_only_a_function_knows(start, pooled):
+    attempts = []
+
+    def prepare():
+        lock, SHARED.pool = asyncio.Semaphore(0), asyncio.Queue()
+        SHARED.bank = lambda: lock
+        free = (SHARED.pool.put_nowait, "token") if pooled else (lock.release,)
+        asyncio.get_running_loop().call_later(1.5 * len(attempts), *free, context=contextvars.Context())
+
+    async def flow(ctx: Context):
+        prepare()
+        attempts.append(booked := [])
+
+        async def book():
+            await (bank_pool().get() if pooled else bank_lock().acquire())
+            booked.append(await ctx.astep("book", int))
+
+        async def pay():
+            await asyncio.sleep(0.2)
+            await ctx.astep("pay", until, lambda: bool(booked))
+            raise KeyError
+
+        with suppress(KeyError):
+            await asyncio.gather(book(), pay())
+        await ctx.asleep("rest", 60)
+        return booked
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), box.client.wait(job)) == (["sleep", "succeeded"], [0])
