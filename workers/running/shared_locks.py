@@ -24,7 +24,7 @@ from rota.workers.running.task_tree import is_app
 from rota.workers.runtime.left_tasks import variables_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
+    from collections.abc import Callable, Collection, Iterable, Iterator
 
     from rota.workers.running.branches import Branches
 
@@ -80,28 +80,22 @@ class SharedLocks:
         return waited
 
     def is_at_shared(self, task: Any) -> bool:
-        """Whether a task waits for a lock or pool that other runs can reach, or for a lock of unknown origin."""
+        """Whether a task waits for a lock or pool that lies in the app's globals, or that a task of another run knows."""
         if task in self._tasks.calls or not (is_locked(task) or (is_idle(task) and not _only_listens(task))):
             return False
         owners = (each.f_locals.get("self") for each in frames_of(task) if not is_app(each))
         if (lock := next(filter(_is_lock, owners), None)) is None:
             return False
         if id(lock) not in self._shared:
-            own, others = self._variables()
-            shared = (is_locked(task) and id(lock) not in _around(own)) or id(lock) in _around(others)
-            self._shared[id(lock)] = lock, shared
+            self._shared[id(lock)] = lock, id(lock) in _around(self._shared_variables())
         return self._shared[id(lock)][1]
 
-    def _variables(self) -> tuple[list[object], list[object]]:
-        """The variables of this run's tasks, and those of other tasks together with the globals."""
-        own: list[object] = []
-        others: list[object] = []
+    def _shared_variables(self) -> Iterator[object]:
         for task in asyncio.all_tasks():
-            is_own = getattr(variables_of(task).get(CURRENT), "idempotency_key", "").startswith(str(self._run))
+            foreign = not getattr(variables_of(task).get(CURRENT), "idempotency_key", "").startswith(str(self._run))
             for frame in filter(is_app, frames_of(task)):
-                others += map(frame.f_globals.get, frame.f_code.co_names)
-                (own if is_own else others).extend(frame.f_locals.values())
-        return own, others
+                yield from map(frame.f_globals.get, frame.f_code.co_names)
+                yield from frame.f_locals.values() if foreign else ()
 
 
 def _around(values: Iterable[object]) -> dict[int, object]:
@@ -112,6 +106,7 @@ def _around(values: Iterable[object]) -> dict[int, object]:
         parts = gc.get_referents(*islice(filter(_is_container, new.values()), _MOST_PARTS))
         for getter in (each for each in new.values() if type(each) is FunctionType and is_of_app(each.__code__)):
             parts += map(getter.__globals__.get, getter.__code__.co_names)
+            parts += gc.get_referents(*getter.__closure__ or ())
         new = {id(each): each for each in filter(gc.is_tracked, parts) if id(each) not in found}
         found |= new
     return found

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import time
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from dataclasses import make_dataclass
 from functools import cache
@@ -913,7 +914,8 @@ def test_a_resume_waits_for_a_lock_that_only_a_function_knows(start, pooled):
         attempts.append(booked := [])
 
         async def book():
-            await (bank_pool().get() if pooled else bank_lock().acquire())
+            shared = bank_pool() if pooled else bank_lock()
+            await (shared.get() if pooled else shared.acquire())
             booked.append(await ctx.astep("book", int))
 
         async def pay():
@@ -929,3 +931,24 @@ def test_a_resume_waits_for_a_lock_that_only_a_function_knows(start, pooled):
     box, job = start(flow)
     box.advance("1h")
     assert (outcomes(box), box.client.wait(job)) == (["sleep", "succeeded"], [0])
+
+
+def test_tasks_may_come_to_a_condition_of_their_run_in_another_order(start, monkeypatch):
+    attempts = []
+    monkeypatch.setattr(branches, "PATIENCE", 2)
+
+    async def flow(ctx: Context):
+        turn, first = asyncio.Condition(), int(bool(attempts))
+        attempts.append(first)
+
+        async def one(n):
+            await asyncio.to_thread(time.sleep, 0.2 * (n != first))
+            async with turn:
+                await ctx.astep(f"book {n}", int)
+
+        await asyncio.gather(one(0), one(1))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]
