@@ -10,9 +10,10 @@ import gc
 import logging
 import time
 from itertools import islice
-from types import FunctionType, ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.apps.app import App
 from rota.sched.base.chance import CHANCE
 from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
@@ -59,7 +60,7 @@ class SharedLocks:
             while not (self.halted or self._tasks.ended) and is_behind():
                 own = self._tasks.look().tasks
                 users = _holders(own, guesses=not self.outlasted)
-                unseen = not (self.outlasted or users) and any(map(self.is_at_shared, own))
+                unseen = not (self.outlasted or users) and any(map(self.is_at_shared, own)) and not self.may_hold(own)
                 if not ((holders := users - own) or unseen):
                     break
                 if overdue := time.monotonic() - since > branches.PATIENCE:
@@ -78,6 +79,13 @@ class SharedLocks:
         finally:
             _STALLED.pop(self, None)
         return waited
+
+    def may_hold(self, own: Collection[asyncio.Task[Any]]) -> bool:
+        """Whether the run itself may have a lock for which its tasks wait, for example in a step of the same function."""
+        waiters = [task for task in own if task not in self._tasks.calls and (is_locked(task) or is_idle(task))]
+        places = {code for task in waiters for code in _codes(task)[-1:]}
+        rivals = places and any(places.intersection(_codes(task)) for task in self._tasks.calls if task)
+        return bool(rivals or _holders(waiters, guesses=True).intersection(own))
 
     def is_at_shared(self, task: Any) -> bool:
         """Whether a task waits for a lock or pool that lies in the app's globals, or that a task of another run knows."""
@@ -116,12 +124,16 @@ def _is_container(value: Any) -> bool:
     """False for tasks, frames and functions, which would lead to the variables of the run itself."""
     if issubclass(kind := type(value), dict | list | tuple):
         return kind not in (dict, list, tuple) or len(value) <= 10 * _MOST_PARTS
-    return kind is type or str(kind.__module__).partition(".")[0] not in _MACHINERY
+    return kind in (type, App) or str(kind.__module__).partition(".")[0] not in _MACHINERY
+
+
+def _codes(task: Any) -> list[CodeType]:
+    return [each.f_code for each in frames_of(task) if is_app(each)]
 
 
 def _only_listens(task: Any) -> bool:
     """Whether a task reads a queue in a function that neither gives tokens back nor calls a step."""
-    codes = [each.f_code for each in frames_of(task) if is_app(each)]
+    codes = _codes(task)
     return len(codes) == 1 and not {"put", "put_nowait", "astep"}.intersection(codes[0].co_names)
 
 

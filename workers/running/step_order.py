@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import seconds_between
 from rota.sched.handlers.context import CURRENT
 from rota.workers.running import branches
-from rota.workers.running.branches import LOOK_SECONDS
+from rota.workers.running.branches import LOOK_SECONDS, is_locked
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
@@ -549,9 +549,15 @@ class Order:
         step = self._todo.pop(row)
         if step.turn and not step.is_timer:
             tasks = self._branches.tree.branches
-            stranded = {branch for task, branch in tasks.items() if self._locks.is_at_shared(task)}
+            foreign = not self._locks.may_hold(tasks)
+            waiting = (task for task, branch in tasks.items() if not branch.call)
+            stranded = {
+                tasks[each] for each in waiting if (foreign and is_locked(each)) or self._locks.is_at_shared(each)
+            }
             if stranded or self._patience <= 0 or self.timers.is_on_its_way():
-                self._cancels.skip(step.call_of or row, stranded, tasks.values(), outlasted=self._locks.outlasted)
+                self._cancels.skip(
+                    step.call_of or row, stranded, tasks.values(), outlasted=foreign and self._locks.outlasted
+                )
         if (firing := self._doubts.firings.get(row)) and firing.running:
             self._overdue[row] = firing
 

@@ -830,7 +830,7 @@ def test_a_replay_that_holds_a_token_makes_way_for_a_stalled_one_that_holds_the_
     assert outcomes(box) == ["sleep", "snooze", "succeeded"]
 
 
-@pytest.mark.parametrize("home", ["anyio", "slots", "class", "cache", "list", "deep", "large"])
+@pytest.mark.parametrize("home", ["anyio", "slots", "class", "cache", "list", "deep", "large", "app"])
 def test_a_resume_that_has_passed_a_task_at_a_busy_lock_is_retried(start, monkeypatch, home):
     attempts = []
     monkeypatch.setattr(branches, "PATIENCE", 0.2)
@@ -838,6 +838,7 @@ def test_a_resume_that_has_passed_a_task_at_a_busy_lock_is_retried(start, monkey
     async def flow(ctx: Context):
         attempts.append(order := [])
         lock = (anyio if home == "anyio" else asyncio).Semaphore(int(len(attempts) != 2))
+        ctx.app.bank = lock
         (cached := cache(lambda: lock))()
         SHARED.locks = {
             "anyio": lock,
@@ -845,6 +846,7 @@ def test_a_resume_that_has_passed_a_task_at_a_busy_lock_is_retried(start, monkey
             "class": type("Client", (), {"lock": lock})(),
             "cache": cached,
             "list": [lock],
+            "app": ctx.app,
             "large": dict.fromkeys(range(1500), lock),
             "deep": SimpleNamespace(bank=SimpleNamespace(lock=lock)),
         }[home]
@@ -933,17 +935,19 @@ def test_a_resume_waits_for_a_lock_that_only_a_function_knows(start, pooled):
     assert (outcomes(box), box.client.wait(job)) == (["sleep", "succeeded"], [0])
 
 
-def test_tasks_may_come_to_a_condition_of_their_run_in_another_order(start, monkeypatch):
+@pytest.mark.parametrize("kind", [asyncio.Condition, asyncio.Semaphore])
+def test_tasks_may_come_to_a_lock_that_their_run_holds_in_another_order(start, monkeypatch, kind):
     attempts = []
     monkeypatch.setattr(branches, "PATIENCE", 2)
 
     async def flow(ctx: Context):
-        turn, first = asyncio.Condition(), int(bool(attempts))
+        SHARED.turn, first = kind(), int(bool(attempts))
         attempts.append(first)
 
         async def one(n):
             await asyncio.to_thread(time.sleep, 0.2 * (n != first))
-            async with turn:
+            async with AsyncExitStack() as stack:
+                await stack.enter_async_context(SHARED.turn)
                 await ctx.astep(f"book {n}", int)
 
         await asyncio.gather(one(0), one(1))
@@ -952,3 +956,27 @@ def test_tasks_may_come_to_a_condition_of_their_run_in_another_order(start, monk
     box, _ = start(flow)
     box.advance("1h")
     assert outcomes(box) == ["sleep", "succeeded"]
+
+
+def test_a_saga_does_not_leave_a_booking_behind_a_lock_that_no_search_finds(start):
+    attempts = []
+
+    async def flow(ctx: Context):
+        attempts.append(booked := [])
+
+        async def book():
+            async with asyncio.Semaphore(int(len(attempts) != 2)):
+                booked.append(await ctx.astep("book", int))
+
+        async def pay():
+            await ctx.astep("pay", until, lambda: bool(booked))
+            raise KeyError
+
+        with suppress(KeyError):
+            await asyncio.gather(book(), pay())
+        await ctx.asleep("rest", 60)
+        return booked
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), box.client.wait(job)) == (["sleep", "retry", "succeeded"], [0])
