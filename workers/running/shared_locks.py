@@ -10,7 +10,7 @@ import gc
 import logging
 import time
 from itertools import islice
-from types import CodeType, FunctionType, ModuleType
+from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.apps.app import App
@@ -60,8 +60,8 @@ class SharedLocks:
             while not (self.halted or self._tasks.ended) and is_behind():
                 own = self._tasks.look().tasks
                 users = _holders(own, guesses=not self.outlasted)
-                unseen = not (self.outlasted or users) and any(map(self.is_at_shared, own)) and not self.may_hold(own)
-                if not ((holders := users - own) or unseen):
+                holders = users - own
+                if not holders and (self.outlasted or not any(map(self.is_at_shared, self.shut_out(own)))):
                     break
                 if overdue := time.monotonic() - since > branches.PATIENCE:
                     since, self.outlasted = time.monotonic(), True
@@ -80,12 +80,13 @@ class SharedLocks:
             _STALLED.pop(self, None)
         return waited
 
-    def may_hold(self, own: Collection[asyncio.Task[Any]]) -> bool:
-        """Whether the run itself may have a lock for which its tasks wait, for example in a step of the same function."""
-        waiters = [task for task in own if task not in self._tasks.calls and (is_locked(task) or is_idle(task))]
-        places = {code for task in waiters for code in _codes(task)[-1:]}
-        rivals = places and any(places.intersection(_codes(task)) for task in self._tasks.calls if task)
-        return bool(rivals or _holders(waiters, guesses=True).intersection(own))
+    def shut_out(self, own: Collection[asyncio.Task[Any]]) -> set[asyncio.Task[Any]]:
+        """The tasks that wait for a lock, queue or event, unless a task of this run seems to hold it."""
+        waiters = (task for task in own if task not in self._tasks.calls and (is_locked(task) or is_idle(task)))
+        gates = {task: _awaited_gate(task) for task in waiters}
+        held = {lock for task in own for lock in held_locks(task)} if gates else set()
+        passed = {gate for gate in {*gates.values()} if gate and any(_is_inside(task, {gate}) for task in own)}
+        return {task for task, gate in gates.items() if not (gate in passed or held & _awaited_locks(task))}
 
     def is_at_shared(self, task: Any) -> bool:
         """Whether a task waits for a lock or pool that lies in the app's globals, or that a task of another run knows."""
@@ -127,13 +128,9 @@ def _is_container(value: Any) -> bool:
     return kind in (type, App) or str(kind.__module__).partition(".")[0] not in _MACHINERY
 
 
-def _codes(task: Any) -> list[CodeType]:
-    return [each.f_code for each in frames_of(task) if is_app(each)]
-
-
 def _only_listens(task: Any) -> bool:
     """Whether a task reads a queue in a function that neither gives tokens back nor calls a step."""
-    codes = _codes(task)
+    codes = [each.f_code for each in frames_of(task) if is_app(each)]
     return len(codes) == 1 and not {"put", "put_nowait", "astep"}.intersection(codes[0].co_names)
 
 

@@ -549,15 +549,11 @@ class Order:
         step = self._todo.pop(row)
         if step.turn and not step.is_timer:
             tasks = self._branches.tree.branches
-            foreign = not self._locks.may_hold(tasks)
-            waiting = (task for task, branch in tasks.items() if not branch.call)
-            stranded = {
-                tasks[each] for each in waiting if (foreign and is_locked(each)) or self._locks.is_at_shared(each)
-            }
+            shut_out, shared = self._locks.shut_out(tasks), set(filter(self._locks.is_at_shared, tasks))
+            stranded = {tasks[each] for each in (*shared, *filter(is_locked, shut_out))}
             if stranded or self._patience <= 0 or self.timers.is_on_its_way():
-                self._cancels.skip(
-                    step.call_of or row, stranded, tasks.values(), outlasted=foreign and self._locks.outlasted
-                )
+                outlasted = self._locks.outlasted and bool(shared & shut_out)
+                self._cancels.skip(step.call_of or row, stranded, tasks.values(), outlasted=outlasted)
         if (firing := self._doubts.firings.get(row)) and firing.running:
             self._overdue[row] = firing
 

@@ -84,7 +84,7 @@ class Cancels:
 
     def skip(self, step: str, stranded: set[Branch], present: Iterable[Branch], *, outlasted: bool) -> None:
         self.skipped.append(step)
-        if outlasted and stranded:
+        if outlasted:
             self._overtaken.append(step)
         self._stranded |= {each for each in stranded if each.path not in self.stored}
         self._present.update(present if stranded else ())

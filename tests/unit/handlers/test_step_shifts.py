@@ -980,3 +980,25 @@ def test_a_saga_does_not_leave_a_booking_behind_a_lock_that_no_search_finds(star
     box, job = start(flow)
     box.advance("1h")
     assert (outcomes(box), box.client.wait(job)) == (["sleep", "retry", "succeeded"], [0])
+
+
+@pytest.mark.parametrize("legs", [1, 2])
+def test_a_resume_waits_for_a_busy_lock_although_its_run_holds_another(start, legs):
+    attempts = []
+
+    async def flow(ctx: Context):
+        SHARED.locks = {"hotel": asyncio.Semaphore(int(not attempts)), "flight": asyncio.Semaphore()}
+        asyncio.get_running_loop().call_later(0.5, SHARED.locks["hotel"].release, context=contextvars.Context())
+        attempts.append(booked := [])
+
+        async def book(kind, n):
+            async with SHARED.locks[kind]:
+                await ctx.astep(f"{kind} {n}", until, lambda: kind == "hotel" or bool(booked))
+            booked.append(kind)
+
+        await asyncio.gather(book("hotel", 0), *(book("flight", n) for n in range(legs)))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert attempts == [["hotel", *["flight"] * legs]] * 2
