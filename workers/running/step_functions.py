@@ -93,16 +93,17 @@ class StepAttempt:
     close_block: commits or rolls back the step's `ctx.transaction()`. That transaction stays open after the function
         has exited its `with` block, so that it commits together with the step's result.
     halt: set if Rota has refused a call inside the function, so that the step must not be stored.
+    cancels: `Call.cancelled` at its begin.
     """
 
     __slots__ = (
         *("awaited", "block", "call", "checkpoint", "close_block", "commit", "halt", "in_doubt", "pending", "pools"),
-        *("step", "step_end", "steps", "whole"),
+        *("cancels", "step", "step_end", "steps", "whole"),
     )
 
     def __init__(self, steps: StepState, call: Call, checkpoint: str | None) -> None:
         self.whole, self.pools, self.steps, self.call, self.step = steps.attempt, steps.pools, steps, call, call.name
-        self.pending, self.checkpoint = NOTHING, checkpoint
+        self.pending, self.checkpoint, self.cancels = NOTHING, checkpoint, call.cancelled
         self.commit: Commit = "none"
         self.in_doubt = self.awaited = False
         self.block: Any = None
@@ -213,6 +214,8 @@ class StepAttempt:
                 return False
             if writes and call.order and call.order.turns.holds_back(ended, locks=bool(self.block)):
                 return False
+            if call.awaited and not self.awaited and call.cancelled > self.cancels:
+                return False  # the event loop has yet to pass this cancel on to `_abandon`
             call.writes = writes
             self.steps.take_turn(call)
         return True

@@ -16,7 +16,7 @@ from rota.workers.commits.transaction import TURN
 from rota.workers.running.branches import LOOK_SECONDS
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence, Sized
+    from collections.abc import Collection, Sequence
 
     from rota.workers.running.branches import Branches
 
@@ -45,7 +45,7 @@ class Racer(Protocol):
 class Turns:
     """The calls of one attempt that have taken a turn and have not returned. `calls` are all those in progress."""
 
-    def __init__(self, tasks: Branches, calls: Sized) -> None:
+    def __init__(self, tasks: Branches, calls: Collection[Racer]) -> None:
         self._tasks, self._calls = tasks, calls
         self.line: list[Racer] = []
         """Sorted by turn. Threads change it, too, under TURN."""
@@ -77,7 +77,8 @@ class Turns:
         return next((call for call in self.line if not call.writes), None)
 
     def _awaits_cancel(self) -> bool:
-        return any(call.cancelled and not call.writes for call in self.line)
+        waits = (call for call in tuple(self._calls) if call.signals is not None)  # also those without a turn
+        return any(call.cancelled and not call.writes for call in (*self.line, *waits))
 
     def holds_back(self, since: float, *, locks: bool) -> bool:
         """Whether a step whose function has returned at `since` must not commit writes yet. The caller holds TURN."""

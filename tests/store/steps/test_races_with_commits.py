@@ -8,6 +8,8 @@ import pytest
 import sqlalchemy as sa
 from rota import Context
 from rota.workers.commits.step_commits import StepCommits
+from rota.workers.running import step_outcomes
+from rota.workers.running.branches import outlasting
 from rota.workers.running.step_state import StepState
 
 from tests.store.steps import test_steps
@@ -91,14 +93,40 @@ def test_no_commit_begins_while_the_handler_reacts_to_an_outcome(shop):
     race(shop, rival, lambda: got)
 
 
-def test_no_commit_begins_while_the_winner_awaits_its_cancelled_wait(shop, slow):
-    got = []
+@pytest.mark.parametrize("has_turn", [True, False])
+def test_no_commit_begins_while_the_winner_awaits_its_cancelled_wait(shop, slow, monkeypatch, has_turn):
+    got, go_on = [], step_outcomes.go_on
+
+    def go_on_slowly(steps, call):
+        if call.name == "slow" and not (has_turn or got):
+            yield outlasting(asyncio.sleep(0.5))
+        return (yield from go_on(steps, call))
+
+    monkeypatch.setattr(step_outcomes, "go_on", go_on_slowly)
 
     async def rival(ctx):
         async with asyncio.TaskGroup() as group:
             other = group.create_task(ctx.await_for("never", name="slow"))
             got.append(await ctx.await_for("stop"))
             other.cancel()
+
+    race(shop, rival, lambda: got)
+
+
+@pytest.mark.parametrize("hops", range(6))
+def test_no_commit_begins_while_a_busy_loop_passes_the_cancel_on(shop, hops):
+    got = []
+
+    def other_runs(left):
+        time.sleep(0.005)
+        if left:
+            asyncio.get_running_loop().call_soon(other_runs, left - 1, context=Variables())
+
+    async def rival(ctx):
+        got.append(await ctx.await_for("stop"))
+        other_runs(20)
+        for _ in range(hops):
+            await asyncio.sleep(0)
 
     race(shop, rival, lambda: got)
 
