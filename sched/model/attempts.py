@@ -166,7 +166,7 @@ class End(NamedTuple):
         NO_RESULT means that the handler returned None. With `failed_after_commit`, the run becomes dead.
     pardon: undoes a loss. A scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
         store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
-    step: the attempt continues. The step named `reason` has this `result`, `number`, `turn` and `after_turn`, and took
+    step: the attempt continues. The step named `reason` has this `result`, `number`, `turn`, `after_turn` and `tasks`, and took
         `seconds`. The store resets the run's count of attempts. With `redispatch`, it also restarts the run's time
         limit for retries (`retry_for`). It rejects a step that it already has.
 
@@ -203,6 +203,7 @@ class End(NamedTuple):
     sleeps: str | None = None
     turn: int = 0
     after_turn: int = 0
+    tasks: str | None = None
 
     @property
     def dies(self) -> bool:

@@ -62,6 +62,7 @@ class Step(NamedTuple):
     call_id, fingerprints: for `ctx.call`, its id on the edges to its children, and their checksums (`children.py`).
     tied: one of these children has a `key` or `needs`, so a repeated call may not start afresh.
     timed_out: the call's timeout has cancelled children. `until` cannot say that, because a redrive restarts it.
+    tasks: the `paths` of the asyncio task that has called it, and of that task's creators, as JSON text.
     """
 
     step_name: str
@@ -82,6 +83,11 @@ class Step(NamedTuple):
     fingerprints: str | None = None
     tied: bool | None = None
     timed_out: bool | None = None
+    tasks: str | None = None
+
+    @property
+    def paths(self) -> list[int]:
+        return list(json.loads(self.tasks or "[]"))
 
     @property
     def is_timer(self) -> bool:
@@ -99,6 +105,10 @@ class Step(NamedTuple):
     def seen_at(self) -> int:
         """Its turn, or its number if it has none."""
         return self.number if self.turn is None else self.turn
+
+    def began_before(self, outcome: Step) -> bool:
+        """A timer has the turn of the outcome before it, so its number says which calls had begun."""
+        return (self.after_turn or 0, self.number) < (outcome.seen_at, outcome.number * outcome.is_timer)
 
 
 def call_name(name: str, occurrence: int) -> str:
@@ -125,7 +135,7 @@ class Wait(NamedTuple):
 
     seconds: the timeout. None if there is none.
     renews: the end of the wait restarts the run's time limit for retries (`retry_for`).
-    turn, after_turn: as in `Step`.
+    turn, after_turn, tasks: as in `Step`.
     over: the worker itself has waited for the whole timeout. That matters in a sandbox, whose clock stands still.
     """
 
@@ -137,6 +147,7 @@ class Wait(NamedTuple):
     turn: int | None = None
     after_turn: int | None = None
     over: bool = False
+    tasks: str | None = None
 
 
 class NewSignal(NamedTuple):

@@ -254,6 +254,11 @@ def frames_of(task: asyncio.Task[Any]) -> list[FrameType]:
     return [frame for _, frame in _chain(task) if frame and frame.f_code.co_name != "wait"]
 
 
+def waits_in(task: asyncio.Task[Any], kind: type) -> bool:
+    """Whether a task waits in a method of one of asyncio's classes."""
+    return any(isinstance(frame.f_locals.get("self"), kind) for _, frame in _chain(task) if frame and _function(frame))
+
+
 def is_locked(task: Any) -> bool:
     return not _is_ready(task) and any(_function(frame).startswith("acquire") for frame in frames_of(task)[-1:])
 

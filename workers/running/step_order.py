@@ -18,13 +18,14 @@ from collections import OrderedDict
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from itertools import count, islice, takewhile
+from itertools import count, islice, starmap, takewhile
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import seconds_between
 from rota.sched.handlers.context import CURRENT
 from rota.workers.running import branches
-from rota.workers.running.branches import LOOK_SECONDS, is_locked
+from rota.workers.running.branches import LOOK_SECONDS
+from rota.workers.running.late_tasks import LateTasks
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
@@ -51,6 +52,8 @@ _REMOVED_AFTER = 1.0
 """The seconds that a task gets which waits for an event or a queue, because a thread may feed those."""
 _MOST_ROUNDS = 10
 """A stored outcome waits for at most this many new steps in a row, because a loop of them may be waiting for it."""
+_MOST_TASKS = 20
+"""A row names at most this many tasks, each the creator of the one before."""
 _LOOKED = 100
 """A replay checks its tasks before each outcome only while at most this many calls are in line."""
 
@@ -125,6 +128,10 @@ class Call:
         return {"left": True} if self.left_its_task else {}
 
     @property
+    def tasks(self) -> str | None:
+        return str([each.path for each in islice(self.branch.lineage(), _MOST_TASKS)]) if self.branch else None
+
+    @property
     def outcome(self) -> Step | None:
         """The stored row that the call replays."""
         row = self.row if self.row and self.row.ended_at else self.stored
@@ -151,9 +158,10 @@ class Order:
         arrange: Callable[[list[Call]], Awaitable[list[Call]]],
     ) -> None:
         self._cancels, self._locks = cancels, locks
-        tasks.tree.watch_cancels(cancels.note)
+        tasks.tree.watch_cancels(self._note_cancel)
         self._branches, self._calls, self._doubts, self._arrange = tasks, calls, doubts, arrange
         self.timers = Timers(tasks, self, doubts, fired)
+        self.late = LateTasks(tasks.tree, self.timers, cancels.reached, partial(_punctual, calls))
         self.timeouts = Timeouts(tasks, partial(_running_steps, calls))
         self._run = getattr(CURRENT.get(), "idempotency_key", "")
         self._loop: Any = asyncio.get_running_loop()
@@ -211,6 +219,10 @@ class Order:
         turns = (0, *(row.seen_at for row in rows))
         self._added = {row.step_name for row, before in zip(rows, turns, strict=False) if row.turn == before}
 
+    def _note_cancel(self, branch: Branch, task: object) -> None:
+        self.late.note_cancel(branch, again=branch.path in self._cancels.stored)
+        self._cancels.note(branch, task)
+
     # The begin of a call.
 
     def _quiet(self) -> bool:
@@ -251,6 +263,7 @@ class Order:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         call.branch = self.timers.begin(call.name)
         self._note_ties(call, call.branch)
+        self.late.note_call(call.branch, call.name)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
@@ -322,7 +335,7 @@ class Order:
         try:
             while self._line or self._awaits_timer():
                 await self._settle()
-                await self._await_locks(self._lacks_call)
+                await self._await_locks(lambda: bool(self._lacking()))
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
                 if await self._replay_timer():
@@ -350,17 +363,17 @@ class Order:
             self._free_giver()
 
     async def _await_locks(self, is_behind: Callable[[], bool]) -> None:
-        if await self._locks.wait(is_behind):
+        if await self._locks.wait(is_behind, lambda: any(starmap(self.late.awaits_lock, self._lacking()[:_LOOKED]))):
             self._since = time.monotonic()
         if self._locks.halted:  # its calls have to end, and free their locks
             self._patience = 0
 
-    def _lacks_call(self) -> bool:
-        """Whether no task has come to the next stored outcome, or to a cancelled call that had begun before it."""
+    def _lacking(self) -> list[tuple[Step, Step]]:
+        """Pairs the next stored outcome with the calls that no task has come to: its own, and earlier ones that were cancelled."""
         if not (head := next(iter((self._todo or {}).values()), None)):
-            return False
+            return []
         asked = head.is_timer or (self._line and self._line[0][0] <= self._places[head.step_name])
-        return not asked or self._cancels.lacks(head)
+        return [(row, head) for row in (*([] if asked else [head]), *self._cancels.lacking(head))]
 
     async def _await_call(self) -> None:
         """Waits a moment for the next call. After a deploy, it may never come while timers are held back."""
@@ -392,6 +405,8 @@ class Order:
                 await self._be_patient()
                 return
             turns = others or turns
+        for row in (row for row, head in self._lacking() if row is head and row.turn):
+            self.late.go_on_without(row, passes=False)
         self._line = sorted(each for each in self._line if each[2] not in turns)
         while any(call.cancelled for call in self.turns.line):  # noqa: ASYNC110 - each would wait for this at its own pace
             await asyncio.sleep(LOOK_SECONDS / 5)
@@ -548,12 +563,7 @@ class Order:
         assert self._todo is not None
         step = self._todo.pop(row)
         if step.turn and not step.is_timer:
-            tasks = self._branches.tree.branches
-            shut_out, shared = self._locks.shut_out(tasks), set(filter(self._locks.is_at_shared, tasks))
-            stranded = {tasks[each] for each in (*shared, *filter(is_locked, shut_out))}
-            if stranded or self._patience <= 0 or self.timers.is_on_its_way():
-                outlasted = self._locks.outlasted and bool(shared & shut_out)
-                self._cancels.skip(step.call_of or row, stranded, tasks.values(), outlasted=outlasted)
+            self.late.go_on_without(step, passes=True)
         if (firing := self._doubts.firings.get(row)) and firing.running:
             self._overdue[row] = firing
 
@@ -678,6 +688,16 @@ def _running_steps(calls: set[Call]) -> list[bool]:
     """A cancelled wait that the store delays counts as a commit, because a replay cancels it before any timeout."""
     delayed = [True for call in calls if call.order and _is_cancelled_wait(call)]
     return [call.settling for call in calls if call.order and call.signals is None and call.number] + delayed
+
+
+def _punctual(calls: set[Call], outcome: Step) -> set[Branch]:
+    """The tasks, with their creators, whose calls had all begun before an outcome or timer."""
+    found: dict[bool, set[Branch]] = {True: set(), False: set()}
+    for call in calls.copy():
+        row = call.outcome or call.stored
+        begun = bool(row and row.after_turn is not None and row.began_before(outcome))
+        found[begun].update(call.branch.lineage() if call.branch else ())
+    return found[True] - found[False]
 
 
 def _is_cancelled_wait(call: Call) -> bool:

@@ -48,8 +48,8 @@ def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     row = steps.row_of(call)._replace(error=None, turn=steps.seen)
     # A commit or a clean-up may have delayed the cancel (`Order._delay_cancel`).
     data = {"after": [steps.number, steps.changes]} | call.notes
-    if call.branch and not only_replayed:  # each resume has to reach it (`task_cancels.py`)
-        data["tasks"] = [each.path for each in call.branch.lineage()]
+    if only_replayed:  # each resume has to reach a cancelled call that names its task (`task_cancels.py`)
+        row = row._replace(tasks=None)
     steps.failures.add(Failure(error, FailedStep(call.name), row, call.signals is not None, call.task, data))
 
 

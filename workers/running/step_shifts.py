@@ -106,11 +106,11 @@ class Shifts:
             self._look_for_abandoned(order)
         if self._cut and not self._is_accepted():  # before it stores that cancel, which a rollback would replay
             yield from self._stop(call, ("gained", str(self._gained)))
-        if error := self.cancels.left_out(call.branch, replays=bool(call.outcome)):
+        if error := order.late.left_out(call.branch, replays=bool(call.outcome)):
             raise error
         if call.outcome:
             self.cancels.pass_to(call.outcome)
-            if call.name in self.cancels.skipped:
+            if call.name in order.late.passed:
                 self._warn(_LATE, call.name)
             return
         if self._over or not (
@@ -151,10 +151,13 @@ class Shifts:
 
     def left_out(self, order: Order | None) -> Exception | None:
         """The error for a handler that has returned after a shift. It is too late for a note."""
-        if order:
-            self._look_for_abandoned(order)
-        shift = self._stopping(order, math.inf) if order and (self._cut or not self._over) else None
-        return NoRetry(f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else self.cancels.left_out()
+        if not order:
+            return None
+        if error := order.late.left_out():
+            return error
+        self._look_for_abandoned(order)
+        shift = self._stopping(order, math.inf) if self._cut or not self._over else None
+        return NoRetry(f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else None
 
     def note_cancel(self, call: Call) -> None:
         """Notes a cancel that has hit a new call at a place that the run has passed. The rest of its task has run before."""

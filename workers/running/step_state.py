@@ -174,14 +174,14 @@ class StepState:
         return call.number
 
     def end_of(self, call: Call, text: str, took: float) -> End:
-        places = {"number": call.number, "turn": call.turn, "after_turn": call.after_turn}
+        places = {"number": call.number, "turn": call.turn, "after_turn": call.after_turn, "tasks": call.tasks}
         return self.attempt.end("step", call.name, text, seconds=took, redispatch=self.renews, waits=True, **places)
 
     def row_of(self, call: Call) -> Step:
         """The row of a call that has no result."""
         row = call.row if call.row and (call.attempts or call.row.call_id) else Step("", 0, "", None)
         row = row._replace(step_name=call_name(call.name, call.occurrence), number=call.number, call_of=call.name)
-        return row._replace(after_turn=call.after_turn, checkpoint=None, until=None, signals=None)
+        return row._replace(after_turn=call.after_turn, tasks=call.tasks, checkpoint=None, until=None, signals=None)
 
     # Requests.
 

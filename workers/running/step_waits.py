@@ -88,7 +88,7 @@ def _wait(steps: Steps, handled: BaseException | None, length: Any, what: str, c
     while True:
         with TURN:
             steps.take_turn(call)
-        wait = wait._replace(turn=call.turn, over=ends is not None and time.monotonic() >= ends)
+        wait = wait._replace(turn=call.turn, tasks=call.tasks, over=ends is not None and time.monotonic() >= ends)
         step: Step = yield from steps.keep(call, decide(steps.store, attempt.run.key, attempt.run.fence, wait))
         if step.ended_at is not None:
             attempt.renewed, steps.bytes = time.monotonic(), steps.bytes + len(step.result or "")

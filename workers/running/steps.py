@@ -216,6 +216,8 @@ class Steps(StepState):
         except BaseException as error:
             if self.failures.of(error):
                 self._used.discard(call.name)
+                if call.order and call.branch:
+                    call.order.late.errors.append(call.branch)
             elif isinstance(error, Exception) and not (tasks and tasks.ended):
                 self.refuse(error)
             if call.task and (isinstance(error, Suspend) or self.attempt.halt) and not self.failures.of(error):

@@ -37,8 +37,11 @@ class Branch:
     """A task of a handler.
 
     path: names it by its function and its number among its creator's tasks. A deploy that adds steps keeps this name.
+    kind: the same, without the numbers.
+    born: its number among the tasks of its tree.
     """
 
+    born = 0
     task: Callable[[], asyncio.Task[Any] | None] = type(None)
     call: str | None = None
     """The step or wait that it is in."""
@@ -57,8 +60,14 @@ class Branch:
         self.tasks: list[Callable[[], asyncio.Task[Any] | None]] = []
         self._children: dict[str, int] = {}
         self.path = self._anchor = _name(function)
+        self.kind: int = _name(parent and parent.kind, function)
         if parent:
             self.path, self._anchor = parent.next_path(function), parent.next_key(function)
+
+    @property
+    def caller(self) -> Branch:
+        """On Python 3.11, `wait_for(lock.acquire())` waits in a task of its own."""
+        return self.parent if self.parent and self.function in {"acquire", "get", "wait"} else self
 
     def next_path(self, function: str) -> int:
         self._children[function] = number = self._children.get(function, 0) + 1
@@ -207,6 +216,9 @@ class Tree:
     def __init__(self, loop: asyncio.AbstractEventLoop, name: str = "") -> None:
         self.loop, self._name = loop, name
         self.branches: WeakKeyDictionary[asyncio.Task[Any], Branch] = WeakKeyDictionary()
+        self.born = 0
+        self.kinds: dict[int, int] = {}
+        """The number of its tasks so far, and their kinds by their paths."""
         self.pending: dict[Timer, None] = {}
         self.named: dict[int, Timer] = {}
         self.ended: set[int] = set()
@@ -233,6 +245,9 @@ class Tree:
 
     def _adopt(self, task: asyncio.Task[Any], branch: Branch) -> Branch:
         self.branches[task], branch.task = branch, ref(task)
+        self.born = branch.born = self.born + 1
+        if self.born < _MOST_ENDED:
+            self.kinds[branch.path] = branch.kind
         self._watch(task, branch)
         if branch.parent:
             branch.parent.has_tasks()

@@ -100,7 +100,7 @@ class TimerSearch:
 
     def is_on_its_way(self, paths: Container[int] | None = None) -> bool:
         """Whether a task may come to its next step at any time, so that even an unchanged handler can be out of order."""
-        outside = [each for each in self._outside() if paths is None or _caller(each).path in paths]
+        outside = [each for each in self._outside() if paths is None or each.caller.path in paths]
         pooled = paths is not None and any(each.parent and is_idle(each.task()) for each in outside)
         return pooled or any(self.working(outside)) or any_locked(outside)
 
@@ -202,8 +202,3 @@ class TimerSearch:
 
 def any_locked(branches: Iterable[Branch]) -> bool:
     return any(not each.call and is_locked(each.task()) for each in branches)
-
-
-def _caller(branch: Branch) -> Branch:
-    """On Python 3.11, `wait_for(lock.acquire())` waits in a task of its own."""
-    return branch.parent if branch.parent and branch.function in {"acquire", "get"} else branch

@@ -113,7 +113,7 @@ def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step |
     stored = next(iter((yield from store.steps_of(key, wait.name))), None)
     if stored and stored.ended_at:
         return stored
-    step = stored or Step(wait.name, wait.number, now, None, until=until, after_turn=wait.after_turn)
+    step = stored or Step(wait.name, wait.number, now, None, until=until, after_turn=wait.after_turn, tasks=wait.tasks)
     step = step._replace(signals=wait.signals)
     if wait.signals and (signal := (yield from store.take_signal(key, step))):
         step = step._replace(ended_at=now, turn=wait.turn, signal_name=signal[0], result=signal[1])

@@ -117,6 +117,13 @@ def test_a_step_is_stored_once_and_a_later_attempt_reads_it(house: House) -> Non
     assert ([each.number for each in flow.steps("Pay")], flow.steps("other")) == ([2], [])
 
 
+def test_steps_and_waits_keep_their_tasks(house: House) -> None:
+    flow = _Flow(house)
+    assert flow.end("step", "pay", result="null", number=1, turn=1, tasks="[7, 8]")
+    house.run(_common.decide(flow.store, flow.run.key, flow.run.fence, Wait("rest", 2, [], 60, tasks="[8]")))
+    assert {each.step_name: each.paths for each in flow.steps()} == {"pay": [7, 8], "rest": [8]}
+
+
 @pytest.mark.parametrize("state", ["released", "begun again", "ended"])
 def test_an_attempt_that_has_lost_its_run_stores_no_step_wait_or_call(house: House, state: str) -> None:
     flow = _Flow(house)

@@ -1008,6 +1008,7 @@ create table rota.step (                    -- the stored results of a run's ste
   fingerprints text,                        -- the checksums of these children, as JSON
   tied boolean,                             -- one of them has a key or needs other jobs
   timed_out boolean,                        -- the call's timeout has cancelled some of them
+  tasks text,                               -- the asyncio task that has called it, and its creators, as JSON
   primary key (job_id, scheduled_for, step_name)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index step_checked on rota.step (checked_at);
@@ -1292,7 +1293,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0608');
+insert into rota.migration values ('0609');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

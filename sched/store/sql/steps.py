@@ -65,7 +65,7 @@ def keep_step(end: End, now: str) -> Steps[bool]:
     if (yield from steps_of(end.key, str(end.reason))):
         return False
     step = Step(str(end.reason), end.number, shifted(now, -end.seconds), now, end.result)
-    yield _insert(end.key, step._replace(turn=end.turn, after_turn=end.after_turn))
+    yield _insert(end.key, step._replace(turn=end.turn, after_turn=end.after_turn, tasks=end.tasks))
     return True
 
 

@@ -250,7 +250,7 @@ step = _table(
     "job_id scheduled_for step_name",
     "number begun_at checked_at",
     "ended_at result until signals signal_name turn after_turn call_of error attempts checkpoint call_id fingerprints "
-    "tied timed_out",
+    "tied timed_out tasks",
     sa.Index("rota_step_checked", "checked_at"),
     sa.Index("rota_step_call", "call_id"),
 )

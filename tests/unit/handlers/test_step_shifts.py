@@ -958,8 +958,9 @@ def test_tasks_may_come_to_a_lock_that_their_run_holds_in_another_order(start, m
     assert outcomes(box) == ["sleep", "succeeded"]
 
 
-def test_a_saga_does_not_leave_a_booking_behind_a_lock_that_no_search_finds(start):
+def test_a_saga_does_not_leave_a_booking_behind_a_lock_that_stays_taken(start, monkeypatch):
     attempts = []
+    monkeypatch.setattr(branches, "PATIENCE", 0.3)
 
     async def flow(ctx: Context):
         attempts.append(booked := [])

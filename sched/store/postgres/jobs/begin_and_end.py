@@ -562,7 +562,7 @@ def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
 
 def _ends(ends: Sequence[End]) -> dict[str, Any]:
     keys, fences, kinds, reasons, results, errors, seconds, redispatch, *rest = zip(*ends, strict=True)
-    *_, going, numbers, _, turns, after_turns = rest
+    *_, going, numbers, _, turns, after_turns, tasks = rest
     timed = {
         "seconds": seconds,
         "redispatch": redispatch,
@@ -577,6 +577,7 @@ def _ends(ends: Sequence[End]) -> dict[str, Any]:
         "reasons": sparse(reasons),
         "results": sparse(results),
         "errors": sparse(errors),
+        "tasks": sparse(tasks),
         "going": array(going) if any(going) else None,
     } | (
         {name: array(each) for name, each in timed.items()} if _STATEMENTS.get(kinds[0]) in (RETURN, KEEP_STEP) else {}

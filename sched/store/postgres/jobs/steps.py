@@ -45,13 +45,13 @@ _AS_TEXT["call_id"] = "call_id::text"
 KEEP_STEP = f"""
 with mine as materialized (
   select x.* from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::text[],
-    %(numbers)s::int[], %(turns)s::int[], %(after_turns)s::int[], %(seconds)s::float8[], %(redispatch)s::boolean[])
-    with ordinality x(id, tick, xfence, name, result, number, turn, after_turn, seconds, renews, n)
+    %(numbers)s::int[], %(turns)s::int[], %(after_turns)s::int[], %(tasks)s::text[], %(seconds)s::float8[], %(redispatch)s::boolean[])
+    with ordinality x(id, tick, xfence, name, result, number, turn, after_turn, tasks, seconds, renews, n)
   join rota.run r on {SAME_RUN} and r.fence = x.xfence and r.state = 'running' order by x.n for no key update of r
 ),
 kept as (
-  insert into rota.step (job_id, scheduled_for, step_name, number, turn, after_turn, begun_at, ended_at, result)
-  select id, tick, name, number, turn, after_turn, clock_timestamp() - make_interval(secs => seconds), clock_timestamp(), result from mine
+  insert into rota.step (job_id, scheduled_for, step_name, number, turn, after_turn, tasks, begun_at, ended_at, result)
+  select id, tick, name, number, turn, after_turn, tasks, clock_timestamp() - make_interval(secs => seconds), clock_timestamp(), result from mine
   on conflict do nothing returning job_id, scheduled_for
 ),
 renewed as (

@@ -1,0 +1,1 @@
+alter table rota.step add column tasks text;
