@@ -32,14 +32,14 @@ class Lag(NamedTuple):
     born: the number of the run's tasks when the replay went on without it.
     own: the run itself seems to block it.
     listens: it waits for an event or for items, and so may have nothing more to do.
-    errors: the number of errors that steps had raised by then.
+    failed: a step has raised an error since.
     """
 
     step: str
     born: int
     own: bool
     listens: bool
-    errors: int
+    failed: bool = False
 
 
 class LateTasks:
@@ -58,8 +58,6 @@ class LateTasks:
         self._overtaken: set[str] = set()
         """The calls that the replay has passed, and those of them to which no task may come any more."""
         self._left: str | None = None
-        self.errors: list[Branch] = []
-        """The task of each error that a step has raised to the handler."""
 
     def _blocked(self, row: Step, early: list[Any]) -> set[Any]:
         """The blocked tasks that may be on the way to a row.
@@ -92,7 +90,7 @@ class LateTasks:
         foreign = shut_out(blocked, early, early)
         for task in blocked:
             own = not passes or (wants_lock(task) and task not in foreign)
-            lag = Lag(name, self._tree.born, own, is_idle(task) and not wants_lock(task), len(self.errors))
+            lag = Lag(name, self._tree.born, own, is_idle(task) and not wants_lock(task))
             self._late.setdefault(branch := self._tree.branches[task].caller, lag)
             if not own:
                 self._late[branch] = lag
@@ -100,12 +98,28 @@ class LateTasks:
         if passes:
             self.passed.add(name)
 
+    def _lags(self) -> list[tuple[Branch, Lag]]:
+        alive = ((branch, lag) for branch, lag in self._late.items() if (task := branch.task()) and not task.done())
+        self._late = {branch: lag for branch, lag in alive if lag.step not in self._reached}
+        return [*self._late.items()]
+
+    def note_error(self, failed: Branch) -> None:
+        """A task of another kind may compensate for its error at once. After one in a like task, only a creator does."""
+        for branch, lag in self._lags():
+            theirs, its = {*failed.lineage()}, {*branch.lineage()}
+            self._late[branch] = lag._replace(failed=True)
+            if not {each.kind for each in theirs - its} & {each.kind for each in its}:
+                self._overtaken.add(lag.step)
+
     def note_call(self, caller: Branch, name: str) -> None:
         if name in self._overtaken:
             self._left = self._left or name
-        for each in caller.lineage() if self._late else ():
-            if (lag := self._late.get(each)) and _origin(caller, lag) is each:
-                del self._late[each]
+        for branch, lag in self._lags() if self._late else ():
+            origin = next((each for each in caller.lineage() if each.born <= lag.born), None)
+            if origin is branch:
+                del self._late[branch]
+            elif lag.failed and origin in {*branch.lineage()}:
+                self._overtaken.add(lag.step)
 
     def note_cancel(self, branch: Branch, *, again: bool) -> None:
         """`again`: the first time, a cancel has also met the task outside its steps."""
@@ -113,22 +127,10 @@ class LateTasks:
         if lag and lag.step not in self._reached and not (again and (lag.listens or lag.own)):
             self._left = self._left or lag.step
 
-    def _may_compensate(self, caller: Branch, late: Branch, lag: Lag) -> bool:
-        """Whether a call after an error comes from a late task's creator, or from a task of another kind that has got the error."""
-        origin, creators = _origin(caller, lag), {*late.lineage()}
-        if origin is None or any(origin.kind == each.kind for each in creators):
-            return origin in creators
-        return any(origin in {*each.lineage()} for each in self.errors[lag.errors :])
-
-    def left_out(self, caller: Branch | None = None, *, replays: bool = False) -> Refused | None:
+    def left_out(self, *, returns: bool = False, replays: bool = False) -> Refused | None:
         """The error for a call, or for the handler's return."""
-        for branch, lag in [*self._late.items()]:
-            if lag.step in self._reached or not (task := branch.task()) or task.done():
-                del self._late[branch]
-                continue
-            if caller and lag.errors < len(self.errors) and self._may_compensate(caller, branch, lag):
-                self._overtaken.add(lag.step)
-            if not caller or (lag.step in self._overtaken and not replays):
+        for _, lag in () if replays else self._lags():
+            if returns or lag.step in self._overtaken:
                 self._left = self._left or lag.step
         if self._left is None:
             return None
@@ -136,8 +138,3 @@ class LateTasks:
             f"this resume has given up on a task that a lock, a queue or other work has kept from its stored step {self._left!r}: "
             "retry or redrive the run when that task's way is free. If a deploy has changed the steps, take it back"
         )
-
-
-def _origin(caller: Branch, lag: Lag) -> Branch | None:
-    """A task, or else its nearest creator, that already existed when the replay went on."""
-    return next((each for each in caller.lineage() if each.born <= lag.born), None)

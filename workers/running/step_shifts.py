@@ -106,7 +106,7 @@ class Shifts:
             self._look_for_abandoned(order)
         if self._cut and not self._is_accepted():  # before it stores that cancel, which a rollback would replay
             yield from self._stop(call, ("gained", str(self._gained)))
-        if error := order.late.left_out(call.branch, replays=bool(call.outcome)):
+        if error := order.late.left_out(replays=bool(call.outcome)):
             raise error
         if call.outcome:
             self.cancels.pass_to(call.outcome)
@@ -153,7 +153,7 @@ class Shifts:
         """The error for a handler that has returned after a shift. It is too late for a note."""
         if not order:
             return None
-        if error := order.late.left_out():
+        if error := order.late.left_out(returns=True):
             return error
         self._look_for_abandoned(order)
         shift = self._stopping(order, math.inf) if self._cut or not self._over else None

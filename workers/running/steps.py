@@ -217,7 +217,7 @@ class Steps(StepState):
             if self.failures.of(error):
                 self._used.discard(call.name)
                 if call.order and call.branch:
-                    call.order.late.errors.append(call.branch)
+                    call.order.late.note_error(call.branch)
             elif isinstance(error, Exception) and not (tasks and tasks.ended):
                 self.refuse(error)
             if call.task and (isinstance(error, Suspend) or self.attempt.halt) and not self.failures.of(error):
