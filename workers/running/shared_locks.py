@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rota.workers.steps")
 
-_OVERDUE = "the resume of run %s waits for a lock or semaphore that other runs hold: take it inside the step's function"
+_OVERDUE = (
+    "the resume of run %s waits for a lock, semaphore or queue on the way to a stored step. Unless a deploy has changed the "
+    "handler, other runs probably hold it: take it inside the step's function"
+)
 _STALLED: dict[SharedLocks, frozenset[object]] = {}
 """The tasks of the replays that are held back. They free no lock meanwhile."""
 _PAUSE = 0.02
@@ -78,6 +81,7 @@ def wants_lock(task: Any) -> bool:
         return is_locked(task)
     codes = [each.f_code for each in frames_of(task) if is_app(each)]
     pooled = len(codes) != 1 or {"put", "put_nowait"}.intersection(codes[0].co_names)
+    pooled = pooled and not any(each.f_code.co_name == "_wait_for_one" for each in frames_of(task))  # `as_completed`
     return waits_in(task, asyncio.Condition) or bool(pooled and waits_in(task, asyncio.Queue))
 
 

@@ -263,7 +263,7 @@ class Order:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         call.branch = self.timers.begin(call.name)
         self._note_ties(call, call.branch)
-        self.late.note_call(call.branch, call.name)
+        self.late.note_call(call.branch, call.name, call.outcome)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result

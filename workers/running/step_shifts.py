@@ -106,7 +106,8 @@ class Shifts:
             self._look_for_abandoned(order)
         if self._cut and not self._is_accepted():  # before it stores that cancel, which a rollback would replay
             yield from self._stop(call, ("gained", str(self._gained)))
-        if error := order.late.left_out(replays=bool(call.outcome)):
+        intrudes = bool(call.ties and call.branch and self.cancels.may_explain(call.branch, steps.seen))
+        if error := order.late.left_out(replays=bool(call.outcome), final=intrudes):
             raise error
         if call.outcome:
             self.cancels.pass_to(call.outcome)
@@ -153,7 +154,7 @@ class Shifts:
         """The error for a handler that has returned after a shift. It is too late for a note."""
         if not order:
             return None
-        if error := order.late.left_out(returns=True):
+        if error := order.late.left_out(final=True):
             return error
         self._look_for_abandoned(order)
         shift = self._stopping(order, math.inf) if self._cut or not self._over else None

@@ -104,12 +104,15 @@ def test_a_deploy_may_remove_a_step_while_another_task_waits_at_a_shared_lock(st
     assert (outcomes(box), "waits for a lock" in caplog.text) == (["snooze", "succeeded"], False)
 
 
-def test_a_resume_waits_for_a_blocked_task_although_it_starts_its_tasks_in_another_order(start):
+@pytest.mark.parametrize("kind", ["condition", "event"])
+def test_a_resume_minds_a_blocked_task_although_it_starts_its_tasks_in_another_order(start, monkeypatch, kind):
     attempts = []
+    monkeypatch.setattr(branches, "PATIENCE", 0.2)
 
     async def flow(ctx: Context):
-        enter, free = await obstacle("condition")
-        asyncio.get_running_loop().call_later(0.3 * len(attempts), free, context=contextvars.Context())
+        enter, free = await obstacle(kind)
+        if len(attempts) != 1:
+            free()
         attempts.append(done := [])
 
         async def one(name):
@@ -126,7 +129,7 @@ def test_a_resume_waits_for_a_blocked_task_although_it_starts_its_tasks_in_anoth
 
     box, _ = start(flow)
     box.advance("1h")
-    assert attempts == [["book", "pay"]] * 2
+    assert (outcomes(box), attempts[-1]) == (["sleep", "retry", "succeeded"], ["book", "pay"])
 
 
 def test_a_sibling_does_not_compensate_without_a_task_that_has_lost_its_place_at_a_lock(start):
@@ -156,3 +159,85 @@ def test_a_sibling_does_not_compensate_without_a_task_that_has_lost_its_place_at
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box), undone) == (["sleep", "retry", "succeeded"], [[0]])
+
+
+@pytest.mark.parametrize("booked_first", [True, False])
+def test_a_cancelled_task_keeps_its_steps_although_it_comes_to_a_lock_at_another_time(start, booked_first):
+    attempts, effects = [], []
+
+    async def flow(ctx: Context):
+        attempts.append(booked := [])
+        lock = asyncio.Lock()
+
+        async def book():
+            async with lock:
+                booked.append(await ctx.astep("book", effects.append, "book"))
+            await asyncio.Event().wait()
+
+        task = asyncio.create_task(book())
+        if booked_first == (len(attempts) != 2):
+            await asyncio.sleep(0)
+        async with lock:
+            await ctx.astep("pay", int)
+        task.cancel()
+        await ctx.asleep("rest", 60)
+        if booked:
+            await ctx.astep("undo", effects.append, "undo")
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), effects) == (["sleep", "retry", "succeeded"], ["book", "undo"] * booked_first)
+
+
+@pytest.mark.parametrize("gate", ["semaphore", "timeout", "queue"])
+@pytest.mark.parametrize("collect", ["gather", "as_completed"])
+def test_like_tasks_may_come_to_their_own_gate_in_another_order(start, monkeypatch, caplog, gate, collect):
+    attempts = []
+    monkeypatch.setattr(branches, "PATIENCE", 5)
+
+    async def flow(ctx: Context):
+        attempts.append(slots := asyncio.Queue(1) if gate == "queue" else asyncio.Semaphore())
+
+        async def take():
+            await (slots.put(1) if gate == "queue" else slots.acquire())
+
+        async def one(n):
+            for _ in range(n if len(attempts) == 1 else 3 - n):
+                await asyncio.sleep(0)
+            await (asyncio.wait_for(slots.acquire(), 60) if gate == "timeout" else take())
+            await ctx.astep(f"book {n}", int)
+            slots.get_nowait() if gate == "queue" else slots.release()
+            return n
+
+        tasks = [asyncio.create_task(one(n)) for n in range(3)]
+        for each in asyncio.as_completed(tasks) if collect == "as_completed" else ():
+            await ctx.astep(f"save {await each}", int)
+        await asyncio.gather(*tasks)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), "waits for a lock" in caplog.text) == (["sleep", "succeeded"], False)
+
+
+def test_a_deploy_may_remove_the_last_step_of_a_consumer(start, caplog):
+    names = ["pack", "label"]
+
+    async def flow(ctx: Context):
+        (items := asyncio.Queue()).put_nowait("book")
+
+        async def consume():
+            while item := await items.get():
+                for name in names:
+                    await ctx.astep(f"{name} {item}", int)
+                items.task_done()
+
+        task = asyncio.create_task(consume())
+        await items.join()
+        task.cancel()
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    names.pop()
+    box.advance("1h")
+    assert (outcomes(box), "waits for a lock" in caplog.text) == (["sleep", "succeeded"], False)
