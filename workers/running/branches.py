@@ -254,7 +254,7 @@ def frames_of(task: asyncio.Task[Any]) -> list[FrameType]:
     return [frame for _, frame in _chain(task) if frame and frame.f_code.co_name != "wait"]
 
 
-def waits_in(task: asyncio.Task[Any], kind: type) -> bool:
+def waits_in(task: Any, kind: type) -> bool:
     """Whether a task waits in a method of one of asyncio's classes."""
     return any(isinstance(frame.f_locals.get("self"), kind) for _, frame in _chain(task) if frame and _function(frame))
 

@@ -80,9 +80,9 @@ def wants_lock(task: Any) -> bool:
     if not is_idle(task) or is_locked(task):
         return is_locked(task)
     codes = [each.f_code for each in frames_of(task) if is_app(each)]
-    pooled = len(codes) != 1 or {"put", "put_nowait"}.intersection(codes[0].co_names)
+    pooled = len(codes) != 1 or not {"put", "put_nowait"}.isdisjoint(codes[0].co_names)
     pooled = pooled and not any(each.f_code.co_name == "_wait_for_one" for each in frames_of(task))  # `as_completed`
-    return waits_in(task, asyncio.Condition) or bool(pooled and waits_in(task, asyncio.Queue))
+    return waits_in(task, asyncio.Condition) or (pooled and waits_in(task, asyncio.Queue))
 
 
 def shut_out(tasks: Iterable[Any], holders: Collection[Any], suspects: Collection[Any]) -> set[asyncio.Task[Any]]:

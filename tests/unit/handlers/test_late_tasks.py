@@ -193,7 +193,7 @@ def test_a_cancelled_task_keeps_its_steps_although_it_comes_to_a_lock_at_another
 @pytest.mark.parametrize("collect", ["gather", "as_completed"])
 def test_like_tasks_may_come_to_their_own_gate_in_another_order(start, monkeypatch, caplog, gate, collect):
     attempts = []
-    monkeypatch.setattr(branches, "PATIENCE", 5)
+    monkeypatch.setattr(branches, "PATIENCE", 0.5)
 
     async def flow(ctx: Context):
         attempts.append(slots := asyncio.Queue(1) if gate == "queue" else asyncio.Semaphore())
