@@ -72,7 +72,8 @@ class LateTasks:
         others = (task for task in alike if self._shuffled and is_idle(task) and not waits_in(task, asyncio.Queue))
         waiting = (*(each.task() for each in awaited), *others)
         blocked = {task for task in waiting if is_locked(task) or (is_idle(task) and is_working(task, tasks))}
-        return blocked or {each.task() for each in self._timers.working(awaited)} or shut_out(alike, tasks, early)
+        blocked = blocked or {each.task() for each in self._timers.working(awaited)}
+        return blocked or ({*filter(wants_lock, alike)} if self._shuffled else shut_out(alike, tasks, early))
 
     def _early(self, outcome: Step) -> list[Any]:
         """The tasks that may have a lock out of turn. Any other holder had it the first time, too, beside the blocked task."""
@@ -95,7 +96,7 @@ class LateTasks:
         return bool(blocked and (self._unexplained(blocked, early, early) or self._unexplained(others, tasks, early)))
 
     def go_on_without(self, row: Step, *, passes: bool) -> None:
-        """Notes that the replay `passes` an outcome, or else lets new steps go first, for which its task may be waiting."""
+        """Notes that the replay `passes` an outcome, or else lets new steps or a timeout go first, for which its task may be waiting."""
         name, blocked = row.call_of or row.step_name, self._blocked(row, early := self._early(row))
         tasks = self._tree.branches
         at_event = any(is_idle(task) and not (wants_lock(task) or waits_in(task, asyncio.Queue)) for task in blocked)
@@ -108,8 +109,11 @@ class LateTasks:
             self.passed.add(name)
 
     def _lags(self) -> list[tuple[Branch, Lag]]:
-        alive = ((branch, lag) for branch, lag in self._late.items() if (task := branch.task()) and not task.done())
-        self._late = {branch: lag for branch, lag in alive if lag.step not in self._reached}
+        for branch, lag in [*self._late.items()]:
+            if lag.step in self._reached or not (task := branch.task()) or task.done():
+                del self._late[branch]
+                if lag.alarmed and not (lag.idle or lag.step in self._reached):  # it may have stopped for that error
+                    self._left = self._left or lag.step
         return [*self._late.items()]
 
     def note_error(self, failed: Branch) -> None:

@@ -375,6 +375,10 @@ class Order:
         asked = head.is_timer or (self._line and self._line[0][0] <= self._places[head.step_name])
         return [(row, head) for row in (*([] if asked else [head]), *self._cancels.lacking(head))]
 
+    def _go_ahead(self) -> None:
+        for row in (row for row, head in self._lacking() if row is head and row.turn):
+            self.late.go_on_without(row, passes=False)
+
     async def _await_call(self) -> None:
         """Waits a moment for the next call. After a deploy, it may never come while timers are held back."""
         if self.timers.held and time.monotonic() - self._since > branches.PATIENCE:
@@ -405,8 +409,7 @@ class Order:
                 await self._be_patient()
                 return
             turns = others or turns
-        for row in (row for row, head in self._lacking() if row is head and row.turn):
-            self.late.go_on_without(row, passes=False)
+        self._go_ahead()
         self._line = sorted(each for each in self._line if each[2] not in turns)
         while any(call.cancelled for call in self.turns.line):  # noqa: ASYNC110 - each would wait for this at its own pace
             await asyncio.sleep(LOOK_SECONDS / 5)
@@ -643,6 +646,7 @@ class Order:
     def _fire_certain(self, firings: Iterable[Firing]) -> bool:
         for firing in firings:
             if firing.running and (found := self.timers.find_by_steps(firing)) and found.same:
+                self._go_ahead()
                 self.timers.fire(firing, found)
                 return True
         return False

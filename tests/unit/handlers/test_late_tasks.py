@@ -241,3 +241,34 @@ def test_a_deploy_may_remove_the_last_step_of_a_consumer(start, caplog):
     names.pop()
     box.advance("1h")
     assert (outcomes(box), "waits for a lock" in caplog.text) == (["sleep", "succeeded"], False)
+
+
+@pytest.mark.parametrize("end", ["flag", "timeout"])
+def test_a_task_that_has_lost_its_place_does_not_stop_before_its_stored_step(start, end):
+    attempts = []
+
+    async def flow(ctx: Context):
+        attempts.append(booked := [])
+        lock, stop = asyncio.Lock(), []
+
+        async def book(name):
+            if name == "car":
+                await asyncio.sleep(60 * (end == "timeout"))
+                raise KeyError
+            return name
+
+        async def one(name):
+            async with lock:
+                try:
+                    booked.extend([] if stop else [await ctx.astep(name, book, name)])
+                except KeyError:
+                    stop.append(name)
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(1 if end == "timeout" else None):
+                await asyncio.gather(*map(one, sorted(["hotel", "car"], reverse=len(attempts) != 2)))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box)[-1], attempts[-1]) == ("succeeded", attempts[0])
