@@ -1,21 +1,17 @@
 """Makes event loops report the new tasks and timers of handlers to their trees (`task_tree.py`).
 
 It wraps the methods of a loop's class. A task factory would collide with those of Sentry and anyio.
-It also lets a resume order the tasks that come to a lock (`lock_order.py`).
 """
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from contextvars import Context, copy_context
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
 from rota.workers.running.branches import BRANCHES, own_tree
-from rota.workers.running.lock_order import LockOrder
-from rota.workers.running.task_tree import calling_frame, is_app
 from rota.workers.runtime.left_threads import around, wrap
 
 if TYPE_CHECKING:
@@ -55,18 +51,6 @@ def _call_later(
     return start(loop, delay, callback, *args, context=context)
 
 
-def _acquire(acquire: Callable[[Any], Any], lock: object) -> Any:
-    ctx: Any = CURRENT.get()
-    attempt, tree = getattr(ctx, "_whole", None), None
-    if attempt and attempt.run.returned:
-        with suppress(RuntimeError):  # another thread may hand the coroutine to the loop
-            tree = _tree(asyncio.get_running_loop(), None)
-    if not (attempt and tree and tree.born > 1 and (frame := calling_frame()) and is_app(frame)):
-        return acquire(lock)
-    tree.lock_order = tree.lock_order or LockOrder(tree, attempt, ctx._pools)  # noqa: SLF001 - no part of `Context`
-    return tree.lock_order.enter(lock, partial(acquire, lock))
-
-
 def _after_reschedule(_: None, timeout: Any) -> None:
     """Asyncio queues a timeout whose deadline has passed as a callback, and not as a timer."""
     handle = timeout._timeout_handler  # noqa: SLF001
@@ -80,8 +64,6 @@ def watch_loops(kind: type) -> None:
     """Makes the event loops of a class, such as that of uvloop, report the tasks and timers of handlers."""
     if kind is asyncio.BaseEventLoop:
         wrap(asyncio.Timeout, "reschedule", _after_reschedule)
-        around(asyncio.Lock, "acquire", _acquire)
-        around(asyncio.Semaphore, "acquire", _acquire)
     else:
         watch_loops(asyncio.BaseEventLoop)
         if issubclass(kind, asyncio.BaseEventLoop):

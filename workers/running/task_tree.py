@@ -11,7 +11,7 @@ import math
 from contextlib import contextmanager
 from contextvars import Context
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary, WeakMethod, WeakValueDictionary, ref
+from weakref import WeakKeyDictionary, WeakMethod, ref
 from zlib import crc32
 
 from rota.sched.handlers.callables import is_of_app
@@ -130,7 +130,7 @@ class Timer(asyncio.TimerHandle):
 
     def __init__(self, tree: Tree, when: float, callback: Any, args: tuple[Any, ...], context: Context | None) -> None:
         super().__init__(when, callback, args, tree.loop, context)
-        name, starter = getattr(callback, "__name__", ""), calling_frame()
+        name, starter = getattr(callback, "__name__", ""), _starter()
         self._tree, self.branch, self.of_app = tree, tree.current(), starter is None or is_app(starter)
         self.kind = _kind(name, of_app=self.of_app)
         limits = self.branch.task() is None or _is_acquiring(starter)
@@ -212,12 +212,10 @@ class Tree:
 
     listener: Any = None
     """The attempt's `Timers`, from its first step on."""
-    lock_order: Any = None
 
     def __init__(self, loop: asyncio.AbstractEventLoop, name: str = "") -> None:
         self.loop, self._name = loop, name
         self.branches: WeakKeyDictionary[asyncio.Task[Any], Branch] = WeakKeyDictionary()
-        self.by_path: WeakValueDictionary[int, Branch] = WeakValueDictionary()
         self.born = 0
         self.kinds: dict[int, int] = {}
         """The number of its tasks so far, and their kinds by their paths."""
@@ -249,7 +247,7 @@ class Tree:
         self.branches[task], branch.task = branch, ref(task)
         self.born = branch.born = self.born + 1
         if self.born < _MOST_ENDED:
-            self.kinds[branch.path], self.by_path[branch.path] = branch.kind, branch
+            self.kinds[branch.path] = branch.kind
         self._watch(task, branch)
         if branch.parent:
             branch.parent.has_tasks()
@@ -288,8 +286,8 @@ def _kind(callback: str, *, of_app: bool) -> str:
     return TIMEOUT if of_app and callback in _TIMEOUTS else f"{callback}()"
 
 
-def calling_frame() -> FrameType | None:
-    """The function that starts a timer or takes a lock. None if `sleep` or `wait_for` is a task of its own."""
+def _starter() -> FrameType | None:
+    """The function that starts a timer. None if `sleep` or `wait_for` is a task of its own."""
     frame = inspect.currentframe()
     while frame and (module := frame.f_globals.get("__name__", "")).startswith(_GO_BETWEENS):
         frame = None if module in _LOOPS else frame.f_back

@@ -11,7 +11,6 @@ from rota import Context, Snooze
 from rota.workers.running import branches
 
 from tests.unit.handlers import test_steps
-from tests.unit.handlers.test_step_doubts import OtherLock
 from tests.unit.handlers.test_steps import outcomes
 from tests.waiting import until
 
@@ -138,7 +137,7 @@ def test_a_sibling_does_not_compensate_without_a_task_that_has_lost_its_place_at
 
     async def flow(ctx: Context):
         attempts.append(booked := [])
-        lock, declined = OtherLock(), []
+        lock, declined = asyncio.Lock(), []
 
         async def book(n):
             if n == (len(attempts) != 2):
@@ -168,7 +167,7 @@ def test_a_cancelled_task_keeps_its_steps_although_it_comes_to_a_lock_at_another
 
     async def flow(ctx: Context):
         attempts.append(booked := [])
-        lock = OtherLock()
+        lock = asyncio.Lock()
 
         async def book():
             async with lock:
@@ -250,7 +249,7 @@ def test_a_task_that_has_lost_its_place_does_not_stop_before_its_stored_step(sta
 
     async def flow(ctx: Context):
         attempts.append(booked := [])
-        lock, stop = OtherLock(), []
+        lock, stop = asyncio.Lock(), []
 
         async def book(name):
             if name == "car":
@@ -273,30 +272,3 @@ def test_a_task_that_has_lost_its_place_does_not_stop_before_its_stored_step(sta
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box)[-1], attempts[-1]) == ("succeeded", attempts[0])
-
-
-@pytest.mark.parametrize("kind", [asyncio.Lock, asyncio.Semaphore, asyncio.Condition])
-@pytest.mark.parametrize("loads", [False, True])
-def test_work_outside_the_steps_does_not_change_who_gets_a_lock_first(start, caplog, kind, loads):
-    attempts, effects = [], []
-
-    async def flow(ctx: Context):
-        attempts.append(booked := [])
-        lock, arrived = kind(), []
-
-        async def one(n):
-            await asyncio.to_thread(until, lambda: len(arrived) == (n if len(attempts) == 1 else 2 - n))
-            arrived.append(n)
-            async with lock:
-                if len(booked) < 2:
-                    await ctx.astep(f"book {n}", effects.append, n)
-                    booked.append(n)
-
-        if loads:
-            await ctx.astep("load", int)
-        await asyncio.gather(*map(one, range(3)))
-        await ctx.asleep("rest", 60)
-
-    box, _ = start(flow)
-    box.advance("1h")
-    assert (attempts, effects, "WARNING" in caplog.text) == ([[0, 1]] * 2, [0, 1], False)
