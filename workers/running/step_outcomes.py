@@ -27,6 +27,11 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rota.workers.steps")
 
+_LEFT = (
+    "run %s has cancelled its call %r and gone on, but that neither stops nor undoes the call's children: in a saga, use "
+    "ctx.acall_all, or the call's own timeout"
+)
+
 
 def cancelled(steps: StepState, call: Call, error: BaseException) -> Work[None]:
     """Notes that a call was cancelled. A wait gives back the signal that it may just have taken."""
@@ -83,7 +88,9 @@ def _store_failures(steps: StepState, call: Call) -> Work[None]:
     waits = [str(each.step.name) for each in known if each.waits]
 
     def store() -> Work[None]:
-        yield from steps.ask(call, steps.keeping(rows, ends=True, cancelled=waits))
+        _, kept = yield from steps.ask(call, steps.keeping(rows, ends=True, cancelled=waits))
+        if left := [row.call_of for row in kept if row.is_cancelled and row.call_id]:
+            log.warning(_LEFT, steps.attempt.run.key, left[0])
         for each in known:
             each.step = each.step._replace(stored=True, then=call.name)
             steps.failures.unfinished.pop(str(each.step.name), None)

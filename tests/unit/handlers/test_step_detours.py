@@ -4,7 +4,7 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from rota import Context, Retry, Unreachable, step
+from rota import Context, Retry, Unreachable, after, step
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_step_errors import failing
@@ -374,3 +374,19 @@ def test_a_submit_that_has_rolled_back_does_not_block_the_undoing(start, way):
 
     box, _ = start(flow)
     assert [run.outcome for run in box.runs] == ["sleep", "succeeded", "succeeded"]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_the_worker_warns_of_a_child_whose_call_a_failed_task_group_has_cancelled(start, caplog, fails):
+    async def flow(ctx: Context):
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(ctx.acall("book", other(ctx), after("10m")))
+                await ctx.asleep("rest", 60)
+                await ctx.astep("pay", int, "declined" if fails else "1")
+        except* ValueError:
+            await ctx.astep("undo", int)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box)[-1], caplog.text.count("has cancelled its call 'book'")) == ("succeeded", fails)
