@@ -115,6 +115,8 @@ PARTS = (
          "Rota sees that the steps of a task group run inside an `except` block."),
     Part("asyncio.taskgroups:TaskGroup", "_aborting", None,
          "A resume notices a step that a deploy has added to the body of a failed task group."),
+    Part("asyncio.locks:Semaphore", "_value", None,
+         "`locked()` counts the tasks that a resume holds back before a semaphore."),
     Part("asyncpg.connection:Connection", "_params", None,
          "Rota warns of a submit on a connection to another database. Asking the server would cost each submit a round trip."),
     Part("pika.connection:Connection", "_terminate_stream(self,error)", (_MEMBER,),

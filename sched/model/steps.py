@@ -10,6 +10,7 @@ earlier release reads the row as one. It is one of these:
   handler has acted on that error, or on the call's cancellation, the row has ended, and is the outcome of the call.
 - A note that a step began because of an error outside the steps. It has the name of call 0 (`step_detours.py`).
 - A timer of asyncio that has fired (`timer_name`).
+- A note on the handler's asyncio tasks (`step_shifts.py`, `lock_order.py`). It is named like a timer, but has not ended.
 
 While a run waits it is *asleep*: its state is `retrying`, it has no message, and both `retry_at` and `claimed_at` are
 its future wake-up time. The schedulers' search for lost runs reads only runs that were claimed in the past, so it skips
@@ -62,7 +63,7 @@ class Step(NamedTuple):
     call_id, fingerprints: for `ctx.call`, its id on the edges to its children, and their checksums (`children.py`).
     tied: one of these children has a `key` or `needs`, so a repeated call may not start afresh.
     timed_out: the call's timeout has cancelled children. `until` cannot say that, because a redrive restarts it.
-    tasks: the `paths` of the asyncio task that has called it, and of that task's creators, as JSON text.
+    tasks: a JSON list that names the asyncio task which called the step, then that task's creator, and so on.
     """
 
     step_name: str

@@ -147,6 +147,7 @@ class Attempt:
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
     trees: the tasks and timers of the event loops that a sync handler runs itself (`task_tree.py`).
+    lock_order: the order in which the handler's tasks come to locks (`lock_order.py`).
     failed_step: what the handler's error has to do with its steps.
     log: the lines that the handler has logged. None until there is a line.
     provisional: set if Celery runs the handler, and has work left after the handler's transaction. The transaction then
@@ -185,6 +186,7 @@ class Attempt:
     halt: Halt | None = None
     steps: Any = None
     trees: tuple[Any, ...] = ()
+    lock_order: Any = None
     failed_step: FailedStep | None = None
 
     step = None

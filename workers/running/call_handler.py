@@ -152,6 +152,8 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
     watch_running_loop()
     depth, branches = forks.depth, Branches()
     try:
+        if attempt.policy.outcomes:  # a free lock must not yield, so it cannot read its stored order itself
+            await cast("Any", CURRENT.get())._steps.read_first()  # noqa: SLF001 - it is no part of `Context`
         value = invoke(*args)
         if type(value) is CoroutineType:  # as nearly always
             value = await value

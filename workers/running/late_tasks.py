@@ -1,7 +1,7 @@
 """Keeps a resume from going on without a task that is blocked on the way to its stored step.
 
-Each row names its task. If that task has got past the step, a deploy has removed it. If the task is blocked, Rota cannot
-tell yet. So the replay first waits (`shared_locks.py`). If it then passes the row, the attempt does nothing new until
+Each row names its task. If that task has got past the step, a deploy has removed it. If the task is blocked, Rota does not
+know yet. So the replay first waits (`shared_locks.py`). If it then passes the row, the attempt does nothing new until
 that task has moved on, and fails if the task comes to the step after all. The lock may be free in the next attempt.
 
 The exception is a task that works, or that the run itself blocks because its tasks have come to a lock in another order.
@@ -62,7 +62,8 @@ class LateTasks:
     def _blocked(self, row: Step, early: list[Any]) -> set[Any]:
         """The blocked tasks that may be on the way to a row.
 
-        Work outside the steps can hand a step to a like task, and a deploy can rename its task. So those count at a lock.
+        Work outside the steps can hand a step to a task of the same kind, and a deploy can rename its task. So such tasks
+        count, too, if they wait for a lock.
         """
         tasks, kind = self._tree.branches, self._tree.kinds.get(next(iter(row.paths), -1))
         outside = {each.path: each for task, each in tasks.items() if not (each.call or task.done())}
@@ -76,12 +77,12 @@ class LateTasks:
         return blocked or ({*filter(wants_lock, alike)} if self._shuffled else shut_out(alike, tasks, early))
 
     def _early(self, outcome: Step) -> list[Any]:
-        """The tasks that may have a lock out of turn. Any other holder had it the first time, too, beside the blocked task."""
+        """The tasks that may have a lock out of turn. Any other holder has shared it with the blocked task the first time, too."""
         punctual = () if self.passed else {each.task() for each in self._punctual(outcome)}
         return [task for task in self._tree.branches if not (task in punctual or task.done())]
 
     def _unexplained(self, blocked: Iterable[Any], holders: Collection[Any], early: list[Any]) -> set[Any]:
-        """Those at a lock or queue that the run does not seem to block itself, as it does if a like task has overtaken them."""
+        """The tasks at a lock or queue, without those that a task of the same kind or another holder in this run blocks."""
         tasks = self._tree.branches
         calling = {each for task in early if tasks[task].call for each in tasks[task].lineage()}
         kinds = {each.kind for each in calling if each.parent}
@@ -117,7 +118,7 @@ class LateTasks:
         return [*self._late.items()]
 
     def note_error(self, failed: Branch) -> None:
-        """A like task minds only its own item, and a loop over `as_completed` expects any order."""
+        """A task of the same kind reacts only to its own item, and a loop over `as_completed` expects any order."""
         for branch, lag in self._lags():
             theirs, its = {*failed.lineage()}, {*branch.lineage()}
             if not {each.kind for each in theirs - its} & {each.kind for each in its}:

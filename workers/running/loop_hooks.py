@@ -1,22 +1,28 @@
 """Makes event loops report the new tasks and timers of handlers to their trees (`task_tree.py`).
 
 It wraps the methods of a loop's class. A task factory would collide with those of Sentry and anyio.
+It also wraps asyncio's locks and semaphores, for `lock_order.py`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import sys
+from collections.abc import Hashable
+from contextlib import suppress
 from contextvars import Context, copy_context
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
 from rota.workers.running.branches import BRANCHES, own_tree
+from rota.workers.running.task_tree import calling_frame, is_app
 from rota.workers.runtime.left_threads import around, wrap
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rota.workers.running.lock_order import LockOrder
     from rota.workers.running.task_tree import Tree
 
 
@@ -51,6 +57,34 @@ def _call_later(
     return start(loop, delay, callback, *args, context=context)
 
 
+def _tree_of_app() -> Tree | None:
+    """The tree of a handler that calls a lock's method. None for the calls of Rota, of a library and of the lock itself."""
+    with suppress(RuntimeError):  # another thread may hand the coroutine to the loop
+        if tree := _tree(asyncio.get_running_loop(), None):
+            caller = sys._getframe(3)  # noqa: SLF001
+            inner = caller.f_globals.get("__name__", "").startswith(("asyncio.locks", "rota."))
+            if (caller.f_code.co_name == "__aenter__" or not inner) and (frame := calling_frame()) and is_app(frame):
+                return tree
+    return None
+
+
+def _acquire(inner: Callable[[Any], Any], lock: object) -> Any:
+    if not ((tree := _tree_of_app()) and isinstance(lock, Hashable)):
+        return inner(lock)
+    ctx: Any = CURRENT.get()
+
+    async def acquire() -> Any:  # on Python 3.11, this names the task of a `wait_for`
+        await ctx._arrive(lock, tree.current())  # noqa: SLF001 - it is no part of `Context`
+        return await inner(lock)
+
+    return acquire()
+
+
+def _locked(inner: Callable[[Any], bool], lock: object) -> bool:
+    order: LockOrder | None = getattr(getattr(CURRENT.get(), "_whole", None), "lock_order", None)
+    return inner(lock) or bool(order and order.held and _tree_of_app() and order.is_taken(lock))
+
+
 def _after_reschedule(_: None, timeout: Any) -> None:
     """Asyncio queues a timeout whose deadline has passed as a callback, and not as a timer."""
     handle = timeout._timeout_handler  # noqa: SLF001
@@ -64,6 +98,9 @@ def watch_loops(kind: type) -> None:
     """Makes the event loops of a class, such as that of uvloop, report the tasks and timers of handlers."""
     if kind is asyncio.BaseEventLoop:
         wrap(asyncio.Timeout, "reschedule", _after_reschedule)
+        for lock in (asyncio.Lock, asyncio.Semaphore):
+            around(lock, "acquire", _acquire)
+            around(lock, "locked", _locked)
     else:
         watch_loops(asyncio.BaseEventLoop)
         if issubclass(kind, asyncio.BaseEventLoop):

@@ -37,10 +37,12 @@ Gate = tuple[object, frozenset[int]]
 
 
 class SharedLocks:
-    """The wait of one attempt. `halt` ends that attempt with an error."""
+    """The wait of one attempt. `halt` ends that attempt with an error. `held` returns the tasks that Rota itself holds back."""
 
-    def __init__(self, tasks: Branches, run: object, halt: Callable[[Exception], object]) -> None:
-        self._tasks, self._run, self._halt, self.halted = tasks, run, halt, False
+    def __init__(
+        self, tasks: Branches, run: object, halt: Callable[[Exception], object], held: Callable[[], set[Any]] = set
+    ) -> None:
+        self._tasks, self._run, self._halt, self._held, self.halted = tasks, run, halt, held, False
         self._outlasted = False
         """Whether a wait has used up its patience. A wrong guess at a holder may delay the replay only once."""
 
@@ -53,7 +55,7 @@ class SharedLocks:
         try:
             while not (self.halted or self._tasks.ended) and is_behind():
                 own = self._tasks.look().tasks
-                users = _holders(own, guesses=not self._outlasted)
+                users = _holders(waiters := own - self._held(), guesses=not self._outlasted)
                 holders = users - own
                 if not holders and (self._outlasted or not is_shut_out()):
                     break
@@ -61,7 +63,9 @@ class SharedLocks:
                     since, self._outlasted = time.monotonic(), True
                     log.warning(_OVERDUE, self._run)
                 stuck = (
-                    _holders(own, guesses=False) - own if overdue else not holders.difference(*_STALLED.copy().values())
+                    _holders(waiters, guesses=False) - own
+                    if overdue
+                    else not holders.difference(*_STALLED.copy().values())
                 )
                 if holders and stuck and (users & own or any(map(held_locks, own))):
                     self.halted = True

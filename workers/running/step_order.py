@@ -26,6 +26,7 @@ from rota.sched.handlers.context import CURRENT
 from rota.workers.running import branches
 from rota.workers.running.branches import LOOK_SECONDS
 from rota.workers.running.late_tasks import LateTasks
+from rota.workers.running.shared_locks import SharedLocks, shut_out
 from rota.workers.running.step_timeouts import Timeouts
 from rota.workers.running.step_timers import Timers
 from rota.workers.running.step_turns import Turns
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
     from rota.sched.model.policy import Retry
     from rota.sched.model.steps import Step
     from rota.workers.running.branches import Branches
-    from rota.workers.running.shared_locks import SharedLocks
+    from rota.workers.running.lock_order import LockOrder
     from rota.workers.running.step_doubts import Doubts, Firing
     from rota.workers.running.task_cancels import Cancels
     from rota.workers.running.task_tree import Branch
@@ -154,10 +155,11 @@ class Order:
         *,
         cancels: Cancels,
         locks: SharedLocks,
+        lock_order: LockOrder,
         fired: Callable[[str], object],
         arrange: Callable[[list[Call]], Awaitable[list[Call]]],
     ) -> None:
-        self._cancels, self._locks = cancels, locks
+        self._cancels, self._locks, self._lock_order = cancels, locks, lock_order
         tasks.tree.watch_cancels(self._note_cancel)
         self._branches, self._calls, self._doubts, self._arrange = tasks, calls, doubts, arrange
         self.timers = Timers(tasks, self, doubts, fired)
@@ -225,7 +227,7 @@ class Order:
 
     # The begin of a call.
 
-    def _quiet(self) -> bool:
+    def is_quiet(self) -> bool:
         """Whether the current task has neither yielded nor started a task since its last call returned."""
         ready: Any = getattr(self._loop, "_ready", ())
         return bool(ready) and ready[-1] is self._mark and self._marker is asyncio.current_task()
@@ -242,7 +244,7 @@ class Order:
             self._last = call.branch
         if self.timers.pending and self._todo:
             self.tend()
-        if not self._quiet():
+        if not self.is_quiet():
             self._marker, self._mark = asyncio.current_task(), self._loop.call_soon(bool, context=Context())
 
     def _place(self, call: Call) -> float:
@@ -250,6 +252,8 @@ class Order:
 
     def _is_next(self, call: Call) -> bool:
         if self._overdue and call.outcome:
+            return False
+        if self._lock_order.held:
             return False
         if not self._todo:
             return True
@@ -272,7 +276,7 @@ class Order:
                 (due := self.timeouts.pending) or (self.turns.overtaken and _is_new_step(call))
             ):
                 await (asyncio.wait([due]) if due else asyncio.sleep(LOOK_SECONDS / 5))
-            self._alone = call if not self._line and self._quiet() and self._is_next(call) else None
+            self._alone = call if not self._line and self.is_quiet() and self._is_next(call) else None
             if not self._alone:
                 turn, events = self._join_line(call), self._events
                 await _absorbing(call, turn, call.absorbs) if call.absorbs else await turn
@@ -298,7 +302,7 @@ class Order:
         if self._places and not (call.stored or call.row) and self._doubts.owes():
             call.ties = ties_of(branch, self._last, self._branches.tree)
             if branch.parent or branch.has_tasks():
-                self.held_up[call] = self._last is branch and self._quiet()
+                self.held_up[call] = self._last is branch and self.is_quiet()
         for each in branch.lineage() if call.stored or call.row else ():
             each.replays = True
 
@@ -328,17 +332,17 @@ class Order:
         return True
 
     def tend(self) -> None:
-        if self._giver is None and (self._line or self._awaits_timer()):
+        if self._giver is None and (self._line or self._awaits_timer() or self._lock_order.held):
             self._giver = self._loop.create_task(self._give_turns(), context=Context())
 
     async def _give_turns(self) -> None:
         try:
-            while self._line or self._awaits_timer():
+            while self._line or self._awaits_timer() or self._lock_order.held:
                 await self._settle()
                 await self._await_locks(lambda: bool(self._lacking()))
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
-                if await self._replay_timer():
+                if await self._await_arrivals() or await self._replay_timer():
                     continue
                 if not self._line:
                     await self._await_call()
@@ -363,10 +367,37 @@ class Order:
             self._free_giver()
 
     async def _await_locks(self, is_behind: Callable[[], bool]) -> None:
-        if await self._locks.wait(is_behind, lambda: any(starmap(self.late.awaits_lock, self._lacking()[:_LOOKED]))):
+        def is_shut_out() -> bool:
+            if held := self._lock_order.tasks():
+                tasks = self._branches.look().tasks
+                return bool(shut_out(tasks - held - self._branches.calls, tasks, tasks))
+            return any(starmap(self.late.awaits_lock, self._lacking()[:_LOOKED]))
+
+        if await self._locks.wait(lambda: is_behind() and not self._lock_order.open(self._cancels.seen()), is_shut_out):
             self._since = time.monotonic()
         if self._locks.halted:  # its calls have to end, and free their locks
             self._patience = 0
+
+    async def _await_arrivals(self) -> bool:
+        """Returns False unless the replay needs a task that `LockOrder` holds back. It then waits a moment, or lets one go."""
+        order, tree, seen = self._lock_order, self._branches.tree, self._cancels.seen()
+        if not order.held or order.open(seen):
+            return bool(order.held)
+        head, lacking = next(iter((self._todo or {}).values()), None), [row for row, _ in self._lacking()]
+        if head and not (lacking or order.precedes(head) or self._branches.ended):
+            if head.is_timer and await self._replay_timer():
+                return True
+            first = next((row for row in (self._todo or {}).values() if not row.is_timer), None)
+            if first and self._line and self._line[0][0] <= self._places[first.step_name] and not order.precedes(first):
+                return False
+        order.forget_ended(tree)
+        if order.open(seen):
+            return True
+        if self._patience > 0 and not self._branches.ended and (self.inserted or order.may_come(tree, lacking)):
+            await self._be_patient(releases=True)
+        else:
+            order.give_way(for_good=head is None)
+        return True
 
     def _lacking(self) -> list[tuple[Step, Step]]:
         """Pairs the next stored outcome with the calls that no task has come to: its own, and earlier ones that were cancelled."""
@@ -390,7 +421,7 @@ class Order:
         self._giver = None
         if self._branches.ended:  # a timer may serve other runs, too
             self.timers.release_all()
-        if self._loop.is_running() and any(not turn.done() for *_, turn in self._line):
+        if self._loop.is_running() and (self._lock_order.held or any(not turn.done() for *_, turn in self._line)):
             self.tend()  # a sync handler's `asyncio.run` has cancelled all tasks, and waits for them
 
     async def _settle(self) -> None:

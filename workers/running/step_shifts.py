@@ -14,18 +14,19 @@ from bisect import bisect_right
 from typing import TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
-from rota.sched.model.steps import Step, timer_name
-from rota.workers.commits.transaction import TURN
 from rota.workers.running.shared_locks import held_locks
 from rota.workers.running.step_outcomes import log
 from rota.workers.running.task_cancels import Cancels
+from rota.workers.running.task_ties import collectors_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
+    from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Work
     from rota.workers.running.step_order import Call, Order
     from rota.workers.running.step_state import StepState
+    from rota.workers.running.task_tree import Branch
 
 _SHIFTED = (
     "has %s step %r in this resume, because its code or data from outside its steps has changed, so its asyncio tasks may "
@@ -41,7 +42,10 @@ _LATE = (
     "or a deploy: if the order of its tasks matters, check the run's steps and its result"
 )
 _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new handler"
-_IF_HARMLESS = f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}"
+_IF_HARMLESS = (
+    f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}. Without a deploy, the tasks have "
+    "probably raced outside their steps, and a redrive may take a second path"
+)
 _IF_CUT = (
     f"{_WAY_BACK}. Do not redrive it as it is: a cancel, a timeout or an error now meets that task at another place, so the "
     "handler would count other work as done"
@@ -65,6 +69,7 @@ class Shifts:
         self._stopped: Sequence[str] = ()
         """The shift for which the run has stopped, until a resume has got through its replay."""
         self._gained: str | None = None
+        self._odd: str | None = None
         self._cut = False
         """Whether the handler has gone on without the gained step, and so without the rest of its task."""
         self._places: set[object] = set()
@@ -80,7 +85,7 @@ class Shifts:
         excused: set[str] = set()
         for note in (json.loads(str(row.result)) for row in self._rows if row.is_timer and not row.ended_at):
             self.cancels.stored.update(note.get("cancels", ()))
-            self._stopped = self._stopped if "cancels" in note else note.get("shift", ())
+            self._stopped = () if "excused" in note else note.get("shift", self._stopped)
             excused.update(note.get("excused", ()))
         self._cut_off = bool(rows) and len({row.number for row in rows}) < self._rows[-1].number
         calls = [row for row in self._rows if not (row.after_turn is None or row.is_cancelled or row.is_timer)]
@@ -127,27 +132,21 @@ class Shifts:
         if shift := self._stopping(order, steps.seen if settled else 0):
             yield from self._stop(call, shift)
         if self._over and self._stopped:
-            yield from self._note(call, excused=self._lost(math.inf))
+            yield from self._steps.note(call, excused=self._lost(math.inf))
 
     def _stop(self, call: Call, shift: tuple[str, str]) -> Work[None]:
         remedy = _IF_CUT if self._has_moved_a_cancel() else _IF_HARMLESS
+        self._warned = True
         error = self._steps.refuse(NoRetry(f"the handler {_SHIFTED % shift}: {remedy}"))
-        yield from self._note(call, shift=shift)
+        yield from self._steps.note(call, shift=shift)
         raise error
 
     def _has_moved_a_cancel(self) -> bool:
         return self._cut or bool(self.cancels.lost())
 
-    def _note(self, call: Call, **fields: Sequence[object]) -> Work[None]:
-        steps = self._steps
-        with TURN:
-            steps.number += 1
-            note = Step(timer_name(steps.number), steps.number, "", None, json.dumps(fields))
-        yield from steps.keep(call, steps.keeping([note]))
-
     def store_cancels(self, call: Call) -> Work[None]:
         if new := [*self.cancels.new.items()]:
-            yield from self._note(call, cancels=new)
+            yield from self._steps.note(call, cancels=new)
             self.cancels.new = dict(self.cancels.new.items() - new)
 
     def left_out(self, order: Order | None) -> Exception | None:
@@ -210,9 +209,33 @@ class Shifts:
             self._gained, order.entangled = self._gained or call.name, True
         elif call.added and not self._gained and (call.overtaken or self._may_follow_from_a_loss(call)):
             self._gained = call.name
+        if call.branch and self._may_have_been_skipped(call, call.branch):
+            self._odd = self._odd or call.name
+            if order.fan_out.reads_shared(call.branch):
+                self._gained, order.entangled = self._gained or call.name, True
         if call.ties:
             self._places.add(call.ties.place)
             self._late |= call.overtaken and call.added
+
+    def _has_rivals(self, paths: Iterable[int]) -> bool:
+        return bool(self._steps.branches and self._steps.branches.tree.rivals.intersection(paths))
+
+    def _may_have_been_skipped(self, call: Call, branch: Branch) -> bool:
+        """Whether one of several tasks has got past the place of a new step before. It may now have won a race for a flag."""
+        if not (call.ties and self._steps.doubts.is_added(call.name)) or self._thinned:
+            return False
+        creators, reached = collectors_of(branch), self._steps.occurrences
+        owed = (row for row in reversed(self._rows) if row.tasks and _name(row) not in reached)
+        passed = call.added or any(row.paths[0] in creators for row in owed)
+        return passed and self._has_rivals(each.path for each in branch.lineage())
+
+    def warn_of_odd_steps(self, *, returned: bool) -> None:
+        """Logs a step that one of several tasks has gained or lost without a shift. A race can cause that, as a deploy can."""
+        steps, seen = self._steps, math.inf if returned else self._steps.seen
+        passed = (row for row in self._rows if row.ended_at and not row.call_of and row.seen_at <= seen)
+        lost = (row for row in passed if row.step_name not in steps.occurrences and self._has_rivals(row.paths[:2]))
+        if name := self._odd or next(map(_name, lost), None):
+            self._warn(_WARNING, "gained" if self._odd else "lost", name)
 
     def _follows_a_shift(self, call: Call, order: Order) -> bool:
         """Whether a new step may be the result of an earlier shift, which even a plain fan-out has to fear."""

@@ -6,6 +6,7 @@ If Rota refuses a step, or cannot reach the store, the attempt *halts*: its end 
 from __future__ import annotations
 
 import asyncio
+import json
 import time
 from collections import Counter
 from contextvars import ContextVar
@@ -16,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.handlers.exceptions import NoRetry
-from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name
+from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name, timer_name
 from rota.sched.store.common.steps import keep_calls, keeping_steps
 from rota.sched.store.transaction import run_awaited
 from rota.workers.attempts.attempt import FailedStep, Halt
@@ -203,6 +204,13 @@ class StepState:
 
     def keep(self, call: Call, request: Transaction[Any]) -> Work[Any]:
         return self.to_the_end(call, self.ask(call, request))
+
+    def note(self, call: Call, after_turn: int | None = None, **fields: Sequence[object]) -> Work[None]:
+        """Stores facts about the handler's tasks. A redrive from a step that has ended after `after_turn` keeps them."""
+        with TURN:
+            self.number += 1
+            note = Step(timer_name(self.number), self.number, "", None, json.dumps(fields), after_turn=after_turn)
+        yield from self.keep(call, self.keeping([note]))
 
     def to_the_end(self, call: Call, work: Work[Any]) -> Work[Any]:
         """Runs work that a cancel must not cut off, because the store may do it anyway."""

@@ -27,12 +27,13 @@ from rota.sched.handlers.steps import retry_of
 from rota.sched.model.steps import Step, call_name, check_name, deal, in_turns
 from rota.sched.store.common.children import ends_of_calls
 from rota.sched.store.common.steps import first_signals, stored_steps
-from rota.sched.store.transaction import run_now, transaction
+from rota.sched.store.transaction import run_awaited, run_now, transaction
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import describe, judge, summary_of, unsure, verdict_in
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.running import branches, step_outcomes
 from rota.workers.running.branches import BRANCHES, Branches
+from rota.workers.running.lock_order import LockOrder
 from rota.workers.running.loop_hooks import watch_running_loop
 from rota.workers.running.shared_locks import SharedLocks
 from rota.workers.running.step_detours import Detours
@@ -81,7 +82,7 @@ class Steps(StepState):
         self.threads, self.detours, self._shifts = Threads(self), Detours(self), Shifts(self)
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
-        self._gaps = Gaps(self)
+        self._gaps, self._lock_order = Gaps(self), LockOrder.of(attempt)
         self.errors: list[BaseException] = []
         """The errors and cancels that the functions of steps have raised in this attempt."""
         self.parking = Parking(self)
@@ -126,6 +127,8 @@ class Steps(StepState):
             self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
         if replaced := self.doubts.replaced(returned=returned):
             log.warning(_REPLACED, self.attempt.run.key, *replaced)
+        elif self.stored and self._order:
+            self._shifts.warn_of_odd_steps(returned=returned)
         self.attempt.had_failed_step = bool(self.errors)
         self.stored, self.to_await, self.errors = {}, [], []
         attempt, step = self.attempt, self.failures.blame(error)
@@ -199,6 +202,8 @@ class Steps(StepState):
                     raise overtaken  # a stored cancel would hide that result for good
                 if call.order and self._shifts.cancels.new:
                     yield from self.locked(call, self._shifts.store_cancels(call))
+                if self._lock_order.new and not call.outcome:
+                    yield from self.locked(call, self._store_arrivals(call))
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
@@ -284,25 +289,36 @@ class Steps(StepState):
             self.calls.add(call)
             self.changes += 1
         if tasks:
-            if self._order is None:
-                self.branches = tasks
-                self._order = Order(
-                    tasks,
-                    self.calls,
-                    self.doubts,
-                    cancels=self._shifts.cancels,
-                    locks=SharedLocks(tasks, self.attempt.run.key, self.refuse),
-                    fired=partial(step_outcomes.fired, self),
-                    arrange=self._arranged,
-                )
-                if self.stored is not None:
-                    rows = in_turns(self.stored.values())
-                    rows = [row for row in rows if not self.seen or row.seen_at + row.is_timer > self.seen]
-                    self._order.replay(rows)
-            call.order = self._order
+            call.order = self._order or self._new_order(tasks)
             tasks.calls.add(call.task)
             self.parking.note(call.task)
-            self._order.timers.note_race()
+            call.order.timers.note_race()
+
+    def order_of_task(self) -> Order | None:
+        tasks = BRANCHES.get() or self._own_loop()
+        return (self._order or self._new_order(tasks)) if tasks else None
+
+    def _new_order(self, tasks: Branches) -> Order:
+        self.branches = tasks
+        self._order = Order(
+            tasks,
+            self.calls,
+            self.doubts,
+            cancels=self._shifts.cancels,
+            locks=SharedLocks(tasks, self.attempt.run.key, self.refuse, self._lock_order.tasks),
+            lock_order=self._lock_order,
+            fired=partial(step_outcomes.fired, self),
+            arrange=self._arranged,
+        )
+        if self.stored is not None:
+            rows = in_turns(self.stored.values())
+            self._order.replay([row for row in rows if not self.seen or row.seen_at + row.is_timer > self.seen])
+        return self._order
+
+    def _store_arrivals(self, call: Call) -> Work[None]:
+        if new := [*self._lock_order.new]:
+            yield from self.note(call, new[0].turn, arrivals=new)
+            del self._lock_order.new[: len(new)]
 
     def _leave(self, call: Call, tasks: Branches | None) -> None:
         with TURN:
@@ -356,6 +372,15 @@ class Steps(StepState):
         except RotaError as error:
             raise self.refuse(error) from None
 
+    async def read_first(self) -> None:
+        outside = BRANCHES.set(None)
+        try:
+            await run_awaited(self._read(Call(OUTSIDE, None, awaited=True)))
+        except RotaError as error:
+            raise self.refuse(error) from None
+        finally:
+            BRANCHES.reset(outside)
+
     def _read(self, call: Call) -> Work[dict[str, Step]]:
         if self.stored is None:
             rows: list[Step] = yield from self.ask(call, stored_steps(self.store, self.attempt.run.key))
@@ -367,6 +392,7 @@ class Steps(StepState):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
             self._gaps.replay(rows)
+            self._lock_order.replay(rows)
             rows = self._shifts.replay(rows)
             self.threads.replay(rows)
             self.doubts.replay(rows)

@@ -23,7 +23,7 @@ class Cancels:
     """The cancels of one attempt. `reached` has the names of its calls, and `seen` returns its latest turn."""
 
     def __init__(self, doubts: Doubts, reached: Collection[str], seen: Callable[[], int]) -> None:
-        self._doubts, self.reached, self._seen = doubts, reached, seen
+        self._doubts, self.reached, self.seen = doubts, reached, seen
         self._ahead: list[Step] = []
         """The cancelled calls that the replay has yet to look for, the earliest last."""
         self._lost: list[Step] = []
@@ -67,9 +67,9 @@ class Cancels:
 
     def note(self, branch: Branch, task: Any) -> None:
         self.at_lock = self.at_lock or (self._doubts.owes() and is_locked(task))
-        known = self.stored.get(branch.path, -1) >= self._seen() or self._doubts.is_replaying()
+        known = self.stored.get(branch.path, -1) >= self.seen() or self._doubts.is_replaying()
         if not (known or ends_failed_group(task)):
-            self.new[branch.path] = self._seen()
+            self.new[branch.path] = self.seen()
 
     def may_explain(self, branch: Branch, turn: int) -> bool:
         """Whether a cancel after a turn has stopped this task, or a creator that may not have started it yet."""

@@ -6,7 +6,7 @@ import dis
 import inspect
 from collections import deque
 from functools import lru_cache
-from itertools import islice
+from itertools import islice, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from rota.workers.running.task_tree import is_app
@@ -58,6 +58,20 @@ class FanOut:
         frames = dict.fromkeys(_callers() if tasks else (), branch) | frames
         return not any(_watches(frame) or self._exchanges(frame, each) for frame, each in frames.items())
 
+    def reads_shared(self, branch: Branch) -> bool:
+        """Whether the current task may choose its path by a flag or an object that other tasks set, even finished ones."""
+        line = {*branch.lineage()}
+        for frame in (*_callers(), *_frames(each for each in line if each.parent)):
+            code, variables = frame.f_code, frame.f_globals | dict(frame.f_locals)
+            if _assigns_outside(code) or _POLLS.intersection(code.co_names):
+                return True
+            for name in (name for name, writes in _uses(code, methods=True) if not writes):
+                value, outer = variables.get(name), name not in (*code.co_varnames, *code.co_cellvars)
+                uses = _uses(code, methods=isinstance(value, _CONTAINERS))
+                if (outer and (name, True) in uses) or self._users.get(id(value), (value, line, line))[2] - line:
+                    return True
+        return False
+
     def _exchanges(self, frame: FrameType, branch: Branch) -> bool:
         """Whether a function changes an object that another task reads, or the other way round."""
         variables = frame.f_locals
@@ -73,6 +87,12 @@ class FanOut:
                     if any(_is_beside(each, branch) for each in users[not writes]):
                         return True
         return False
+
+
+def collectors_of(branch: Branch) -> set[int]:
+    """The paths of the creators that wait for a task's end in a `gather` or the like."""
+    awaited = takewhile(lambda each: each.watchers(*_COLLECTORS), branch.lineage())
+    return {each.parent.path for each in awaited if each.parent and not each.parent.call}
 
 
 def _is_beside(other: Branch, branch: Branch) -> bool:

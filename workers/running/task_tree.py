@@ -74,9 +74,12 @@ class Branch:
         return _name(self.path, function, number)
 
     def next_key(self, kind: str) -> int:
-        """Names a new timer or task by its number since this task's latest step."""
-        self._since_call[kind] = number = self._since_call.get(kind, 0) + 1
+        """Names a new timer, task or arrival at a lock by its number since this task's latest step."""
+        self._since_call[kind] = number = self.count_of(kind) + 1
         return _name(self._anchor, kind, number)
+
+    def count_of(self, kind: str) -> int:
+        return self._since_call.get(kind, 0)
 
     def begin(self, name: str) -> None:
         self.after_timeout, self.left_timeout = self.left_timeout, False
@@ -125,12 +128,14 @@ class Timer(asyncio.TimerHandle):
     """The first step that has begun in its task, or in a task of that one, while it was pending."""
     rank = 0.0
     """Its end on a clock that stands still while tasks work (`Timers.release`)."""
-    races = due = stands = False
-    """Whether it has been pending together with a step or with such a timer, whether its time has come, and whether it is `stopped`."""
+    races = due = False
+    """Whether it has been pending together with a step or with such a timer, and whether its time has come."""
+    stands, _since = 0, 0.0
+    """How many tasks have `stopped` it, and when the first has."""
 
     def __init__(self, tree: Tree, when: float, callback: Any, args: tuple[Any, ...], context: Context | None) -> None:
         super().__init__(when, callback, args, tree.loop, context)
-        name, starter = getattr(callback, "__name__", ""), _starter()
+        name, starter = getattr(callback, "__name__", ""), calling_frame()
         self._tree, self.branch, self.of_app = tree, tree.current(), starter is None or is_app(starter)
         self.kind = _kind(name, of_app=self.of_app)
         limits = self.branch.task() is None or _is_acquiring(starter)
@@ -174,14 +179,16 @@ class Timer(asyncio.TimerHandle):
     @contextmanager
     def stopped(self) -> Iterator[None]:
         """Keeps its time from running, and lets the run sleep meanwhile."""
-        since, self.stands, self.due = min(self._tree.loop.time(), self._end_at - 1e-6), True, False
+        if not self.stands:
+            self._since = min(self._tree.loop.time(), self._end_at - 1e-6)
+        self.stands, self.due = self.stands + 1, False
         self.handle.cancel()
         try:
             yield
         finally:
-            self.stands = False
+            self.stands -= 1
             if self in self._tree.pending:
-                self.give_back(since)
+                self.give_back(self._since)
 
     def fire(self) -> None:
         if self in self._tree.pending:
@@ -225,6 +232,8 @@ class Tree:
         """The keys of the timers that have fired or were cancelled."""
         self.unseen: list[tuple[Timer, bool]] = []
         """The timers that have fired since the latest step, without a race against one, each with its `may_decide`."""
+        self.rivals: set[int] = set()
+        """The paths of the tasks that have run together with another task of their creator."""
         self._newborn: Branch | None = None
         self._on_cancel: WeakMethod[Callable[[Branch, Any], None]] | None = None
 
@@ -250,7 +259,8 @@ class Tree:
             self.kinds[branch.path] = branch.kind
         self._watch(task, branch)
         if branch.parent:
-            branch.parent.has_tasks()
+            if branch.parent.has_tasks() and (older := branch.parent.tasks[-1]()) and self.born < _MOST_ENDED:
+                self.rivals.update({branch.path, self.branches[older].path} if older is not task else ())
             branch.parent.tasks.append(branch.task)
         return branch
 
@@ -286,8 +296,8 @@ def _kind(callback: str, *, of_app: bool) -> str:
     return TIMEOUT if of_app and callback in _TIMEOUTS else f"{callback}()"
 
 
-def _starter() -> FrameType | None:
-    """The function that starts a timer. None if `sleep` or `wait_for` is a task of its own."""
+def calling_frame() -> FrameType | None:
+    """The function that starts a timer or asks for a lock. None if `sleep` or `wait_for` is a task of its own."""
     frame = inspect.currentframe()
     while frame and (module := frame.f_globals.get("__name__", "")).startswith(_GO_BETWEENS):
         frame = None if module in _LOOPS else frame.f_back

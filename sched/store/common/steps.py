@@ -160,7 +160,7 @@ def keep_calls(  # noqa: PLR0913 - one request
         kept.append(old)
     if cancelled:
         yield from store.forget_steps(key, cancelled, give_back=True)
-    if ends or any(row.checkpoint or row.is_note for row in rows):
+    if ends or any(row.checkpoint or row.is_note or row.is_timer for row in rows):
         yield from store.mark_outcomes(key)
     return now, kept
 

@@ -1,4 +1,4 @@
-"""A resume tells a task that is blocked on the way to its stored step from one that has lost that step."""
+"""A resume waits for a task that is blocked on the way to its stored step, but not for a step that a deploy has removed."""
 
 import asyncio
 import contextvars
@@ -11,6 +11,7 @@ from rota import Context, Snooze
 from rota.workers.running import branches
 
 from tests.unit.handlers import test_steps
+from tests.unit.handlers.test_step_doubts import OtherLock
 from tests.unit.handlers.test_steps import outcomes
 from tests.waiting import until
 
@@ -137,7 +138,7 @@ def test_a_sibling_does_not_compensate_without_a_task_that_has_lost_its_place_at
 
     async def flow(ctx: Context):
         attempts.append(booked := [])
-        lock, declined = asyncio.Lock(), []
+        lock, declined = OtherLock(), []
 
         async def book(n):
             if n == (len(attempts) != 2):
@@ -167,7 +168,7 @@ def test_a_cancelled_task_keeps_its_steps_although_it_comes_to_a_lock_at_another
 
     async def flow(ctx: Context):
         attempts.append(booked := [])
-        lock = asyncio.Lock()
+        lock = OtherLock()
 
         async def book():
             async with lock:
@@ -249,7 +250,7 @@ def test_a_task_that_has_lost_its_place_does_not_stop_before_its_stored_step(sta
 
     async def flow(ctx: Context):
         attempts.append(booked := [])
-        lock, stop = asyncio.Lock(), []
+        lock, stop = OtherLock(), []
 
         async def book(name):
             if name == "car":

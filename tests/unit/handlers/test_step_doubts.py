@@ -1,6 +1,7 @@
 """A resume whose work outside the steps has another speed takes the stored path, or none."""
 
 import asyncio
+import inspect
 import time
 from contextlib import suppress
 
@@ -29,6 +30,12 @@ async def in_time(work, seconds=0.3, way="timeout"):
         await limited(way, seconds, work)
         return True
     return False
+
+
+class OtherLock(asyncio.Lock):
+    """Stands for a library's lock, at which a resume does not restore the order of the tasks."""
+
+    acquire = inspect.unwrap(asyncio.Lock.acquire)
 
 
 async def stock(*, slow):
@@ -78,7 +85,7 @@ def test_tasks_with_their_own_timeouts_may_get_a_lock_in_another_order(start):
     seen = []
 
     async def flow(ctx: Context):
-        lock = asyncio.Lock()
+        lock = OtherLock()
 
         async def book(name):
             if (name == "slow") == bool(seen):
@@ -100,7 +107,7 @@ def test_a_task_that_was_cancelled_before_it_got_a_lock_does_not_ship_if_it_gets
     effects = []
 
     async def flow(ctx: Context):
-        lock, stuck = asyncio.Lock(), asyncio.Event()
+        lock, stuck = OtherLock(), asyncio.Event()
 
         async def ship(name):
             if name == "b":

@@ -1,0 +1,222 @@
+"""Work outside the steps takes another time at a resume. That must not change which task books."""
+
+import asyncio
+import time
+from contextlib import nullcontext, suppress
+
+import anyio
+import pytest
+from rota import Context
+
+from tests.unit.handlers import test_steps
+from tests.unit.handlers.test_steps import outcomes
+from tests.waiting import until
+
+start = test_steps.start
+
+
+class Race:
+    """Lets the tasks of the first attempt arrive by their numbers, and those of later ones in reverse."""
+
+    def __init__(self, attempts, tasks=2):
+        attempts.append([])
+        self.seen, self.resumed = attempts[-1], len(attempts) > 1
+        self._left = sorted(range(tasks), reverse=not self.resumed)
+
+    async def work(self, n):
+        await asyncio.to_thread(until, lambda: self._left[-1] == n)
+        self._left.pop()
+
+
+@pytest.fixture
+def resume(start):
+    def resume(flow, *, sync=False):
+        async def whole(ctx: Context):
+            await flow(ctx)
+            await ctx.asleep("rest", 60)
+
+        def in_own_loop(ctx: Context):
+            asyncio.run(whole(ctx))
+
+        box, _ = start(in_own_loop if sync else whole)
+        box.advance("1h")
+        return outcomes(box)[1:]
+
+    return resume
+
+
+@pytest.mark.parametrize("kind", [asyncio.Lock, asyncio.Semaphore, asyncio.Condition])
+@pytest.mark.parametrize("way", ["first", "after a step", "own loop"])
+def test_tasks_get_a_lock_in_their_first_order(resume, caplog, kind, way):
+    attempts, effects = [], []
+
+    async def flow(ctx):
+        race, lock = Race(attempts, 3), kind()
+
+        async def one(n):
+            await race.work(n)
+            async with lock:
+                if len(race.seen) < 2:
+                    await ctx.astep(f"book {n}", effects.append, n)
+                    race.seen.append(n)
+
+        if way == "after a step":
+            await ctx.astep("load", int)
+        await asyncio.gather(*map(one, range(3)))
+
+    assert resume(flow, sync=way == "own loop") == ["succeeded"]
+    assert (attempts, effects, "WARNING" in caplog.text) == ([[0, 1]] * 2, [0, 1], False)
+
+
+def test_the_order_at_a_lock_need_not_be_that_of_the_steps(resume):
+    attempts = []
+
+    async def flow(ctx):
+        race, lock, uploaded = Race(attempts), asyncio.Lock(), asyncio.Event()
+
+        async def one(n):
+            await race.work(n)
+            async with lock:
+                race.seen.append(n)
+            if n == 0:
+                await uploaded.wait()
+            await ctx.astep(f"upload {n}", int)
+            uploaded.set()
+
+        await asyncio.gather(one(0), one(1))
+
+    assert (resume(flow), attempts) == (["succeeded"], [[0, 1]] * 2)
+
+
+def test_a_task_comes_to_a_free_semaphore_after_the_same_outcomes(resume):
+    attempts = []
+
+    async def flow(ctx):
+        race, places = Race(attempts), asyncio.Semaphore(5)
+
+        async def pay():
+            await ctx.astep("pay", int)
+            race.seen.append("paid")
+
+        async def remind():
+            if not race.resumed:
+                await asyncio.to_thread(until, lambda: race.seen)
+            async with places:
+                race.seen.append("looked")
+
+        await asyncio.gather(pay(), remind())
+
+    assert (resume(flow), attempts) == (["succeeded"], [["paid", "looked"]] * 2)
+
+
+def test_a_held_task_counts_as_the_holder_and_its_timeout_stands_still(resume):
+    attempts, locked = [], []
+
+    async def flow(ctx):
+        race, lock = Race(attempts), asyncio.Lock()
+
+        async def one(n):
+            await race.work(n)
+            if race.resumed and n == 0:
+                await asyncio.to_thread(time.sleep, 0.7)
+                locked.append(lock.locked())
+            with suppress(TimeoutError):
+                async with asyncio.timeout(0.5), lock:
+                    race.seen.append(n)
+
+        await asyncio.gather(one(0), one(1))
+
+    assert (resume(flow), attempts, locked) == (["succeeded"], [[0, 1]] * 2, [True])
+
+
+def test_a_free_lock_does_not_yield_at_a_resume(resume):
+    effects = []
+
+    async def flow(ctx):
+        lock = asyncio.Lock()
+
+        async def one(n):
+            if not lock.locked():
+                async with lock:
+                    await ctx.astep(f"book {n}", effects.append, n)
+
+        await asyncio.gather(asyncio.to_thread(int), *map(one, range(3)))
+
+    assert (resume(flow), effects) == (["succeeded"], [0])
+
+
+@pytest.mark.parametrize("warm_at_resume", [False, True])
+def test_a_task_may_need_its_lock_in_only_one_attempt(resume, caplog, warm_at_resume):
+    attempts = []
+
+    async def flow(ctx):
+        race, lock = Race(attempts), asyncio.Lock()
+
+        async def one(n):
+            await race.work(n)
+            if n or race.resumed != warm_at_resume:
+                async with lock:
+                    pass
+            race.seen.append(await ctx.astep(f"book {n}", int, n))
+
+        await asyncio.gather(one(0), one(1))
+
+    assert (resume(flow), attempts[1], "WARNING" in caplog.text) == (["succeeded"], attempts[0], False)
+
+
+def test_an_order_that_cannot_be_repeated_is_logged_and_replaced(resume, caplog):
+    attempts = []
+
+    async def flow(ctx):
+        race, lock, passed = Race(attempts), asyncio.Lock(), asyncio.Event()
+
+        async def one(n):
+            if (len(attempts), n) == (2, 0):
+                await passed.wait()
+            async with lock:
+                race.seen.append(n)
+            passed.set()
+
+        await asyncio.gather(one(0), one(1))
+        await ctx.asleep("nap", 60)
+
+    assert (resume(flow), attempts) == (["sleep", "succeeded"], [[0, 1], [1, 0], [1, 0]])
+    assert caplog.text.count("to a lock in another order") == 1
+
+
+@pytest.mark.parametrize("kind", [nullcontext, asyncio.Lock, anyio.Lock])
+def test_a_task_that_wins_a_flag_only_at_the_resume_does_not_book(resume, kind):
+    attempts, effects = [], []
+
+    async def flow(ctx):
+        race, lock, claimed = Race(attempts), kind(), []
+
+        async def one(n):
+            await race.work(n)
+            if claimed and kind is not anyio.Lock:
+                return
+            async with lock:
+                if not claimed or kind is not anyio.Lock:
+                    claimed.append(n)
+                    await ctx.astep(f"book {n}", effects.append, n)
+
+        await asyncio.gather(one(0), one(1))
+
+    assert (resume(flow), effects) == (["dead"], [0])
+
+
+def test_a_task_that_loses_a_flag_only_at_the_resume_is_logged(resume, caplog):
+    attempts = []
+
+    async def flow(ctx):
+        race = Race(attempts)
+
+        async def one(n):
+            await race.work(n)
+            race.seen.append(n)
+            if race.seen == [0]:
+                await ctx.astep("book", int)
+
+        await asyncio.gather(one(0), one(1))
+
+    assert (resume(flow), "has lost step 'book'" in caplog.text) == (["succeeded"], True)

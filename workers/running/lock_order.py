@@ -1,0 +1,217 @@
+"""Stores the order in which a handler's tasks come to asyncio's locks and semaphores, and repeats it at each resume.
+
+Work outside the steps takes another time at each resume. A task that overtook another on the way to a lock would find
+other data behind it, and might book what it had skipped. Asyncio serves a lock in the order of arrival, so Rota only has
+to hold back a task that comes too early. The replay (`step_order.py`) lets it go if the others do not come.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from bisect import bisect
+from collections import OrderedDict, defaultdict
+from contextlib import ExitStack
+from itertools import takewhile
+from typing import TYPE_CHECKING, Any, NamedTuple
+from weakref import WeakKeyDictionary
+
+from rota.sched.model.steps import in_turns
+from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_working
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from rota.sched.model.steps import Step
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.running.task_tree import Branch, Tree
+
+log = logging.getLogger("rota.workers.steps")
+
+_DISORDER = (
+    "the tasks of run %s have come to a lock in another order than the first time, because of a deploy or of work outside the "
+    "steps: if they share data, check the run's steps and its result"
+)
+_MOST_IN_A_ROW, _MOST_ARRIVALS = 100, 30_000
+"""Rota orders this many arrivals of a task between two of its steps, and this many in a run."""
+
+
+class Arrival(NamedTuple):
+    """A task's call of `acquire`.
+
+    key, path: name the call and its task (`task_tree.py`).
+    lock: the key of the first arrival at that lock.
+    turn, number: the latest turn that the handler had got, and the run's highest number.
+    """
+
+    key: int
+    path: int
+    lock: int
+    turn: int
+    number: int
+
+
+class Held(NamedTuple):
+    """A task that has come too early. It waits at `gate`, so that it looks like any task at a lock."""
+
+    branch: Branch
+    lock: object
+    gate: asyncio.Semaphore
+
+
+class LockOrder:
+    """The arrivals of one attempt."""
+
+    def __init__(self, run: object) -> None:
+        self._run = run
+        self._stored: dict[int, Arrival] = {}
+        self._lines = defaultdict[int, OrderedDict[int, Arrival]](OrderedDict)
+        """The stored arrivals that have yet to come, by their locks."""
+        self._names: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
+        self._unmet: set[int] = set()
+        """The locks to which tasks have come, and the names of the other stored ones."""
+        self._latest = 0
+        self.held: dict[int, Held] = {}
+        self._going: set[int] = set()
+        """The held tasks, and those of them whose gates are open, by the keys of their arrivals."""
+        self._arrivals: dict[int, Arrival] = {}
+        self.new: list[Arrival] = []
+        self._changed = self._warned = False
+        """Whether the order differs from the stored one, and so has to replace it."""
+
+    @classmethod
+    def of(cls, attempt: Attempt) -> LockOrder:
+        attempt.lock_order = order = attempt.lock_order or cls(attempt.run.key)
+        return order
+
+    def replay(self, rows: Sequence[Step]) -> None:
+        notes = sorted((row for row in rows if row.is_timer and not row.ended_at), key=lambda row: row.number)
+        turns = sorted({0, *(row.seen_at for row in in_turns(rows if notes else ()) if not row.is_timer)})
+        for each in (Arrival(*each) for row in notes for each in json.loads(str(row.result)).get("arrivals", ())):
+            self._stored.pop(each.key, None)
+            self._stored[each.key] = each._replace(turn=turns[bisect(turns, each.turn) - 1])  # a retry skips a turn
+        for each in self._stored.values():
+            self._lines[each.lock][each.key] = each
+            self._latest = max(self._latest, each.turn)
+        self._unmet = {*self._lines}
+
+    async def arrive(self, lock: object, branch: Branch, steps: Any) -> None:
+        """Returns when a task may ask for a lock. It yields only if the task is early. `steps` is None before the first step."""
+        caller = branch.caller
+        key = caller.next_key("lock")
+        if caller.count_of("lock") > _MOST_IN_A_ROW or len(self._arrivals) >= _MOST_ARRIVALS or key in self._arrivals:
+            return
+        if stored := self._stored.get(key):
+            self._names.setdefault(lock, stored.lock)
+            self._unmet.discard(stored.lock)
+        elif not (caller.parent or caller.has_tasks()):
+            return
+        try:
+            if self._stored and self._is_early(key, lock, steps.seen) and (order := steps.order_of_task()):
+                # A new arrival right after a stored step is a deploy's work, and no accident of timing.
+                added = not stored and steps.seen < self._latest and order.is_quiet()
+                if not added and all(each.length > 0 for each in caller.timers):
+                    self.held[key] = Held(branch, lock, asyncio.Semaphore(0))
+                    order.tend()
+                    await self._hold(key)
+            place = (steps.seen, steps.number) if steps else (0, 0)
+            self._note(Arrival(key, caller.path, self._names.setdefault(lock, key), *place))
+        finally:
+            if stored:
+                self._drop(stored)
+                self.open(steps.seen, [next(iter(line))] if (line := self._lines.get(stored.lock)) else None)
+
+    async def _hold(self, key: int) -> None:
+        with ExitStack() as stack:
+            stack.callback(self.held.pop, key)
+            stack.callback(self._going.discard, key)
+            for timer in (each for each in self.held[key].branch.timeouts() if each.length > 0):
+                stack.enter_context(timer.stopped())
+            await self.held[key].gate.acquire()
+
+    def _is_early(self, key: int, lock: object, seen: int) -> bool:
+        """An arrival without a note comes after the stored ones. Its lock may be any to which none of those has come yet."""
+        if stored := self._stored.get(key):
+            line = self._lines.get(stored.lock, ())
+            return key in line and (next(iter(line)) != key or seen < stored.turn)
+        return self._names[lock] in self._lines if lock in self._names else bool(self._unmet)
+
+    def _note(self, arrival: Arrival) -> None:
+        stored = self._stored.get(arrival.key)
+        first = next(iter(self._lines.get((stored or arrival).lock, ())), None)
+        if stored and first != arrival.key and not self._warned:
+            self._warned = True
+            log.warning(_DISORDER, self._run)
+        if first != (stored and stored.key) and not self._changed:
+            self._changed = True
+            self.new += self._arrivals.values()
+        self._arrivals[arrival.key] = arrival = arrival._replace(number=stored.number) if stored else arrival
+        if self._changed or not stored:
+            self.new.append(arrival)
+
+    def _drop(self, arrival: Arrival) -> None:
+        self._lines[arrival.lock].pop(arrival.key, None)
+        if not self._lines[arrival.lock]:
+            del self._lines[arrival.lock]
+            self._unmet.discard(arrival.lock)
+
+    def is_taken(self, lock: Any) -> bool:
+        """Whether a lock would be locked if Rota held no task back."""
+        return sum(each.lock is lock for each in self.held.values()) >= getattr(lock, "_value", 1)
+
+    # For the replay.
+
+    def open(self, seen: int, keys: Iterable[int] | None = None) -> bool:
+        """Lets the tasks go on whose turn has come. Returns whether any is about to."""
+        for key in self.held if keys is None else self.held.keys() & keys:
+            if not self._is_early(key, self.held[key].lock, seen):
+                self._let_go(key)
+        return bool(self._going)
+
+    def _let_go(self, key: int) -> None:
+        self._going.add(key)
+        self.held[key].gate.release()
+
+    def precedes(self, outcome: Step) -> bool:
+        """Whether a held task had come to its lock before an outcome or timer."""
+        place = outcome.seen_at, outcome.number * outcome.is_timer
+        return any((each.turn, each.number) < place for each in filter(None, map(self._stored.get, self.held)))
+
+    def _owed(self) -> list[Arrival]:
+        return [each for line in self._lines.values() for each in line.values()]
+
+    def tasks(self) -> set[Any]:
+        return {branch.task() for each in self.held.values() for branch in (each.branch, each.branch.caller)}
+
+    def may_come(self, tree: Tree, rows: Iterable[Step]) -> bool:
+        """Whether a task works that may be on its way to a stored arrival, or to one of these rows."""
+        paths = {each.path for each in self._owed()}
+        paths.update(path for row in rows for path in row.paths)
+        tasks, held = tree.branches, self.tasks()
+        owing = (task for task, each in tasks.items() if each.path in paths or not each.parent)
+        near = {each for task in owing for each in awaited_tasks(task, tasks) if not tasks[each].call} - held
+        if any(is_idle(task) or is_locked(task) for task in near):  # any task may free it
+            near = {task for task, each in tasks.items() if not (each.call or task.done())}
+        return any(is_working(task, tasks) and not is_idle(task) for task in near)
+
+    def forget_ended(self, tree: Tree) -> None:
+        """A task may end without its lock, for example because it has found a token in a cache."""
+        alive = {each.path for task, each in tree.branches.items() if not task.done()}
+        for each in self._owed():
+            if each.path in tree.kinds and each.path not in alive and each.key not in self.held:
+                self._drop(each)
+
+    def give_way(self, *, for_good: bool) -> None:
+        """Lets one task go out of turn. `for_good`: the replay is over, so it also forgets the arrivals that are missing."""
+        for each in self._owed() if for_good else ():
+            if each.key not in self.held:
+                self._drop(each)
+        owing = {each.path for each in self._owed()}
+        new = [key for key in self.held if key not in self._stored]
+        needed = (key for key in new if any(each.path in owing for each in self.held[key].branch.lineage()))
+        key = next(iter((*needed, *filter(self.held.__contains__, self._stored), *new)))
+        if stored := self._stored.get(key):
+            for each in [*takewhile(lambda each: each.key != key, self._lines[stored.lock].values())]:
+                self._drop(each)
+        self._let_go(key)
