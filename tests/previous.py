@@ -13,18 +13,25 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 CORRECTED = {
-    "0.5.0": {
+    "0.5.0": [
         # Its scheduler never noticed a job whose queue has no row. The housekeeping now stores that queue.
-        "tests/integration/odd_rows.py": ("""    "queue is unknown": {"queue": "'nowhere'"},\n""", ""),
+        ("tests/integration/odd_rows.py", """    "queue is unknown": {"queue": "'nowhere'"},\n""", ""),
         # On a busy machine, these limits passed before their tasks had begun. Today's tests have the same longer ones.
-        "tests/integration/celery_tasks/test_celery.py": ("time_limit=2), shop.crash", "time_limit=6), shop.crash"),
-        "tests/integration/celery_tasks/celery_app.py": ("soft_time_limit=2", "soft_time_limit=6"),
+        ("tests/integration/celery_tasks/test_celery.py", "time_limit=2), shop.crash", "time_limit=6), shop.crash"),
+        ("tests/integration/celery_tasks/celery_app.py", "soft_time_limit=2", "soft_time_limit=6"),
+        # A job also has no run before a scheduler has claimed it. Today's test waits in the same way.
+        (
+            "tests/integration/celery_tasks/test_celery.py",
+            "not (view := client.get(result.id)).runs and",
+            "not ((view := client.get(result.id)).job or view.runs) and",
+        ),
         # The scheduler may restore the binding before doctor looks.
-        "tests/integration/cli/test_doctor.py": (
+        (
+            "tests/integration/cli/test_doctor.py",
             'assert "dead letters" in problems(),',
             'assert any(broker.queue_unbind("rota.dead", "rota.dead", "") and "dead letters" in problems() for _ in "12"),',
         ),
-    },
+    ],
 }
 """For each release, the faulty text in its tests, and what `make test-upgrade` puts in its place."""
 
@@ -71,7 +78,7 @@ if __name__ == "__main__":
         unpack(Path(sys.argv[1]), newest())
     except LookupError as error:
         sys.exit(str(error))
-    for name, change in CORRECTED.get(newest(), {}).items():
+    for name, *change in CORRECTED.get(newest(), ()):
         (path := Path(sys.argv[1], name)).write_text(
             path.read_text(encoding="utf-8").replace(*change), encoding="utf-8"
         )
