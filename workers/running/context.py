@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.attempts.handover import Pending
     from rota.workers.commits.connection_pools import Pools
-    from rota.workers.running.task_tree import Branch
+    from rota.workers.running.task_tree import Tree
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -366,9 +366,9 @@ class RunContext:
         if self._own_steps is None and self._whole.policy.outcomes and not self._whole.over:
             self._steps.read_now()
 
-    async def _arrive(self, lock: object, branch: Branch) -> None:
+    async def _arrive(self, lock: object, place: str, tree: Tree) -> None:
         self._read_notes()
-        await LockOrder.of(self._whole).arrive(lock, branch, self._own_steps)
+        await LockOrder.of(self._whole).arrive(lock, place, tree, self._own_steps)
 
     def _note_effect(self, *, in_transaction: bool = False) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""

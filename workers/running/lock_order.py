@@ -19,6 +19,7 @@ from weakref import WeakKeyDictionary
 
 from rota.sched.model.steps import in_turns
 from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_working
+from rota.workers.running.task_tree import SLEEP
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -34,19 +35,23 @@ _DISORDER = (
     "steps: if they share data, check the run's steps and its result"
 )
 _MOST_IN_A_ROW, _MOST_ARRIVALS = 100, 30_000
-"""Rota orders this many arrivals of a task between two of its steps, and this many in a run."""
+"""Rota orders this many arrivals of a task at one place between two of its steps, and this many in a run."""
+_DOZE = 3.0
+"""The seconds that the replay waits for a sleeping task which nothing awaits, such as one that refreshes a token."""
 
 
 class Arrival(NamedTuple):
     """A task's call of `acquire`.
 
-    key, path: name the call and its task (`task_tree.py`).
+    key, task: name the call and its task (`LockOrder._name_of`).
+    mark: the task's mark (`task_tree.py`).
     lock: the key of the first arrival at that lock.
     turn, number: the latest turn that the handler had got, and the run's highest number.
     """
 
     key: int
-    path: int
+    task: int
+    mark: int
     lock: int
     turn: int
     number: int
@@ -71,6 +76,9 @@ class LockOrder:
         self._names: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
         self._unmet: set[int] = set()
         """The locks to which tasks have come, and the names of the other stored ones."""
+        self._tasks: dict[int, int] = {}
+        self._marks: dict[int, int] = {}
+        """The stored tasks by their marks, and the other way round."""
         self._latest = 0
         self.held: dict[int, Held] = {}
         self._going: set[int] = set()
@@ -93,15 +101,22 @@ class LockOrder:
             self._stored[each.key] = each._replace(turn=turns[bisect(turns, each.turn) - 1])  # a retry skips a turn
         for each in self._stored.values():
             self._lines[each.lock][each.key] = each
+            self._tasks[each.mark], self._marks[each.task] = each.task, each.mark
             self._latest = max(self._latest, each.turn)
         self._unmet = {*self._lines}
 
-    async def arrive(self, lock: object, branch: Branch, steps: Any) -> None:
+    def _name_of(self, mark: int, path: int, tree: Tree) -> int:
+        """A task takes the place of the stored one with its item, or else of the one with its path, if that place is free."""
+        return self._tasks.get(mark) or (mark if self._marks.get(path) in tree.marks else path)
+
+    async def arrive(self, lock: object, place: str, tree: Tree, steps: Any) -> None:
         """Returns when a task may ask for a lock. It yields only if the task is early. `steps` is None before the first step."""
-        caller = branch.caller
-        key = caller.next_key("lock")
-        if caller.count_of("lock") > _MOST_IN_A_ROW or len(self._arrivals) >= _MOST_ARRIVALS or key in self._arrivals:
+        caller = (branch := tree.current()).caller
+        key = caller.next_key(place, task := self._name_of(caller.mark, caller.path, tree))
+        if caller.count_of(place) > _MOST_IN_A_ROW or len(self._arrivals) >= _MOST_ARRIVALS or key in self._arrivals:
             return
+        if key in self._stored and self._names.get(lock, name := self._stored[key].lock) != name:
+            self._drop(self._stored.pop(key))  # that was an arrival at another lock
         if stored := self._stored.get(key):
             self._names.setdefault(lock, stored.lock)
             self._unmet.discard(stored.lock)
@@ -115,8 +130,8 @@ class LockOrder:
                     self.held[key] = Held(branch, lock, asyncio.Semaphore(0))
                     order.tend()
                     await self._hold(key)
-            place = (steps.seen, steps.number) if steps else (0, 0)
-            self._note(Arrival(key, caller.path, self._names.setdefault(lock, key), *place))
+            when = (steps.seen, steps.number) if steps else (0, 0)
+            self._note(Arrival(key, task, caller.mark, self._names.setdefault(lock, key), *when))
         finally:
             if stored:
                 self._drop(stored)
@@ -184,32 +199,40 @@ class LockOrder:
     def tasks(self) -> set[Any]:
         return {branch.task() for each in self.held.values() for branch in (each.branch, each.branch.caller)}
 
-    def may_come(self, tree: Tree, rows: Iterable[Step]) -> bool:
+    def _owing(self, tree: Tree) -> dict[Branch, int]:
+        """The unfinished tasks that have yet to come to a lock, with their names."""
+        owed, alive = (
+            {each.task for each in self._owed()},
+            (each for task, each in tree.branches.items() if not task.done()),
+        )
+        return {each: name for each in alive if (name := self._name_of(each.mark, each.path, tree)) in owed}
+
+    def may_come(self, tree: Tree, rows: Iterable[Step], waited: float) -> bool:
         """Whether a task works that may be on its way to a stored arrival, or to one of these rows."""
-        paths = {each.path for each in self._owed()}
-        paths.update(path for row in rows for path in row.paths)
-        tasks, held = tree.branches, self.tasks()
-        owing = (task for task, each in tasks.items() if each.path in paths or not each.parent)
-        near = {each for task in owing for each in awaited_tasks(task, tasks) if not tasks[each].call} - held
+        tasks, paths = tree.branches, {path for row in rows for path in row.paths}
+        owing = [each for each in tasks.values() if each.path in paths or not each.parent]
+        owing += (each for each in self._owing(tree) if waited < _DOZE or all(its.kind != SLEEP for its in each.timers))
+        near = {task for each in owing for task in awaited_tasks(each.task(), tasks) if not tasks[task].call}
+        near -= self.tasks()
         if any(is_idle(task) or is_locked(task) for task in near):  # any task may free it
             near = {task for task, each in tasks.items() if not (each.call or task.done())}
         return any(is_working(task, tasks) and not is_idle(task) for task in near)
 
     def forget_ended(self, tree: Tree) -> None:
         """A task may end without its lock, for example because it has found a token in a cache."""
-        alive = {each.path for task, each in tree.branches.items() if not task.done()}
+        ended = {self._name_of(*each, tree) for each in tree.marks.items()} - {*self._owing(tree).values()}
         for each in self._owed():
-            if each.path in tree.kinds and each.path not in alive and each.key not in self.held:
+            if each.task in ended and each.key not in self.held:
                 self._drop(each)
 
-    def give_way(self, *, for_good: bool) -> None:
+    def give_way(self, tree: Tree, *, for_good: bool) -> None:
         """Lets one task go out of turn. `for_good`: the replay is over, so it also forgets the arrivals that are missing."""
         for each in self._owed() if for_good else ():
             if each.key not in self.held:
                 self._drop(each)
-        owing = {each.path for each in self._owed()}
+        owing = self._owing(tree)
         new = [key for key in self.held if key not in self._stored]
-        needed = (key for key in new if any(each.path in owing for each in self.held[key].branch.lineage()))
+        needed = (key for key in new if any(each in owing for each in self.held[key].branch.lineage()))
         key = next(iter((*needed, *filter(self.held.__contains__, self._stored), *new)))
         if stored := self._stored.get(key):
             for each in [*takewhile(lambda each: each.key != key, self._lines[stored.lock].values())]:

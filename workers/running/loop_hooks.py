@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
 from rota.workers.running.branches import BRANCHES, own_tree
-from rota.workers.running.task_tree import calling_frame, is_app
+from rota.workers.running.task_marks import is_app, place_of
+from rota.workers.running.task_tree import calling_frame
 from rota.workers.runtime.left_threads import around, wrap
 
 if TYPE_CHECKING:
@@ -72,9 +73,10 @@ def _acquire(inner: Callable[[Any], Any], lock: object) -> Any:
     if not ((tree := _tree_of_app()) and isinstance(lock, Hashable)):
         return inner(lock)
     ctx: Any = CURRENT.get()
+    place = place_of(calling_frame())
 
     async def acquire() -> Any:  # on Python 3.11, this names the task of a `wait_for`
-        await ctx._arrive(lock, tree.current())  # noqa: SLF001 - it is no part of `Context`
+        await ctx._arrive(lock, place, tree)  # noqa: SLF001 - it is no part of `Context`
         return await inner(lock)
 
     return acquire()

@@ -14,8 +14,7 @@ from rota.sched.base.chance import CHANCE
 from rota.sched.handlers.exceptions import Snooze
 from rota.workers.running import branches
 from rota.workers.running.branches import entered, frames_of, held_by, is_idle, is_locked, waits_in
-from rota.workers.running.task_ties import attributes
-from rota.workers.running.task_tree import is_app
+from rota.workers.running.task_marks import attributes, is_app
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable

@@ -393,10 +393,11 @@ class Order:
         order.forget_ended(tree)
         if order.open(seen):
             return True
-        if self._patience > 0 and not self._branches.ended and (self.inserted or order.may_come(tree, lacking)):
+        waited = branches.PATIENCE - self._patience
+        if self._patience > 0 and not self._branches.ended and (self.inserted or order.may_come(tree, lacking, waited)):
             await self._be_patient(releases=True)
         else:
-            order.give_way(for_good=head is None)
+            order.give_way(tree, for_good=head is None)
         return True
 
     def _lacking(self) -> list[tuple[Step, Step]]:

@@ -9,10 +9,10 @@ from functools import lru_cache
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
-from rota.workers.running.task_tree import is_app
+from rota.workers.running.task_marks import attributes, is_app
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Iterator
     from types import CodeType, FrameType
 
     from rota.workers.running.task_tree import Branch, Tree
@@ -147,14 +147,6 @@ def _can_change(kind: type) -> bool:
 
 def _is_iterator(kind: type) -> bool:
     return hasattr(kind, "__next__") or hasattr(kind, "__anext__")
-
-
-def attributes(value: object) -> Mapping[str, object]:
-    """Reads them without the object's own hooks, which may load data."""
-    try:
-        return dict(object.__getattribute__(value, "__dict__"))
-    except Exception:  # noqa: BLE001 - it has none, or is a proxy
-        return {}
 
 
 def _is_channel(value: object) -> bool:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, WeakMethod, ref
 from zlib import crc32
 
-from rota.sched.handlers.callables import is_of_app
+from rota.workers.running.task_marks import is_app, item_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -38,6 +38,7 @@ class Branch:
 
     path: names it by its function and its number among its creator's tasks. A deploy that adds steps keeps this name.
     kind: the same, without the numbers.
+    mark: like `path`, but it counts only the tasks with the same item (`task_marks.py`).
     born: its number among the tasks of its tree.
     """
 
@@ -53,16 +54,18 @@ class Branch:
     """Whether it, or a task of it, has come to a stored call."""
     on_cancel: Callable[[], Callable[[Branch, Any], None] | None] = type(None)
 
-    def __init__(self, parent: Branch | None, function: str) -> None:
+    def __init__(self, parent: Branch | None, function: str, item: object = None) -> None:
         self.parent, self.function = parent, function
         self.timers: dict[Timer, None] = {}
         self._since_call: dict[str, int] = {}
         self.tasks: list[Callable[[], asyncio.Task[Any] | None]] = []
-        self._children: dict[str, int] = {}
-        self.path = self._anchor = _name(function)
+        self._children: dict[str | int, int] = {}
+        self.path = self.mark = self._anchor = _name(function)
         self.kind: int = _name(parent and parent.kind, function)
         if parent:
             self.path, self._anchor = parent.next_path(function), parent.next_key(function)
+            self.mark = parent.next_mark(_name(function, item))
+        self._start = self._anchor
 
     @property
     def caller(self) -> Branch:
@@ -73,10 +76,19 @@ class Branch:
         self._children[function] = number = self._children.get(function, 0) + 1
         return _name(self.path, function, number)
 
-    def next_key(self, kind: str) -> int:
-        """Names a new timer, task or arrival at a lock by its number since this task's latest step."""
+    def next_mark(self, item: int) -> int:
+        number = self._children.get(item, 0) + 1
+        if len(self._children) < _MOST_ENDED:
+            self._children[item] = number
+        return _name(self.mark, item, number)
+
+    def next_key(self, kind: str, start: int | None = None) -> int:
+        """Names a new timer, task or arrival at a lock by its number since this task's latest step.
+
+        start: stands for the task before its first step.
+        """
         self._since_call[kind] = number = self.count_of(kind) + 1
-        return _name(self._anchor, kind, number)
+        return _name(start if start and self._anchor == self._start else self._anchor, kind, number)
 
     def count_of(self, kind: str) -> int:
         return self._since_call.get(kind, 0)
@@ -225,7 +237,8 @@ class Tree:
         self.branches: WeakKeyDictionary[asyncio.Task[Any], Branch] = WeakKeyDictionary()
         self.born = 0
         self.kinds: dict[int, int] = {}
-        """The number of its tasks so far, and their kinds by their paths."""
+        self.marks: dict[int, int] = {}
+        """The number of its tasks so far, their kinds by their paths, and their paths by their marks."""
         self.pending: dict[Timer, None] = {}
         self.named: dict[int, Timer] = {}
         self.ended: set[int] = set()
@@ -256,7 +269,7 @@ class Tree:
         self.branches[task], branch.task = branch, ref(task)
         self.born = branch.born = self.born + 1
         if self.born < _MOST_ENDED:
-            self.kinds[branch.path] = branch.kind
+            self.kinds[branch.path], self.marks[branch.mark] = branch.kind, branch.path
         self._watch(task, branch)
         if branch.parent:
             if branch.parent.has_tasks() and (older := branch.parent.tasks[-1]()) and self.born < _MOST_ENDED:
@@ -267,7 +280,7 @@ class Tree:
     def start_task(self, create: Callable[[], asyncio.Task[Any]], coroutine: object) -> asyncio.Task[Any]:
         if asyncio.current_task(self.loop) is None and not self.branches:  # the main task of `asyncio.run`
             return create()
-        self._newborn = branch = Branch(self.current(), getattr(coroutine, "__name__", ""))
+        self._newborn = branch = Branch(self.current(), getattr(coroutine, "__name__", ""), item_of(coroutine))
         try:
             self._adopt(task := create(), branch)  # an eager task has already begun
         finally:
@@ -302,10 +315,6 @@ def calling_frame() -> FrameType | None:
     while frame and (module := frame.f_globals.get("__name__", "")).startswith(_GO_BETWEENS):
         frame = None if module in _LOOPS else frame.f_back
     return frame
-
-
-def is_app(frame: FrameType) -> bool:
-    return is_of_app(frame.f_code) and not frame.f_globals.get("__name__", "").startswith("rota.")
 
 
 def _is_acquiring(frame: FrameType | None) -> bool:

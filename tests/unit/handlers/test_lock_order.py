@@ -164,6 +164,29 @@ def test_a_task_may_need_its_lock_in_only_one_attempt(resume, caplog, warm_at_re
     assert (resume(flow), attempts[1], "WARNING" in caplog.text) == (["succeeded"], attempts[0], False)
 
 
+@pytest.mark.parametrize("change", ["warm cache", "other order", "new token"])
+@pytest.mark.parametrize("winner", [0, 1])
+def test_a_resume_recognises_its_arrivals_after_a_change_outside_the_steps(resume, change, winner):
+    attempts = []
+
+    async def flow(ctx):
+        race, login, lock = Race(attempts), asyncio.Lock(), asyncio.Lock()
+        changed = change if race.resumed else None
+
+        async def one(item, _token):
+            if changed != "warm cache":
+                async with login:
+                    pass
+            await race.work(item["id"] != winner)
+            async with lock:
+                race.seen.append(item["id"])
+
+        ids = [1, 0] if changed == "other order" else [0, 1]
+        await asyncio.gather(*(one({"id": n}, str(changed == "new token")) for n in ids))
+
+    assert (resume(flow), attempts) == (["succeeded"], [[winner, 1 - winner]] * 2)
+
+
 def test_an_order_that_cannot_be_repeated_is_logged_and_replaced(resume, caplog):
     attempts = []
 

@@ -1,0 +1,63 @@
+"""Recognises a task by its item, and a lock by its place in the code (`lock_order.py`).
+
+Numbers alone would mislead a resume that gets its items in another order, or that skips a lock because of a warm cache.
+"""
+
+from __future__ import annotations
+
+import linecache
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE
+from itertools import islice
+from pathlib import PurePath
+from types import CoroutineType, FrameType
+from typing import TYPE_CHECKING, Any
+from uuid import UUID
+
+from rota.sched.handlers.callables import is_of_app
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+_FIELDS, _LETTERS = 8, 200
+
+
+def item_of(value: Any, depth: int = 2) -> object:
+    """The texts and whole numbers in a new coroutine's arguments, and in their first fields. It runs no code of the app."""
+    kind = type(value)
+    parts: Iterable[object] = ()
+    if kind in (str, bytes):
+        return value[-_LETTERS:]
+    if kind in (int, UUID):
+        return hash(value)
+    if issubclass(kind, PurePath):
+        return PurePath.__str__(value)
+    if kind is CoroutineType and depth and not (value.cr_running or value.cr_suspended) and (frame := value.cr_frame):
+        variables = frame.f_locals
+        parts, depth = (variables[name] for name in frame.f_code.co_varnames if name in variables), 2
+    elif depth and issubclass(kind, tuple):
+        parts = tuple.__iter__(value)
+    elif depth and not str(kind.__module__).startswith(("rota.", "asyncio.")):
+        parts = value if kind is list else (value if kind is dict else attributes(value)).values()
+    return [item_of(each, depth - 1) for each in [*islice(parts, _FIELDS)]]
+
+
+def attributes(value: object) -> Mapping[str, object]:
+    """Reads them without the object's own hooks, which may load data."""
+    try:
+        return dict(object.__getattribute__(value, "__dict__"))
+    except Exception:  # noqa: BLE001 - it has none, or is a proxy
+        return {}
+
+
+def place_of(frame: FrameType | None) -> str:
+    """The text of the app's lines that have led to a call. Unlike their numbers, it outlasts most deploys."""
+    lines = []
+    while frame:
+        if (code := frame.f_code).co_flags & (CO_COROUTINE | CO_ASYNC_GENERATOR) and is_app(frame):
+            lines.append(linecache.getline(code.co_filename, frame.f_lineno).strip() or frame.f_lineno)
+        frame = frame.f_back
+    return repr(lines)
+
+
+def is_app(frame: FrameType) -> bool:
+    return is_of_app(frame.f_code) and not frame.f_globals.get("__name__", "").startswith("rota.")
