@@ -33,7 +33,6 @@ from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
 from rota.workers.running import call_handler, step_calls, step_waits
 from rota.workers.running.branches import in_branch
-from rota.workers.running.lock_order import LockOrder
 from rota.workers.running.step_failures import StepStoppedError
 from rota.workers.running.step_state import IN_STEP
 from rota.workers.running.steps import Steps as RunSteps
@@ -55,7 +54,6 @@ if TYPE_CHECKING:
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.attempts.handover import Pending
     from rota.workers.commits.connection_pools import Pools
-    from rota.workers.running.task_tree import Tree
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -365,10 +363,6 @@ class RunContext:
     def _read_notes(self) -> None:
         if self._own_steps is None and self._whole.policy.outcomes and not self._whole.over:
             self._steps.read_now()
-
-    async def _arrive(self, lock: object, place: str, tree: Tree) -> None:
-        self._read_notes()
-        await LockOrder.of(self._whole).arrive(lock, place, tree, self._own_steps)
 
     def _note_effect(self, *, in_transaction: bool = False) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""

@@ -22,7 +22,7 @@ from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_
 from rota.workers.running.task_tree import SLEEP
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from rota.sched.model.steps import Step
     from rota.workers.attempts.attempt import Attempt
@@ -38,6 +38,14 @@ _MOST_IN_A_ROW, _MOST_ARRIVALS = 100, 30_000
 """Rota orders this many arrivals of a task at one place between two of its steps, and this many in a run."""
 _DOZE = 3.0
 """The seconds that the replay waits for a sleeping task which nothing awaits, such as one that refreshes a token."""
+_USERS: WeakKeyDictionary[Any, object] = WeakKeyDictionary()
+_MANY = object()
+"""The id of the only tree that has used each semaphore, or else `_MANY`."""
+
+
+def note_user(semaphore: object, tree: Tree | None) -> None:
+    if _USERS.setdefault(semaphore, id(tree)) != id(tree):
+        _USERS[semaphore] = _MANY
 
 
 class Arrival(NamedTuple):
@@ -45,7 +53,7 @@ class Arrival(NamedTuple):
 
     key, task: name the call and its task (`LockOrder._name_of`).
     mark: the task's mark (`task_tree.py`).
-    lock: the key of the first arrival at that lock.
+    lock: the key of the first arrival at that lock. 0 in a *grant*, which says when the task has got a shared semaphore.
     turn, number: the latest turn that the handler had got, and the run's highest number.
     """
 
@@ -99,7 +107,7 @@ class LockOrder:
         for each in (Arrival(*each) for row in notes for each in json.loads(str(row.result)).get("arrivals", ())):
             self._stored.pop(each.key, None)
             self._stored[each.key] = each._replace(turn=turns[bisect(turns, each.turn) - 1])  # a retry skips a turn
-        for each in self._stored.values():
+        for each in (each for each in self._stored.values() if each.lock):
             self._lines[each.lock][each.key] = each
             self._tasks[each.mark], self._marks[each.task] = each.task, each.mark
             self._latest = max(self._latest, each.turn)
@@ -109,46 +117,67 @@ class LockOrder:
         """A task takes the place of the stored one with its item, or else of the one with its path, if that place is free."""
         return self._tasks.get(mark) or (mark if self._marks.get(path) in tree.marks else path)
 
-    async def arrive(self, lock: object, place: str, tree: Tree, steps: Any) -> None:
+    async def acquire(self, lock: Any, take: Callable[[Any], Any], place: str, tree: Tree, attempt: Attempt) -> Any:
+        """Other runs may leave more or fewer places of a semaphore free, so for that, the turn of its grant counts, too.
+
+        It has the name of the lock's method, because that names the task of a `wait_for` on Python 3.11.
+        """
+        arrival = await self._arrive(lock, place, tree, attempt.steps)
+        taken, steps = await take(lock), attempt.steps
+        if not (arrival and steps):
+            return taken
+        if (key := ~arrival.key) not in self._stored:
+            if steps.seen > arrival.turn and _USERS.get(lock) is _MANY:
+                self.new.append(arrival._replace(key=key, lock=0, turn=steps.seen, number=steps.number))
+        elif self._is_early(key, None, steps.seen) and (order := steps.order_of_task()):
+            try:
+                await self._hold(key, tree.current(), None, order)
+            except BaseException:
+                lock.release()
+                raise
+        return taken
+
+    async def _arrive(self, lock: object, place: str, tree: Tree, steps: Any) -> Arrival | None:
         """Returns when a task may ask for a lock. It yields only if the task is early. `steps` is None before the first step."""
         caller = (branch := tree.current()).caller
         key = caller.next_key(place, task := self._name_of(caller.mark, caller.path, tree))
         if caller.count_of(place) > _MOST_IN_A_ROW or len(self._arrivals) >= _MOST_ARRIVALS or key in self._arrivals:
-            return
+            return None
         if key in self._stored and self._names.get(lock, name := self._stored[key].lock) != name:
             self._drop(self._stored.pop(key))  # that was an arrival at another lock
         if stored := self._stored.get(key):
             self._names.setdefault(lock, stored.lock)
             self._unmet.discard(stored.lock)
         elif not (caller.parent or caller.has_tasks()):
-            return
+            return None
         try:
             if self._stored and self._is_early(key, lock, steps.seen) and (order := steps.order_of_task()):
                 # A new arrival right after a stored step is a deploy's work, and no accident of timing.
                 added = not stored and steps.seen < self._latest and order.is_quiet()
                 if not added and all(each.length > 0 for each in caller.timers):
-                    self.held[key] = Held(branch, lock, asyncio.Semaphore(0))
-                    order.tend()
-                    await self._hold(key)
+                    await self._hold(key, branch, lock, order)
             when = (steps.seen, steps.number) if steps else (0, 0)
             self._note(Arrival(key, task, caller.mark, self._names.setdefault(lock, key), *when))
         finally:
             if stored:
                 self._drop(stored)
                 self.open(steps.seen, [next(iter(line))] if (line := self._lines.get(stored.lock)) else None)
+        return self._arrivals[key]
 
-    async def _hold(self, key: int) -> None:
+    async def _hold(self, key: int, branch: Branch, lock: object, order: Any) -> None:
+        self.held[key] = Held(branch, lock, asyncio.Semaphore(0))
+        order.tend()
         with ExitStack() as stack:
             stack.callback(self.held.pop, key)
             stack.callback(self._going.discard, key)
-            for timer in (each for each in self.held[key].branch.timeouts() if each.length > 0):
+            for timer in (each for each in branch.timeouts() if each.length > 0):
                 stack.enter_context(timer.stopped())
             await self.held[key].gate.acquire()
 
     def _is_early(self, key: int, lock: object, seen: int) -> bool:
         """An arrival without a note comes after the stored ones. Its lock may be any to which none of those has come yet."""
         if stored := self._stored.get(key):
-            line = self._lines.get(stored.lock, ())
+            line = self._lines.get(stored.lock, ()) if stored.lock else [key]
             return key in line and (next(iter(line)) != key or seen < stored.turn)
         return self._names[lock] in self._lines if lock in self._names else bool(self._unmet)
 
@@ -234,7 +263,7 @@ class LockOrder:
         new = [key for key in self.held if key not in self._stored]
         needed = (key for key in new if any(each in owing for each in self.held[key].branch.lineage()))
         key = next(iter((*needed, *filter(self.held.__contains__, self._stored), *new)))
-        if stored := self._stored.get(key):
+        if (stored := self._stored.get(key)) and stored.lock in self._lines:
             for each in [*takewhile(lambda each: each.key != key, self._lines[stored.lock].values())]:
                 self._drop(each)
         self._let_go(key)

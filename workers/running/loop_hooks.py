@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
 from rota.workers.running.branches import BRANCHES, own_tree
+from rota.workers.running.lock_order import LockOrder, note_user
 from rota.workers.running.task_marks import is_app, place_of
 from rota.workers.running.task_tree import calling_frame
 from rota.workers.runtime.left_threads import around, wrap
@@ -23,7 +24,6 @@ from rota.workers.runtime.left_threads import around, wrap
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rota.workers.running.lock_order import LockOrder
     from rota.workers.running.task_tree import Tree
 
 
@@ -70,16 +70,17 @@ def _tree_of_app() -> Tree | None:
 
 
 def _acquire(inner: Callable[[Any], Any], lock: object) -> Any:
-    if not ((tree := _tree_of_app()) and isinstance(lock, Hashable)):
+    if not isinstance(lock, Hashable):
+        return inner(lock)
+    tree = _tree_of_app()
+    if isinstance(lock, asyncio.Semaphore):
+        note_user(lock, tree)
+    if not tree:
         return inner(lock)
     ctx: Any = CURRENT.get()
-    place = place_of(calling_frame())
-
-    async def acquire() -> Any:  # on Python 3.11, this names the task of a `wait_for`
-        await ctx._arrive(lock, place, tree)  # noqa: SLF001 - it is no part of `Context`
-        return await inner(lock)
-
-    return acquire()
+    ctx._read_notes()  # noqa: SLF001 - it is no part of `Context`
+    attempt = ctx._whole  # noqa: SLF001
+    return LockOrder.of(attempt).acquire(lock, inner, place_of(calling_frame()), tree, attempt)
 
 
 def _locked(inner: Callable[[Any], bool], lock: object) -> bool:

@@ -147,7 +147,7 @@ class Order:
     arrange: sorts new calls that begin together. Those that it leaves out stay in line until its last one has returned.
     """
 
-    def __init__(  # noqa: PLR0913 - the parts of the attempt
+    def __init__(  # noqa: PLR0913, PLR0915 - the parts of the attempt
         self,
         tasks: Branches,
         calls: set[Call],
@@ -170,6 +170,8 @@ class Order:
         self._todo: OrderedDict[str, Step] | None = None
         """The stored outcomes and timers that are not replayed yet. None until they are read."""
         self._places: dict[str, float] = {}
+        self._begins: list[Step] = []
+        """The stored outcomes whose calls may not have begun again, the earliest call last."""
         self._added: set[str] = set()
         """The stored outcomes of `inserted` calls."""
         self._line: list[tuple[float, int, Call, asyncio.Future[None]]] = []
@@ -218,6 +220,7 @@ class Order:
         self._places = {name: n for n, name in enumerate(self._todo)}
         self.entangled = any(self._doubts.firings[name].is_pause for name in timers)
         rows = [row for row in outcomes if not row.is_timer]
+        self._begins = sorted((row for row in rows if row.tasks), key=lambda row: -(row.after_turn or 0))
         turns = (0, *(row.seen_at for row in rows))
         self._added = {row.step_name for row, before in zip(rows, turns, strict=False) if row.turn == before}
 
@@ -253,11 +256,20 @@ class Order:
     def _is_next(self, call: Call) -> bool:
         if self._overdue and call.outcome:
             return False
-        if self._lock_order.held:
+        if self._lock_order.held or (call.outcome and self._misses_a_call()):
             return False
         if not self._todo:
             return True
         return self._place(call) <= self._places[next(iter(self._todo))] or (self._live and not call.outcome)
+
+    def _misses_a_call(self) -> bool:
+        """Whether a call had begun before the next outcome, and has not begun now."""
+        rows, todo = self._begins, self._todo or OrderedDict()
+        while rows and (
+            (row := rows[-1]).step_name not in todo or (row.call_of or row.step_name) in self._cancels.reached
+        ):
+            rows.pop()
+        return bool(rows) and rows[-1].began_before(next(iter(todo.values())))
 
     def expect(self, call: Call) -> None:
         """Keeps others from overtaking a call that has to yield before its `begin`."""
@@ -339,7 +351,7 @@ class Order:
         try:
             while self._line or self._awaits_timer() or self._lock_order.held:
                 await self._settle()
-                await self._await_locks(lambda: bool(self._lacking()))
+                await self._await_locks(lambda: self._misses_a_call() or bool(self._lacking()))
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
                 if await self._await_arrivals() or await self._replay_timer():
@@ -370,7 +382,7 @@ class Order:
         def is_shut_out() -> bool:
             if held := self._lock_order.tasks():
                 tasks = self._branches.look().tasks
-                return bool(shut_out(tasks - held - self._branches.calls, tasks, tasks))
+                return bool(self._lacking() and shut_out(tasks - held - self._branches.calls, tasks, tasks))
             return any(starmap(self.late.awaits_lock, self._lacking()[:_LOOKED]))
 
         if await self._locks.wait(lambda: is_behind() and not self._lock_order.open(self._cancels.seen()), is_shut_out):

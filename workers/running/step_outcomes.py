@@ -89,8 +89,8 @@ def _store_failures(steps: StepState, call: Call) -> Work[None]:
 
     def store() -> Work[None]:
         _, kept = yield from steps.ask(call, steps.keeping(rows, ends=True, cancelled=waits))
-        if left := [row.call_of for row in kept if row.is_cancelled and row.call_id]:
-            log.warning(_LEFT, steps.attempt.run.key, left[0])
+        for row in (row for row in kept if row.is_cancelled and row.call_id):
+            log.warning(_LEFT, steps.attempt.run.key, row.call_of)
         for each in known:
             each.step = each.step._replace(stored=True, then=call.name)
             steps.failures.unfinished.pop(str(each.step.name), None)

@@ -44,7 +44,7 @@ _LATE = (
 _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new handler"
 _IF_HARMLESS = (
     f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}. Without a deploy, the tasks have "
-    "probably raced outside their steps, and a redrive may take a second path"
+    "probably raced outside their steps, and a redrive may run a step that the run had skipped"
 )
 _IF_CUT = (
     f"{_WAY_BACK}. Do not redrive it as it is: a cancel, a timeout or an error now meets that task at another place, so the "

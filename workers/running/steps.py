@@ -202,7 +202,7 @@ class Steps(StepState):
                     raise overtaken  # a stored cancel would hide that result for good
                 if call.order and self._shifts.cancels.new:
                     yield from self.locked(call, self._shifts.store_cancels(call))
-                if self._lock_order.new and not call.outcome:
+                if self._lock_order.new and call.signals is not None and not call.outcome:
                     yield from self.locked(call, self._store_arrivals(call))
                 if self.successors:
                     yield from self._notice_hand_over(call)
@@ -498,6 +498,8 @@ class Steps(StepState):
         if call.retry and call.attempts >= call.retry.attempts:  # those were its attempts before a redrive
             call.attempts = 0
         self.new_number(call)
+        if self._lock_order.new:  # only now, or its row would say that it began after the outcomes that come meanwhile
+            yield from self.locked(call, self._store_arrivals(call))
         if row and (row.until or (call.retry and call.retry.retry_for)):
             now, _ = yield from self.keep(call, self.keeping())
             call.failed_at = time.monotonic() - seconds_between(row.begun_at, now) if call.attempts else math.inf

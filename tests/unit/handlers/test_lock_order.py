@@ -1,12 +1,14 @@
 """Work outside the steps takes another time at a resume. That must not change which task books."""
 
 import asyncio
+import contextvars
 import time
 from contextlib import nullcontext, suppress
 
 import anyio
 import pytest
 from rota import Context
+from rota.workers.running.steps import Steps
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import outcomes
@@ -243,3 +245,78 @@ def test_a_task_that_loses_a_flag_only_at_the_resume_is_logged(resume, caplog):
         await asyncio.gather(one(0), one(1))
 
     assert (resume(flow), "has lost step 'book'" in caplog.text) == (["succeeded"], True)
+
+
+@pytest.mark.parametrize("busy", [1, 2])
+def test_a_task_gets_a_shared_semaphore_after_the_same_outcomes_however_many_places_are_free(resume, busy):
+    attempts = []
+
+    async def flow(ctx):
+        race, places, done, leave = Race(attempts), asyncio.Semaphore(2), [], asyncio.Event()
+
+        async def other_run():
+            async with places:
+                await (asyncio.sleep(0.3) if race.resumed else leave.wait())
+
+        async def book(name):
+            async with places:
+                race.seen.append([*done])
+                await ctx.astep(name, until, lambda: name == "a" or bool(done))
+                done.append(name)
+
+        others = [asyncio.create_task(other_run(), context=contextvars.Context())] if len(attempts) == busy else []
+        await asyncio.gather(book("a"), book("b"))
+        leave.set()
+        await asyncio.gather(*others)
+
+    assert (resume(flow), attempts) == (["succeeded"], [[[], ["a"] if busy == 1 else []]] * 2)
+
+
+def test_steps_in_a_row_do_not_overtake_a_task_whose_step_had_begun_before_them(resume):
+    attempts, begun = [], []
+
+    async def flow(ctx):
+        race, done = Race(attempts), []
+
+        async def pay():
+            await ctx.astep("check", int)
+            done.append("check")
+            await ctx.astep("pay", until, lambda: bool(begun))
+            done.append("pay")
+
+        async def book():
+            await asyncio.to_thread(until, lambda: done)
+            race.seen.extend(done)
+            await ctx.astep("book", lambda: begun.append(1) or until(lambda: "pay" in done))
+
+        await asyncio.gather(pay(), book())
+
+    assert (resume(flow), attempts) == (["succeeded"], [["check"]] * 2)
+
+
+def test_a_slow_note_does_not_move_the_begin_of_its_step_behind_an_outcome(resume, monkeypatch):
+    attempts, noting, done, note = [], [], [], Steps.note
+
+    def slow_note(*args, **fields):
+        noting.append(1)
+        yield asyncio.to_thread(until, lambda: done)
+        yield from note(*args, **fields)
+
+    async def flow(ctx):
+        race = Race(attempts)
+        done.clear()
+
+        async def pay():
+            done.append(await ctx.astep("pay", until, lambda: bool(noting)))
+
+        async def book():
+            await ctx.astep("load", int)
+            async with asyncio.Lock():
+                await asyncio.to_thread(time.sleep, 0.3 * race.resumed)
+                if not done:
+                    race.seen.append(await ctx.astep("book", int))
+
+        await asyncio.gather(pay(), book())
+
+    monkeypatch.setattr(Steps, "note", slow_note)
+    assert (resume(flow), attempts) == (["succeeded"], [[0]] * 2)
