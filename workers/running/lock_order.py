@@ -22,7 +22,7 @@ from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_
 from rota.workers.running.task_tree import SLEEP
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from rota.sched.model.steps import Step
     from rota.workers.attempts.attempt import Attempt
@@ -87,6 +87,8 @@ class LockOrder:
         self._tasks: dict[int, int] = {}
         self._marks: dict[int, int] = {}
         """The stored tasks by their marks, and the other way round."""
+        self._due = OrderedDict[int, Arrival]()
+        """The arrivals and grants for which outcomes wait. Of a task without steps, such as a heartbeat, only the first counts."""
         self._latest = 0
         self.held: dict[int, Held] = {}
         self._going: set[int] = set()
@@ -112,6 +114,10 @@ class LockOrder:
             self._tasks[each.mark], self._marks[each.task] = each.task, each.mark
             self._latest = max(self._latest, each.turn)
         self._unmet = {*self._lines}
+        callers = {path for row in (rows if notes else ()) for path in row.paths}
+        firsts = {(each.task, each.lock): each for each in reversed(self._stored.values())}
+        due = {*firsts.values(), *(each for each in self._stored.values() if each.task in callers)}
+        self._due = OrderedDict((each.key, each) for each in sorted(due, key=lambda each: each.turn))
 
     def _name_of(self, mark: int, path: int, tree: Tree) -> int:
         """A task takes the place of the stored one with its item, or else of the one with its path, if that place is free."""
@@ -126,7 +132,8 @@ class LockOrder:
         taken, steps = await take(lock), attempt.steps
         if not (arrival and steps):
             return taken
-        if (key := ~arrival.key) not in self._stored:
+        self._due.pop(key := ~arrival.key, None)
+        if key not in self._stored:
             if steps.seen > arrival.turn and _USERS.get(lock) is _MANY:
                 self.new.append(arrival._replace(key=key, lock=0, turn=steps.seen, number=steps.number))
         elif self._is_early(key, None, steps.seen) and (order := steps.order_of_task()):
@@ -195,6 +202,7 @@ class LockOrder:
             self.new.append(arrival)
 
     def _drop(self, arrival: Arrival) -> None:
+        self._due.pop(arrival.key, None)
         self._lines[arrival.lock].pop(arrival.key, None)
         if not self._lines[arrival.lock]:
             del self._lines[arrival.lock]
@@ -221,6 +229,25 @@ class LockOrder:
         """Whether a held task had come to its lock before an outcome or timer."""
         place = outcome.seen_at, outcome.number * outcome.is_timer
         return any((each.turn, each.number) < place for each in filter(None, map(self._stored.get, self.held)))
+
+    def missing(self, outcome: Step) -> Iterator[Arrival]:
+        """The arrivals and grants that had come before an outcome, and have not come now."""
+        return takewhile(lambda each: each.turn < outcome.seen_at, self._due.values())
+
+    def awaits(self, outcome: Step, tree: Tree, working: Callable[[list[Branch]], Iterable[Branch]]) -> bool:
+        """Whether a task works towards one of those. Otherwise no later outcome waits for them."""
+        if not (missing := [*self.missing(outcome)]):
+            return False
+        names, tasks = {each.task for each in missing}, tree.branches
+        if names <= {self._name_of(*each, tree) for each in tree.marks.items()}:
+            late = [each for each in tasks.values() if self._name_of(each.mark, each.path, tree) in names]
+        else:  # one has yet to start
+            late = [each for each in tasks.values() if not each.parent]
+        if any(working([tasks[task] for each in late for task in awaited_tasks(each.task(), tasks)])):
+            return True
+        for each in () if self.held else missing:
+            del self._due[each.key]
+        return False
 
     def _owed(self) -> list[Arrival]:
         return [each for line in self._lines.values() for each in line.values()]

@@ -263,13 +263,14 @@ class Order:
         return self._place(call) <= self._places[next(iter(self._todo))] or (self._live and not call.outcome)
 
     def _misses_a_call(self) -> bool:
-        """Whether a call had begun before the next outcome, and has not begun now."""
+        """Whether a task had begun a call, or had come to a lock, before the next outcome, and has not done so now."""
         rows, todo = self._begins, self._todo or OrderedDict()
         while rows and (
             (row := rows[-1]).step_name not in todo or (row.call_of or row.step_name) in self._cancels.reached
         ):
             rows.pop()
-        return bool(rows) and rows[-1].began_before(next(iter(todo.values())))
+        head = next(iter(todo.values()), None)
+        return bool(head and ((rows and rows[-1].began_before(head)) or any(self._lock_order.missing(head))))
 
     def expect(self, call: Call) -> None:
         """Keeps others from overtaking a call that has to yield before its `begin`."""
@@ -391,11 +392,19 @@ class Order:
             self._patience = 0
 
     async def _await_arrivals(self) -> bool:
-        """Returns False unless the replay needs a task that `LockOrder` holds back. It then waits a moment, or lets one go."""
+        """Returns True, perhaps after a moment, if a task has to come to its lock before the replay goes on."""
         order, tree, seen = self._lock_order, self._branches.tree, self._cancels.seen()
-        if not order.held or order.open(seen):
-            return bool(order.held)
-        head, lacking = next(iter((self._todo or {}).values()), None), [row for row, _ in self._lacking()]
+        if order.open(seen):
+            return True
+        head, patient = next(iter((self._todo or {}).values()), None), self._patience > 0 and not self._branches.ended
+        if head and patient and order.awaits(head, tree, self.timers.working):
+            await self._be_patient()
+            return True
+        return bool(order.held) and await self._free_held(head, patient=patient)
+
+    async def _free_held(self, head: Step | None, *, patient: bool) -> bool:
+        """Returns False unless the replay needs a task that `LockOrder` holds back. It then waits a moment, or lets one go."""
+        order, tree, lacking = self._lock_order, self._branches.tree, [row for row, _ in self._lacking()]
         if head and not (lacking or order.precedes(head) or self._branches.ended):
             if head.is_timer and await self._replay_timer():
                 return True
@@ -403,10 +412,10 @@ class Order:
             if first and self._line and self._line[0][0] <= self._places[first.step_name] and not order.precedes(first):
                 return False
         order.forget_ended(tree)
-        if order.open(seen):
+        if order.open(self._cancels.seen()):
             return True
         waited = branches.PATIENCE - self._patience
-        if self._patience > 0 and not self._branches.ended and (self.inserted or order.may_come(tree, lacking, waited)):
+        if patient and (self.inserted or order.may_come(tree, lacking, waited)):
             await self._be_patient(releases=True)
         else:
             order.give_way(tree, for_good=head is None)

@@ -80,6 +80,7 @@ class Steps(StepState):
         """True until the first call without a stored outcome."""
         self._order: Order | None = None
         self.threads, self.detours, self._shifts = Threads(self), Detours(self), Shifts(self)
+        self._stored_turn = 0
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
         self._gaps, self._lock_order = Gaps(self), LockOrder.of(attempt)
@@ -388,6 +389,7 @@ class Steps(StepState):
             self.bytes = sum(len(step.result or "") for step in rows)
             self.number = max([self.number, *(step.number for step in rows)])
             self._turn = max([self._turn, *(step.seen_at for step in rows)])
+            self._stored_turn = self._turn
             for step in sorted(rows, key=lambda step: step.number):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
@@ -494,11 +496,13 @@ class Steps(StepState):
     def _continue_attempts(self, call: Call) -> Work[None]:
         """Takes over the failures of a call from earlier attempts of the run, and the rest of its backoff."""
         row = call.row if call.row and (self._retried or call.row.until) else None
-        call.after_turn, call.attempts = self.seen, (row.attempts or 0) if row else 0
+        # A new step comes after the replay. But its task has chosen it without the new outcomes that have come since.
+        call.after_turn = max(call.after_turn, min(self.seen, self._stored_turn)) if call.order else self.seen
+        call.attempts = (row.attempts or 0) if row else 0
         if call.retry and call.attempts >= call.retry.attempts:  # those were its attempts before a redrive
             call.attempts = 0
         self.new_number(call)
-        if self._lock_order.new:  # only now, or its row would say that it began after the outcomes that come meanwhile
+        if self._lock_order.new:  # only now, or its row would say that it began after the timers that fire meanwhile
             yield from self.locked(call, self._store_arrivals(call))
         if row and (row.until or (call.retry and call.retry.retry_for)):
             now, _ = yield from self.keep(call, self.keeping())

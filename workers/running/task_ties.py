@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 _COLLECTORS = ("gather.", "TaskGroup.", "_release_waiter")
 _CHANNELS = ("Event", "Queue", "Condition", "SendStream", "ReceiveStream")
-_POLLS = {"done", "cancelled", "is_set", "empty", "full", "qsize", "get_nowait"}
+_POLLS = {"done", "cancelled", "is_set", "empty", "full", "qsize", "get_nowait", "locked"}
 _ADDS = {"append", "appendleft", "add", "extend", "insert", "update", "remove", "discard", "clear"}
 _TAKES = {"pop", "popleft", "popitem", "setdefault"}
 _CONTAINERS = (list, dict, set, deque)

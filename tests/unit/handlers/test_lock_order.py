@@ -320,3 +320,66 @@ def test_a_slow_note_does_not_move_the_begin_of_its_step_behind_an_outcome(resum
 
     monkeypatch.setattr(Steps, "note", slow_note)
     assert (resume(flow), attempts) == (["succeeded"], [[0]] * 2)
+
+
+def test_a_result_waits_for_a_task_that_had_come_to_its_lock_before(resume):
+    attempts = []
+
+    async def flow(ctx):
+        race = Race(attempts)
+
+        async def collect():
+            await asyncio.to_thread(time.sleep, 0.3 * race.resumed)
+            async with asyncio.Lock():
+                race.seen.append("collected")
+
+        task = asyncio.create_task(collect())
+        await ctx.astep("pay", until, lambda: bool(race.seen))
+        task.cancel()
+
+    assert (resume(flow), attempts) == (["succeeded"], [["collected"]] * 2)
+
+
+def test_a_step_has_begun_before_the_outcomes_that_come_while_it_is_in_line(resume, monkeypatch):
+    attempts, lined_up, done, arranged = [], [], [], Steps._arranged
+
+    async def slowly(steps, calls):
+        if any(call.name == "book" for call in calls):
+            lined_up.append(1)
+            await asyncio.to_thread(until, lambda: done)
+        return await arranged(steps, calls)
+
+    async def flow(ctx):
+        race = Race(attempts)
+        done.clear()
+
+        async def pay():
+            done.append(await ctx.astep("pay", until, lambda: bool(lined_up)))
+
+        async def book():
+            await ctx.astep("load", int)
+            await asyncio.to_thread(time.sleep, 0.3 * race.resumed)
+            if not done:
+                race.seen.append(await ctx.astep("book", int))
+
+        await asyncio.gather(pay(), book())
+
+    monkeypatch.setattr(Steps, "_arranged", slowly)
+    assert (resume(flow), attempts) == (["succeeded"], [[0]] * 2)
+
+
+def test_a_task_that_finds_a_lock_free_only_at_the_resume_does_not_book(resume):
+    attempts, effects = [], []
+
+    async def flow(ctx):
+        race, lock = Race(attempts), asyncio.Lock()
+
+        async def one(n):
+            await race.work(n)
+            if not lock.locked():
+                await lock.acquire()
+                await ctx.astep(f"book {n}", effects.append, n)
+
+        await asyncio.gather(one(0), one(1))
+
+    assert (resume(flow), effects) == (["dead"], [0])
