@@ -19,7 +19,6 @@ from weakref import WeakKeyDictionary
 
 from rota.sched.model.steps import in_turns
 from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_working
-from rota.workers.running.task_tree import SLEEP
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -36,8 +35,8 @@ _DISORDER = (
 )
 _MOST_IN_A_ROW, _MOST_ARRIVALS = 100, 30_000
 """Rota orders this many arrivals of a task at one place between two of its steps, and this many in a run."""
-_DOZE = 3.0
-"""The seconds that the replay waits for a sleeping task which nothing awaits, such as one that refreshes a token."""
+_BRIEFLY = 3.0
+"""The seconds that the replay waits for tasks without stored steps, such as one that refreshes a token."""
 _USERS: WeakKeyDictionary[Any, object] = WeakKeyDictionary()
 _MANY = object()
 """The id of the only tree that has used each semaphore, or else `_MANY`."""
@@ -85,8 +84,11 @@ class LockOrder:
         self._unmet: set[int] = set()
         """The locks to which tasks have come, and the names of the other stored ones."""
         self._tasks: dict[int, int] = {}
-        self._marks: dict[int, int] = {}
-        """The stored tasks by their marks, and the other way round."""
+        self._taken: set[int] = set()
+        """The names of the stored tasks, by their marks and as a set."""
+        self._last_calls: dict[int, str] = {}
+        self._callers: set[int] = set()
+        """The last stored call of each task by its path, and those paths with the ones of their creators."""
         self._due = OrderedDict[int, Arrival]()
         """The arrivals and grants for which outcomes wait. Of a task without steps, such as a heartbeat, only the first counts."""
         self._latest = 0
@@ -111,17 +113,19 @@ class LockOrder:
             self._stored[each.key] = each._replace(turn=turns[bisect(turns, each.turn) - 1])  # a retry skips a turn
         for each in (each for each in self._stored.values() if each.lock):
             self._lines[each.lock][each.key] = each
-            self._tasks[each.mark], self._marks[each.task] = each.task, each.mark
+            self._tasks[each.mark] = each.task
             self._latest = max(self._latest, each.turn)
-        self._unmet = {*self._lines}
-        callers = {path for row in (rows if notes else ()) for path in row.paths}
+        self._unmet, self._taken = {*self._lines}, {*self._tasks.values()}
+        for row in sorted((row for row in rows if notes and row.tasks), key=lambda row: row.number):
+            self._last_calls[row.paths[0]] = row.call_of or row.step_name
+            self._callers.update(row.paths)
         firsts = {(each.task, each.lock): each for each in reversed(self._stored.values())}
-        due = {*firsts.values(), *(each for each in self._stored.values() if each.task in callers)}
+        due = {*firsts.values(), *(each for each in self._stored.values() if each.task in self._callers)}
         self._due = OrderedDict((each.key, each) for each in sorted(due, key=lambda each: each.turn))
 
-    def _name_of(self, mark: int, path: int, tree: Tree) -> int:
-        """A task takes the place of the stored one with its item, or else of the one with its path, if that place is free."""
-        return self._tasks.get(mark) or (mark if self._marks.get(path) in tree.marks else path)
+    def _name_of(self, mark: int, path: int) -> int:
+        """A task takes the place of the stored one with its item. To go by its path alone could force a wrong order."""
+        return self._tasks.get(mark) or (mark if path in self._taken else path)
 
     async def acquire(self, lock: Any, take: Callable[[Any], Any], place: str, tree: Tree, attempt: Attempt) -> Any:
         """Other runs may leave more or fewer places of a semaphore free, so for that, the turn of its grant counts, too.
@@ -147,7 +151,7 @@ class LockOrder:
     async def _arrive(self, lock: object, place: str, tree: Tree, steps: Any) -> Arrival | None:
         """Returns when a task may ask for a lock. It yields only if the task is early. `steps` is None before the first step."""
         caller = (branch := tree.current()).caller
-        key = caller.next_key(place, task := self._name_of(caller.mark, caller.path, tree))
+        key = caller.next_key(place, task := self._name_of(caller.mark, caller.path))
         if caller.count_of(place) > _MOST_IN_A_ROW or len(self._arrivals) >= _MOST_ARRIVALS or key in self._arrivals:
             return None
         if key in self._stored and self._names.get(lock, name := self._stored[key].lock) != name:
@@ -159,8 +163,10 @@ class LockOrder:
             return None
         try:
             if self._stored and self._is_early(key, lock, steps.seen) and (order := steps.order_of_task()):
-                # A new arrival right after a stored step is a deploy's work, and no accident of timing.
-                added = not stored and steps.seen < self._latest and order.is_quiet()
+                # A new arrival has no stored place if the run has gone on without it, or if it directly follows a stored step.
+                calls = filter(None, (self._last_calls.get(each.path) for each in caller.lineage()))
+                passed = any(name not in steps.occurrences for name in calls)
+                added = not stored and (passed or (steps.seen < self._latest and order.is_quiet()))
                 if not added and all(each.length > 0 for each in caller.timers):
                     await self._hold(key, branch, lock, order)
             when = (steps.seen, steps.number) if steps else (0, 0)
@@ -234,16 +240,19 @@ class LockOrder:
         """The arrivals and grants that had come before an outcome, and have not come now."""
         return takewhile(lambda each: each.turn < outcome.seen_at, self._due.values())
 
-    def awaits(self, outcome: Step, tree: Tree, working: Callable[[list[Branch]], Iterable[Branch]]) -> bool:
+    def awaits(
+        self, outcome: Step, tree: Tree, working: Callable[[list[Branch]], Iterable[Branch]], waited: float
+    ) -> bool:
         """Whether a task works towards one of those. Otherwise no later outcome waits for them."""
         if not (missing := [*self.missing(outcome)]):
             return False
         names, tasks = {each.task for each in missing}, tree.branches
-        if names <= {self._name_of(*each, tree) for each in tree.marks.items()}:
-            late = [each for each in tasks.values() if self._name_of(each.mark, each.path, tree) in names]
+        if names <= {self._name_of(*each) for each in tree.marks.items()}:
+            late = [each for each in tasks.values() if self._name_of(each.mark, each.path) in names]
         else:  # one has yet to start
             late = [each for each in tasks.values() if not each.parent]
-        if any(working([tasks[task] for each in late for task in awaited_tasks(each.task(), tasks)])):
+        near = [tasks[task] for each in late for task in awaited_tasks(each.task(), tasks)]
+        if any(self._counts(each, waited) for each in working(near)):
             return True
         for each in () if self.held else missing:
             del self._due[each.key]
@@ -261,22 +270,27 @@ class LockOrder:
             {each.task for each in self._owed()},
             (each for task, each in tree.branches.items() if not task.done()),
         )
-        return {each: name for each in alive if (name := self._name_of(each.mark, each.path, tree)) in owed}
+        return {each: name for each in alive if (name := self._name_of(each.mark, each.path)) in owed}
 
     def may_come(self, tree: Tree, rows: Iterable[Step], waited: float) -> bool:
         """Whether a task works that may be on its way to a stored arrival, or to one of these rows."""
         tasks, paths = tree.branches, {path for row in rows for path in row.paths}
         owing = [each for each in tasks.values() if each.path in paths or not each.parent]
-        owing += (each for each in self._owing(tree) if waited < _DOZE or all(its.kind != SLEEP for its in each.timers))
+        owing += self._owing(tree)
         near = {task for each in owing for task in awaited_tasks(each.task(), tasks) if not tasks[task].call}
         near -= self.tasks()
         if any(is_idle(task) or is_locked(task) for task in near):  # any task may free it
             near = {task for task, each in tasks.items() if not (each.call or task.done())}
-        return any(is_working(task, tasks) and not is_idle(task) for task in near)
+        return any(is_working(task, tasks) and not is_idle(task) and self._counts(tasks[task], waited) for task in near)
+
+    def _counts(self, branch: Branch, waited: float) -> bool:
+        return waited < _BRIEFLY or any(
+            each.path in self._callers for each in branch.lineage() if each.parent or each is branch
+        )
 
     def forget_ended(self, tree: Tree) -> None:
         """A task may end without its lock, for example because it has found a token in a cache."""
-        ended = {self._name_of(*each, tree) for each in tree.marks.items()} - {*self._owing(tree).values()}
+        ended = {self._name_of(*each) for each in tree.marks.items()} - {*self._owing(tree).values()}
         for each in self._owed():
             if each.task in ended and each.key not in self.held:
                 self._drop(each)

@@ -53,7 +53,7 @@ class SharedLocks:
         since, waited = time.monotonic(), False
         try:
             while not (self.halted or self._tasks.ended) and is_behind():
-                own = self._tasks.look().tasks
+                began, own = time.thread_time(), self._tasks.look().tasks
                 users = _holders(waiters := own - self._held(), guesses=not self._outlasted)
                 holders = users - own
                 if not holders and (self._outlasted or not is_shut_out()):
@@ -71,7 +71,8 @@ class SharedLocks:
                     self._halt(Snooze(1 + 4 * CHANCE.random()))
                     break
                 _STALLED[self], waited = own, True
-                await asyncio.sleep(_PAUSE)
+                # The searches of all stalled replays together must leave the holders most of the loop's time.
+                await asyncio.sleep(min(max(_PAUSE, 4 * len(_STALLED) * (time.thread_time() - began)), 2))
                 await self._tasks.settle()
         finally:
             _STALLED.pop(self, None)

@@ -397,7 +397,7 @@ class Order:
         if order.open(seen):
             return True
         head, patient = next(iter((self._todo or {}).values()), None), self._patience > 0 and not self._branches.ended
-        if head and patient and order.awaits(head, tree, self.timers.working):
+        if head and patient and order.awaits(head, tree, self.timers.working, branches.PATIENCE - self._patience):
             await self._be_patient()
             return True
         return bool(order.held) and await self._free_held(head, patient=patient)

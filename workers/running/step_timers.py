@@ -81,7 +81,8 @@ class Timers(TimerSearch):
 
     def started(self, timer: Timer) -> None:
         timer.rank, firing = self._clock + timer.length, self._doubts.by_key.get(timer.key)
-        past = timer.length <= 0 and self._replay.holds()  # it would fire before its step can begin
+        ends = timer.kind != SLEEP or timer.may_decide
+        past = ends and timer.length <= 0 and self._replay.holds()  # it would fire before its step can begin
         if self._tasks.calls or (not firing.alone if firing else past) or next(iter(self.pending)).races:
             self.note_race()
             self._replay.tend()
@@ -108,7 +109,7 @@ class Timers(TimerSearch):
         self._let_go([each for each in self.held if each.kind == SLEEP and (not each.of_app or self._is_alone(each))])
         if self.held and not any(self.working()):
             sleeps = [each for each in self.pending if each.kind == SLEEP or (each.due and each.kind != TIMEOUT)]
-            first = min((each.rank + each.length / 10 for each in sleeps), default=0)
+            first = min((each.rank + max(each.length, 0) / 10 for each in sleeps), default=0)
             self._let_go([each for each in sleeps if each in self.held and each.rank <= first])
 
     def release_all(self) -> None:

@@ -6,10 +6,13 @@ Numbers alone would mislead a resume that gets its items in another order, or th
 from __future__ import annotations
 
 import linecache
+from contextlib import suppress
+from datetime import date, datetime
+from decimal import Decimal
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE
 from itertools import islice
-from pathlib import PurePath
-from types import CoroutineType, FrameType
+from pathlib import PosixPath, PurePosixPath
+from types import CoroutineType, FrameType, MemberDescriptorType
 from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
@@ -18,27 +21,41 @@ from rota.sched.handlers.callables import is_of_app
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-_FIELDS, _LETTERS = 8, 200
+_FIELDS, _LETTERS, _DEPTH = 8, 200, 3
 
 
-def item_of(value: Any, depth: int = 2) -> object:
-    """The texts and whole numbers in a new coroutine's arguments, and in their first fields. It runs no code of the app."""
+def item_of(value: Any, depth: int = _DEPTH) -> object:
+    """The texts, numbers and dates in a new coroutine's arguments, and in their first fields. It runs no code of the app."""
     kind = type(value)
     parts: Iterable[object] = ()
     if kind in (str, bytes):
         return value[-_LETTERS:]
     if kind in (int, UUID):
         return hash(value)
-    if issubclass(kind, PurePath):
-        return PurePath.__str__(value)
-    if kind is CoroutineType and depth and not (value.cr_running or value.cr_suspended) and (frame := value.cr_frame):
+    if kind in (date, datetime, Decimal, float, PosixPath, PurePosixPath):
+        return str(value)
+    if (
+        kind is CoroutineType
+        and depth >= _DEPTH - 1
+        and not (value.cr_running or value.cr_suspended)
+        and (frame := value.cr_frame)
+    ):
         variables = frame.f_locals
-        parts, depth = (variables[name] for name in frame.f_code.co_varnames if name in variables), 2
+        parts, depth = (variables[name] for name in frame.f_code.co_varnames if name in variables), _DEPTH
     elif depth and issubclass(kind, tuple):
         parts = tuple.__iter__(value)
     elif depth and not str(kind.__module__).startswith(("rota.", "asyncio.")):
-        parts = value if kind is list else (value if kind is dict else attributes(value)).values()
+        parts = value if kind is list else (value if kind is dict else attributes(value) or _slots(value)).values()
     return [item_of(each, depth - 1) for each in [*islice(parts, _FIELDS)]]
+
+
+def _slots(value: object) -> dict[str, object]:
+    found, members = {}, vars(type(value))
+    for name, member in [*members.items()] if "__slots__" in members else ():
+        if type(member) is MemberDescriptorType:
+            with suppress(AttributeError):
+                found[name] = member.__get__(value)
+    return found
 
 
 def attributes(value: object) -> Mapping[str, object]:

@@ -8,6 +8,7 @@ from contextlib import nullcontext, suppress
 import anyio
 import pytest
 from rota import Context
+from rota.workers.running import branches
 from rota.workers.running.steps import Steps
 
 from tests.unit.handlers import test_steps
@@ -166,7 +167,7 @@ def test_a_task_may_need_its_lock_in_only_one_attempt(resume, caplog, warm_at_re
     assert (resume(flow), attempts[1], "WARNING" in caplog.text) == (["succeeded"], attempts[0], False)
 
 
-@pytest.mark.parametrize("change", ["warm cache", "other order", "new token"])
+@pytest.mark.parametrize("change", ["warm cache", "other order"])
 @pytest.mark.parametrize("winner", [0, 1])
 def test_a_resume_recognises_its_arrivals_after_a_change_outside_the_steps(resume, change, winner):
     attempts = []
@@ -175,7 +176,7 @@ def test_a_resume_recognises_its_arrivals_after_a_change_outside_the_steps(resum
         race, login, lock = Race(attempts), asyncio.Lock(), asyncio.Lock()
         changed = change if race.resumed else None
 
-        async def one(item, _token):
+        async def one(item):
             if changed != "warm cache":
                 async with login:
                     pass
@@ -184,7 +185,7 @@ def test_a_resume_recognises_its_arrivals_after_a_change_outside_the_steps(resum
                 race.seen.append(item["id"])
 
         ids = [1, 0] if changed == "other order" else [0, 1]
-        await asyncio.gather(*(one({"id": n}, str(changed == "new token")) for n in ids))
+        await asyncio.gather(*(one({"id": n}) for n in ids))
 
     assert (resume(flow), attempts) == (["succeeded"], [[winner, 1 - winner]] * 2)
 
@@ -383,3 +384,42 @@ def test_a_task_that_finds_a_lock_free_only_at_the_resume_does_not_book(resume):
         await asyncio.gather(one(0), one(1))
 
     assert (resume(flow), effects) == (["dead"], [0])
+
+
+@pytest.mark.parametrize("changed", [[0], [0, 1]])
+def test_a_task_whose_item_has_changed_gets_no_other_place_forced_on_it(resume, changed):
+    attempts = []
+
+    async def flow(ctx):
+        race, lock = Race(attempts), asyncio.Lock()
+
+        async def one(n, _status):
+            await race.work(n != race.resumed)  # task 0 is always first
+            async with lock:
+                race.seen.append(n)
+
+        await asyncio.gather(
+            *(one(n, str(race.resumed and n in changed)) for n in sorted([0, 1], reverse=race.resumed))
+        )
+
+    assert (resume(flow), attempts) == (["succeeded"], [[0, 1]] * 2)
+
+
+def test_a_sleep_that_is_over_at_once_does_not_stall_a_resume(resume, caplog, monkeypatch):
+    attempts = []
+    monkeypatch.setattr(branches, "PATIENCE", 2)
+
+    async def flow(ctx):
+        race, lock = Race(attempts), asyncio.Lock()
+
+        async def one(n):
+            await race.work(n)
+            if race.resumed and n == 0:
+                await asyncio.sleep(1e-9)
+            async with lock:
+                race.seen.append(n)
+
+        await asyncio.gather(one(0), one(1))
+        await ctx.astep("sum", int)
+
+    assert (resume(flow), attempts, "WARNING" in caplog.text) == (["succeeded"], [[0, 1]] * 2, False)
