@@ -91,6 +91,8 @@ class LockOrder:
         """The last stored call of each task by its path, and those paths with the ones of their creators."""
         self._due = OrderedDict[int, Arrival]()
         """The arrivals and grants for which outcomes wait. Of a task without steps, such as a heartbeat, only the first counts."""
+        self.waits: list[Step] = []
+        """The open waits and calls of children, until a call begins that has no stored outcome."""
         self._latest = 0
         self.held: dict[int, Held] = {}
         self._going: set[int] = set()
@@ -119,6 +121,8 @@ class LockOrder:
         for row in sorted((row for row in rows if notes and row.tasks), key=lambda row: row.number):
             self._last_calls[row.paths[0]] = row.call_of or row.step_name
             self._callers.update(row.paths)
+        ended = {row.step_name for row in rows if row.ended_at}
+        self.waits = [row for row in rows if notes and row.until and not row.ended_at and row.call_of not in ended]
         firsts = {(each.task, each.lock): each for each in reversed(self._stored.values())}
         due = {*firsts.values(), *(each for each in self._stored.values() if each.task in self._callers)}
         self._due = OrderedDict((each.key, each) for each in sorted(due, key=lambda each: each.turn))

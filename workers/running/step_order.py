@@ -256,7 +256,7 @@ class Order:
     def _is_next(self, call: Call) -> bool:
         if self._overdue and call.outcome:
             return False
-        if self._lock_order.held or (call.outcome and self._misses_a_call()):
+        if self._lock_order.held or self._misses_a_wait() or (call.outcome and self._misses_a_call()):
             return False
         if not self._todo:
             return True
@@ -271,6 +271,11 @@ class Order:
             rows.pop()
         head = next(iter(todo.values()), None)
         return bool(head and ((rows and rows[-1].began_before(head)) or any(self._lock_order.missing(head))))
+
+    def _misses_a_wait(self) -> bool:
+        """Whether a wait that is still open had begun by now, and has not begun again."""
+        begun = (row for row in self._lock_order.waits if (row.after_turn or 0) <= self._cancels.seen())
+        return any((row.call_of or row.step_name) not in self._cancels.reached for row in begun)
 
     def expect(self, call: Call) -> None:
         """Keeps others from overtaking a call that has to yield before its `begin`."""
@@ -307,6 +312,8 @@ class Order:
         (self._unstored if self._live else self._replaying).add(call)
         if call.inserted and call.signals is None:
             self.inserted.add(call)
+        if self._live and not self._todo:
+            self._lock_order.waits = []
         if self._live or not self._todo:
             self.timers.go_live()
 
@@ -352,7 +359,7 @@ class Order:
         try:
             while self._line or self._awaits_timer() or self._lock_order.held:
                 await self._settle()
-                await self._await_locks(lambda: self._misses_a_call() or bool(self._lacking()))
+                await self._await_locks(lambda: self._misses_a_call() or self._misses_a_wait() or bool(self._lacking()))
                 while self._line and self._line[0][-1].done():
                     heapq.heappop(self._line)
                 if await self._await_arrivals() or await self._replay_timer():

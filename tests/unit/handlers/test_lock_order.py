@@ -423,3 +423,25 @@ def test_a_sleep_that_is_over_at_once_does_not_stall_a_resume(resume, caplog, mo
         await ctx.astep("sum", int)
 
     assert (resume(flow), attempts, "WARNING" in caplog.text) == (["succeeded"], [[0, 1]] * 2, False)
+
+
+def test_a_wait_that_has_ended_meanwhile_returns_after_the_other_open_ones_have_their_places_back(resume):
+    attempts = []
+
+    async def flow(ctx):
+        race, places, done = Race(attempts), asyncio.Semaphore(2), []
+
+        async def other_run():
+            async with places:
+                await asyncio.sleep(0.3)
+
+        async def book(name):
+            async with places:
+                race.seen.append([*done])
+                await ctx.asleep(name, 60)
+                done.append(name)
+
+        others = [asyncio.create_task(other_run(), context=contextvars.Context())] if len(attempts) == 2 else []
+        await asyncio.gather(book("a"), book("b"), *others)
+
+    assert (resume(flow)[-1], attempts[1]) == ("succeeded", [[], []])
