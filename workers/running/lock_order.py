@@ -65,7 +65,7 @@ class Arrival(NamedTuple):
 
 
 class Held(NamedTuple):
-    """A task that has come too early. It waits at `gate`, so that it looks like any task at a lock."""
+    """A task that has come too early. It waits at `gate`, so that it looks like any task at a lock. A grant has no `lock`."""
 
     branch: Branch
     lock: object
@@ -144,7 +144,9 @@ class LockOrder:
         if key not in self._stored:
             if steps.seen > arrival.turn and _USERS.get(lock) is _MANY:
                 self.new.append(arrival._replace(key=key, lock=0, turn=steps.seen, number=steps.number))
-        elif self._is_early(key, None, steps.seen) and (order := steps.order_of_task()):
+            return taken
+        behind = any(each.lock is None for each in self.held.values())  # grants of one turn keep their order
+        if (behind or self._is_early(key, None, steps.seen)) and (order := steps.order_of_task()):
             try:
                 await self._hold(key, tree.current(), None, order)
             except BaseException:

@@ -312,8 +312,7 @@ class Order:
         (self._unstored if self._live else self._replaying).add(call)
         if call.inserted and call.signals is None:
             self.inserted.add(call)
-        if self._live and not self._todo:
-            self._lock_order.waits = []
+        self._lock_order.waits = [] if self._live and not self._todo else self._lock_order.waits
         if self._live or not self._todo:
             self.timers.go_live()
 

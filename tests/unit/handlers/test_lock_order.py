@@ -445,3 +445,26 @@ def test_a_wait_that_has_ended_meanwhile_returns_after_the_other_open_ones_have_
         await asyncio.gather(book("a"), book("b"), *others)
 
     assert (resume(flow)[-1], attempts[1]) == ("succeeded", [[], []])
+
+
+def test_a_freed_place_does_not_overtake_a_task_that_has_got_its_place_too_early(resume):
+    attempts = []
+
+    async def flow(ctx):
+        race, places = Race(attempts), asyncio.Semaphore(2)
+
+        async def other_run():
+            await places.acquire()
+
+        async def book(n):
+            async with places:
+                race.seen.append(n)
+                await ctx.astep(f"book {n}", int)
+            if n == 0 and not race.resumed:
+                places.release()
+
+        if not race.resumed:
+            await asyncio.create_task(other_run(), context=contextvars.Context())
+        await asyncio.gather(*map(book, range(3)))
+
+    assert (resume(flow), attempts) == (["succeeded"], [[0, 1, 2]] * 2)
