@@ -160,6 +160,8 @@ class LockOrder:
         key = caller.next_key(place, task := self._name_of(caller.mark, caller.path))
         if caller.count_of(place) > _MOST_IN_A_ROW or len(self._arrivals) >= _MOST_ARRIVALS or key in self._arrivals:
             return None
+        if any(each.has_twin for each in caller.lineage()):  # they may have swapped their items
+            return None
         if key in self._stored and self._names.get(lock, name := self._stored[key].lock) != name:
             self._drop(self._stored.pop(key))  # that was an arrival at another lock
         if stored := self._stored.get(key):

@@ -25,14 +25,17 @@ _FIELDS, _LETTERS, _DEPTH = 8, 200, 3
 
 
 def item_of(value: Any, depth: int = _DEPTH) -> object:
-    """The texts, numbers and dates in a new coroutine's arguments, and in their first fields. It runs no code of the app."""
+    """The texts, numbers and dates in a new coroutine's arguments, and in their first fields. It runs no code of the app.
+
+    It leaves out floats, which may be clocks.
+    """
     kind = type(value)
     parts: Iterable[object] = ()
     if kind in (str, bytes):
         return value[-_LETTERS:]
     if kind in (int, UUID):
         return hash(value)
-    if kind in (date, datetime, Decimal, float, PosixPath, PurePosixPath):
+    if kind in (date, datetime, Decimal, PosixPath, PurePosixPath):
         return str(value)
     if (
         kind is CoroutineType

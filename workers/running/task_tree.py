@@ -11,7 +11,7 @@ import math
 from contextlib import contextmanager
 from contextvars import Context
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary, WeakMethod, ref
+from weakref import WeakKeyDictionary, WeakMethod, WeakValueDictionary, ref
 from zlib import crc32
 
 from rota.workers.running.task_marks import is_app, item_of
@@ -52,9 +52,11 @@ class Branch:
     """Whether a timer without a row has fired for it during the replay, and it has finished no step since."""
     replays = False
     """Whether it, or a task of it, has come to a stored call."""
+    has_twin = False
+    """Whether it has run together with a task of its creator whose item looks the same."""
     on_cancel: Callable[[], Callable[[Branch, Any], None] | None] = type(None)
 
-    def __init__(self, parent: Branch | None, function: str, item: object = None) -> None:
+    def __init__(self, parent: Branch | None, function: str, item: int = 0) -> None:
         self.parent, self.function = parent, function
         self.timers: dict[Timer, None] = {}
         self._since_call: dict[str, int] = {}
@@ -64,7 +66,7 @@ class Branch:
         self.kind: int = _name(parent and parent.kind, function)
         if parent:
             self.path, self._anchor = parent.next_path(function), parent.next_key(function)
-            self.mark = parent.next_mark(_name(function, item))
+            self.mark = parent.next_mark(item)
         self._start = self._anchor
 
     @property
@@ -247,6 +249,7 @@ class Tree:
         """The timers that have fired since the latest step, without a race against one, each with its `may_decide`."""
         self.rivals: set[int] = set()
         """The paths of the tasks that have run together with another task of their creator."""
+        self._by_item: WeakValueDictionary[int, Branch] = WeakValueDictionary()
         self._newborn: Branch | None = None
         self._on_cancel: WeakMethod[Callable[[Branch, Any], None]] | None = None
 
@@ -280,7 +283,12 @@ class Tree:
     def start_task(self, create: Callable[[], asyncio.Task[Any]], coroutine: object) -> asyncio.Task[Any]:
         if asyncio.current_task(self.loop) is None and not self.branches:  # the main task of `asyncio.run`
             return create()
-        self._newborn = branch = Branch(self.current(), getattr(coroutine, "__name__", ""), item_of(coroutine))
+        parent, function = self.current(), getattr(coroutine, "__name__", "")
+        item = _name(parent.mark, function, item_of(coroutine))
+        self._newborn = branch = Branch(parent, function, item)
+        if (twin := self._by_item.get(item)) and (its := twin.task()) and not its.done():
+            twin.has_twin = branch.has_twin = True
+        self._by_item[item] = branch
         try:
             self._adopt(task := create(), branch)  # an eager task has already begun
         finally:

@@ -468,3 +468,19 @@ def test_a_freed_place_does_not_overtake_a_task_that_has_got_its_place_too_early
         await asyncio.gather(*map(book, range(3)))
 
     assert (resume(flow), attempts) == (["succeeded"], [[0, 1, 2]] * 2)
+
+
+def test_tasks_whose_items_look_alike_get_no_order_forced_on_them(resume):
+    attempts = []
+
+    async def flow(ctx):
+        race, lock = Race(attempts), asyncio.Lock()
+
+        async def one(item):
+            await race.work(item() != race.resumed)  # task 0 is always first
+            async with lock:
+                race.seen.append(item())
+
+        await asyncio.gather(*(one(lambda n=n: n) for n in sorted([0, 1], reverse=race.resumed)))
+
+    assert (resume(flow), attempts) == (["succeeded"], [[0, 1]] * 2)
