@@ -7,7 +7,7 @@ It also wraps asyncio's locks and semaphores, for `lock_order.py`.
 from __future__ import annotations
 
 import asyncio
-import sys
+import inspect
 from collections.abc import Hashable
 from contextlib import suppress
 from contextvars import Context, copy_context
@@ -62,7 +62,9 @@ def _tree_of_app() -> Tree | None:
     """The tree of a handler that calls a lock's method. None for the calls of Rota, of a library and of the lock itself."""
     with suppress(RuntimeError):  # another thread may hand the coroutine to the loop
         if tree := _tree(asyncio.get_running_loop(), None):
-            caller = sys._getframe(3)  # noqa: SLF001
+            here: Any = inspect.currentframe()
+            caller = here.f_back.f_back.f_back  # past the hook and its wrapper
+            del here  # it would be a cycle
             inner = caller.f_globals.get("__name__", "").startswith(("asyncio.locks", "rota."))
             if (caller.f_code.co_name == "__aenter__" or not inner) and (frame := calling_frame()) and is_app(frame):
                 return tree

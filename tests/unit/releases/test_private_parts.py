@@ -31,6 +31,7 @@ OWN = {
     "_app",
     "_call",
     "_start",
+    "_steps",
     "_as_on_dead",
     "_attempt",
     "_begin",
