@@ -71,6 +71,8 @@ _IN_OTHER_FOLDERS = {
         "workers.commits",
     ): "connection_pools group_commit orm_sessions transaction transaction_guard writes",
     ("workers", "workers.runtime"): "event_loop forks garbage lazy_results",
+    ("workers.running", "workers.steps"): "steps",
+    ("workers.running", "workers.steps.tasks"): "branches",
     ("workers", "workers.inbox"): "messages",
     ("workers", "workers.processes"): "process_metrics worker_processes",
 }

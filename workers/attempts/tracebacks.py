@@ -15,8 +15,8 @@ _CALLERS = (
     *("celery", "django.tasks", "django_tasks", "sentry_sdk", "sqlalchemy", "psycopg", "pymysql"),
 )
 """The modules whose frames come before those of a handler, or execute its writes."""
-_STEPS = os.path.join(os.path.dirname(os.path.dirname(__file__)), "running", "step")  # noqa: PTH118, PTH120 - no file is opened
-"""The start of the files whose frames lie between those of a handler and those of its step."""
+_STEPS = os.path.join(os.path.dirname(os.path.dirname(__file__)), "steps", "")  # noqa: PTH118, PTH120 - no file is opened
+"""The folder whose frames lie between those of a handler and those of its step."""
 _WRAPPERS = ("left_threads.py", "started_threads.py", "left_tasks.py", "shared_tasks.py", "log_capture.py")
 """The files of Rota that wrap functions of `threading`, asyncio and `logging`."""
 

@@ -24,11 +24,11 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
-from rota.workers.running.branches import Branches
-from rota.workers.running.loop_hooks import watch_loops, watch_running_loop
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left
 from rota.workers.runtime.run_threads import RunThread
+from rota.workers.steps.replay.loop_hooks import watch_loops, watch_running_loop
+from rota.workers.steps.tasks.branches import Branches
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine

@@ -31,11 +31,12 @@ from rota.workers.attempts import results
 from rota.workers.attempts.handover import MOST_WRITES
 from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
-from rota.workers.running import call_handler, step_calls, step_waits
-from rota.workers.running.branches import in_branch
-from rota.workers.running.step_failures import StepStoppedError
-from rota.workers.running.step_state import IN_STEP
-from rota.workers.running.steps import Steps as RunSteps
+from rota.workers.running import call_handler
+from rota.workers.steps import step_calls, step_waits
+from rota.workers.steps.step_failures import StepStoppedError
+from rota.workers.steps.step_state import IN_STEP
+from rota.workers.steps.steps import Steps as RunSteps
+from rota.workers.steps.tasks.branches import in_branch
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence

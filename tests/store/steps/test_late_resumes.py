@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 from rota import Context
-from rota.workers.running.branches import Branches
-from rota.workers.running.step_state import StepState
+from rota.workers.steps.step_state import StepState
+from rota.workers.steps.tasks.branches import Branches
 
 from tests.store.steps import test_steps
 from tests.store.stores import POSTGRES, on

@@ -8,9 +8,9 @@ import pytest
 import sqlalchemy as sa
 from rota import Context
 from rota.workers.commits.step_commits import StepCommits
-from rota.workers.running import step_outcomes
-from rota.workers.running.branches import outlasting
-from rota.workers.running.step_state import StepState
+from rota.workers.steps import step_outcomes
+from rota.workers.steps.step_state import StepState
+from rota.workers.steps.tasks.branches import outlasting
 
 from tests.store.steps import test_steps
 from tests.store.steps.test_late_resumes import winner
@@ -133,13 +133,13 @@ def test_no_commit_begins_while_a_busy_loop_passes_the_cancel_on(shop, hops):
 
 def test_a_commit_without_locks_lets_an_earlier_signal_win(shop, slow, monkeypatch):
     for limit in ("_HEAD_START", "_HELD"):
-        monkeypatch.setattr(f"rota.workers.running.step_turns.{limit}", BOUND)
+        monkeypatch.setattr(f"rota.workers.steps.replay.step_turns.{limit}", BOUND)
     race(shop, RIVALS["signal"], lambda: slow)
     assert shop.calls == [1, 1]
 
 
 def test_a_loop_of_commits_overtakes_a_signal_only_once(shop, slow, monkeypatch):
-    monkeypatch.setattr("rota.workers.running.step_turns._HEAD_START", 0)
+    monkeypatch.setattr("rota.workers.steps.replay.step_turns._HEAD_START", 0)
 
     async def charge(ctx, n):
         await until_async(lambda: slow)
@@ -209,7 +209,7 @@ def test_a_timeout_that_has_waited_for_a_commit_also_waits_for_the_cancelled_los
 
 
 def test_a_replay_keeps_no_signal_for_a_wait_that_is_stored_as_cancelled(shop, monkeypatch):
-    monkeypatch.setattr("rota.workers.running.branches.PATIENCE", 2 * BOUND)
+    monkeypatch.setattr("rota.workers.steps.tasks.branches.PATIENCE", 2 * BOUND)
     names = ["pack"]
 
     async def flow(ctx: Context):

@@ -20,10 +20,10 @@ from rota.sched.store.postgres.connections.link import translate
 from rota.workers.commits import step_commits
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.group_commit import Failure
-from rota.workers.running import step_parking
 from rota.workers.running.context import RunContext
 from rota.workers.running.failure_log import log_attempt
 from rota.workers.simulated import SimulatedWorker, Trusted
+from rota.workers.steps import step_parking
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
 from tests.waiting import BOUND

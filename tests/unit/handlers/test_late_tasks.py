@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 from rota import Context, Snooze
-from rota.workers.running import branches
+from rota.workers.steps.tasks import branches
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_step_doubts import OtherLock

@@ -260,7 +260,7 @@ def test_a_step_that_both_paths_reach_hides_no_detour(start, raises, in_fallback
 
 
 def test_a_lock_hides_no_detour(start, monkeypatch):
-    monkeypatch.setattr("rota.workers.running.branches.PATIENCE", 0.2)
+    monkeypatch.setattr("rota.workers.steps.tasks.branches.PATIENCE", 0.2)
     read, once, shipped = failing(KeyError()), failing(OSError()), []
 
     async def flow(ctx: Context):

@@ -8,8 +8,8 @@ from contextlib import suppress
 import pytest
 import sqlalchemy as sa
 from rota import Context
-from rota.workers.running import branches
-from rota.workers.running.steps import Steps
+from rota.workers.steps.steps import Steps
+from rota.workers.steps.tasks import branches
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_step_timeouts import limited

@@ -29,8 +29,8 @@ from rota import App, Cancel, Context, Limit, NoRetry, NoSignal, Retry, RetryAft
 from rota.sched.store.shared_links import SharedAsyncLink
 from rota.testing import Sandbox
 from rota.workers.commits.step_commits import StepCommits
-from rota.workers.running.step_timeouts import Timeouts
-from rota.workers.running.steps import Steps
+from rota.workers.steps.replay.step_timeouts import Timeouts
+from rota.workers.steps.steps import Steps
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import after_a_while, outcomes, reason
@@ -117,7 +117,7 @@ def test_the_steps_beside_a_step_do_not_renew_its_attempts_but_a_redrive_does(st
     ("retry", "calls"), [(Retry(never=KeyError), 1), (Retry(attempts=9, base=80, cap=80, retry_for=150), 3)]
 )
 def test_the_policy_of_a_step_decides_about_its_error(start, monkeypatch, retry, calls):
-    monkeypatch.setattr("rota.workers.running.steps.CHANCE.random", lambda: 0.5)
+    monkeypatch.setattr("rota.workers.steps.steps.CHANCE.random", lambda: 0.5)
     ship = failing(*[KeyError()] * 9)
     box, _ = start(lambda ctx: ctx.step("ship", step(retry=retry)(ship)))
     box.advance("1d")
@@ -788,7 +788,7 @@ def test_an_error_that_only_leaves_through_further_tasks_is_retried(start, way):
 
 
 def test_a_retry_does_not_replay_a_step_that_got_only_a_part_of_the_results(start, monkeypatch):
-    monkeypatch.setattr("rota.workers.running.branches.PATIENCE", 0.05)
+    monkeypatch.setattr("rota.workers.steps.tasks.branches.PATIENCE", 0.05)
     fetch, saved = failing(KeyError()), []
 
     async def flow(ctx: Context):

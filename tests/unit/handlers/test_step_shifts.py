@@ -12,10 +12,11 @@ import anyio
 import pytest
 import sqlalchemy as sa
 from rota import Context, NoRetry, Snooze
-from rota.workers.running import branches, shared_locks
-from rota.workers.running.branches import Branches
-from rota.workers.running.loop_hooks import watch_running_loop
-from rota.workers.running.shared_locks import SharedLocks
+from rota.workers.steps.replay import shared_locks
+from rota.workers.steps.replay.loop_hooks import watch_running_loop
+from rota.workers.steps.replay.shared_locks import SharedLocks
+from rota.workers.steps.tasks import branches
+from rota.workers.steps.tasks.branches import Branches
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import outcomes

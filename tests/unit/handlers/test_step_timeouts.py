@@ -90,7 +90,7 @@ def test_a_thread_commits_nothing_while_its_cancel_is_on_the_way(start):
 
 
 def test_a_timeout_still_frees_a_commit_that_waits_for_another_step(start, during_commit, monkeypatch):
-    monkeypatch.setattr("rota.workers.running.step_timeouts.LOCK_SECONDS", 0.05)
+    monkeypatch.setattr("rota.workers.steps.replay.step_timeouts.LOCK_SECONDS", 0.05)
     freed = []
 
     async def flow(ctx: Context):

@@ -14,8 +14,9 @@ import pytest
 import uvloop
 from rota import App, Context, NoSignal, Retry, UsageError
 from rota.testing import Sandbox
-from rota.workers.running import branches, step_state, step_waits
 from rota.workers.runtime import event_loop
+from rota.workers.steps import step_state, step_waits
+from rota.workers.steps.tasks import branches
 
 from tests.waiting import BOUND, until
 

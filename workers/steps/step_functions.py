@@ -27,10 +27,10 @@ from rota.sched.store.transaction import run_now
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.transaction import TURN, refuse_if_over
-from rota.workers.running.branches import LOOK_SECONDS, outlasting
-from rota.workers.running.step_failures import StepStoppedError
-from rota.workers.running.step_state import IN_STEP, StepState
 from rota.workers.runtime.run_threads import SERVING
+from rota.workers.steps.step_failures import StepStoppedError
+from rota.workers.steps.step_state import IN_STEP, StepState
+from rota.workers.steps.tasks.branches import LOOK_SECONDS, outlasting
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps as Statements
     from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempts.attempt import Commit, Halt
-    from rota.workers.running.step_order import Call
+    from rota.workers.steps.replay.step_order import Call
 
 
 class Function(NamedTuple):

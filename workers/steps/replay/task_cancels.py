@@ -9,14 +9,14 @@ from __future__ import annotations
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
-from rota.workers.running.branches import ends_failed_group, is_locked
+from rota.workers.steps.tasks.branches import ends_failed_group, is_locked
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
 
     from rota.sched.model.steps import Step
-    from rota.workers.running.step_doubts import Doubts
-    from rota.workers.running.task_tree import Branch
+    from rota.workers.steps.replay.step_doubts import Doubts
+    from rota.workers.steps.tasks.task_tree import Branch
 
 
 class Cancels:

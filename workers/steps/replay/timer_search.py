@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
-from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_working
-from rota.workers.running.step_doubts import Firing
-from rota.workers.running.task_tree import SLEEP, TIMEOUT
+from rota.workers.steps.replay.step_doubts import Firing
+from rota.workers.steps.tasks.branches import awaited_tasks, is_idle, is_locked, is_working
+from rota.workers.steps.tasks.task_tree import SLEEP, TIMEOUT
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Iterator
 
-    from rota.workers.running.branches import Branches
-    from rota.workers.running.step_doubts import Doubts
-    from rota.workers.running.task_tree import Branch, Timer
+    from rota.workers.steps.replay.step_doubts import Doubts
+    from rota.workers.steps.tasks.branches import Branches
+    from rota.workers.steps.tasks.task_tree import Branch, Timer
 
 _LISTED = 20
 """A row names at most this many steps."""

@@ -13,12 +13,12 @@ from contextvars import Context
 from typing import TYPE_CHECKING, Protocol
 
 from rota.workers.commits.transaction import TURN
-from rota.workers.running.branches import LOOK_SECONDS
+from rota.workers.steps.tasks.branches import LOOK_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from rota.workers.running.branches import Branches
+    from rota.workers.steps.tasks.branches import Branches
 
 _SPARE, _HIGHEST = 8, 2**30
 """The free turns for steps that have yet to begin, and the turn above which none stay free. Postgres stores 32 bits."""

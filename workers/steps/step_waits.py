@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
     from rota.sched.model.policy import Duration
     from rota.sched.store.transaction import Work
-    from rota.workers.running.step_order import Call
-    from rota.workers.running.steps import Steps
+    from rota.workers.steps.replay.step_order import Call
+    from rota.workers.steps.steps import Steps
 
 POLL_SECONDS = 0.1, 1.0
 """The first and the longest pause before a wait that stays in the worker asks the store again."""

@@ -9,13 +9,13 @@ from functools import lru_cache
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
-from rota.workers.running.task_marks import attributes, is_app
+from rota.workers.steps.tasks.task_marks import attributes, is_app
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from types import CodeType, FrameType
 
-    from rota.workers.running.task_tree import Branch, Tree
+    from rota.workers.steps.tasks.task_tree import Branch, Tree
 
 _COLLECTORS = ("gather.", "TaskGroup.", "_release_waiter")
 _CHANNELS = ("Event", "Queue", "Condition", "SendStream", "ReceiveStream")

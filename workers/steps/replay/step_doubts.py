@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.errors import Refused
 from rota.sched.handlers.exceptions import NoRetry
 from rota.workers.attempts.attempt import OUTSIDE
-from rota.workers.running.task_tree import SLEEP
+from rota.workers.steps.tasks.task_tree import SLEEP
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from rota.sched.model.steps import Step
-    from rota.workers.running.task_tree import Timer
+    from rota.workers.steps.tasks.task_tree import Timer
 
 _REMEDY = (
     "if a deploy has changed the steps, take it back, and redrive without --from-step. Otherwise work outside the steps has "

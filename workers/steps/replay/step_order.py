@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import heapq
 import json
-import logging
 import math
 import time
 from collections import OrderedDict
@@ -23,27 +22,27 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import seconds_between
 from rota.sched.handlers.context import CURRENT
-from rota.workers.running import branches
-from rota.workers.running.branches import LOOK_SECONDS
-from rota.workers.running.late_tasks import LateTasks
-from rota.workers.running.shared_locks import SharedLocks, shut_out
-from rota.workers.running.step_timeouts import Timeouts
-from rota.workers.running.step_timers import Timers
-from rota.workers.running.step_turns import Turns
-from rota.workers.running.task_ties import FanOut, Ties, ties_of
+from rota.workers.steps import log
+from rota.workers.steps.replay.late_tasks import LateTasks
+from rota.workers.steps.replay.shared_locks import SharedLocks, shut_out
+from rota.workers.steps.replay.step_timeouts import Timeouts
+from rota.workers.steps.replay.step_timers import Timers
+from rota.workers.steps.replay.step_turns import Turns
+from rota.workers.steps.tasks import branches
+from rota.workers.steps.tasks.branches import LOOK_SECONDS
+from rota.workers.steps.tasks.task_ties import FanOut, Ties, ties_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
     from rota.sched.model.policy import Retry
     from rota.sched.model.steps import Step
-    from rota.workers.running.branches import Branches
-    from rota.workers.running.lock_order import LockOrder
-    from rota.workers.running.step_doubts import Doubts, Firing
-    from rota.workers.running.task_cancels import Cancels
-    from rota.workers.running.task_tree import Branch
+    from rota.workers.steps.replay.lock_order import LockOrder
+    from rota.workers.steps.replay.step_doubts import Doubts, Firing
+    from rota.workers.steps.replay.task_cancels import Cancels
+    from rota.workers.steps.tasks.branches import Branches
+    from rota.workers.steps.tasks.task_tree import Branch
 
-log = logging.getLogger("rota.workers.steps")
 
 _DELAYED = (
     "the resume of run %s has waited %g s for tasks to come back to their stored steps, and goes on without them: unless a "

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -17,15 +16,15 @@ from rota.sched.store.common.steps import stored_steps
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.attempts.judge_attempt import describe, verdict_in
 from rota.workers.commits.transaction import TURN
-from rota.workers.running.step_failures import Failure
-from rota.workers.running.stored_errors import Packer, is_stand_in, rebuilt
+from rota.workers.steps import log
+from rota.workers.steps.step_failures import Failure
+from rota.workers.steps.stored_errors import Packer, is_stand_in, rebuilt
 
 if TYPE_CHECKING:
     from rota.sched.store.transaction import Work
-    from rota.workers.running.step_order import Call
-    from rota.workers.running.step_state import StepState
+    from rota.workers.steps.replay.step_order import Call
+    from rota.workers.steps.step_state import StepState
 
-log = logging.getLogger("rota.workers.steps")
 
 _LEFT = (
     "run %s has cancelled its call %r and gone on, but that neither stops nor undoes the call's children: in a saga, use "

@@ -14,15 +14,15 @@ import asyncio
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
-from rota.workers.running.branches import awaited_tasks, frames_of, is_idle, is_locked, is_working, waits_in
-from rota.workers.running.shared_locks import shut_out, wants_lock
+from rota.workers.steps.replay.shared_locks import shut_out, wants_lock
+from rota.workers.steps.tasks.branches import awaited_tasks, frames_of, is_idle, is_locked, is_working, waits_in
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
 
     from rota.sched.model.steps import Step
-    from rota.workers.running.step_timers import Timers
-    from rota.workers.running.task_tree import Branch, Tree
+    from rota.workers.steps.replay.step_timers import Timers
+    from rota.workers.steps.tasks.task_tree import Branch, Tree
 
 
 class Lag(NamedTuple):

@@ -14,17 +14,17 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.exceptions import NoRetry
 from rota.workers.attempts.judge_attempt import DETAILS
-from rota.workers.running.branches import BRANCHES, entered, held_by
+from rota.workers.steps.tasks.branches import BRANCHES, entered, held_by
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Work
-    from rota.workers.running.branches import Branches
-    from rota.workers.running.step_functions import Function
-    from rota.workers.running.step_order import Call, Order
-    from rota.workers.running.step_state import StepState
+    from rota.workers.steps.replay.step_order import Call, Order
+    from rota.workers.steps.step_functions import Function
+    from rota.workers.steps.step_state import StepState
+    from rota.workers.steps.tasks.branches import Branches
 
 
 @dataclass

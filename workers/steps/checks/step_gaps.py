@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
 from rota.workers.attempts.judge_attempt import summary_of
-from rota.workers.running import branches
+from rota.workers.steps.tasks import branches
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Work
-    from rota.workers.running.step_order import Call
-    from rota.workers.running.step_state import StepState
+    from rota.workers.steps.replay.step_order import Call
+    from rota.workers.steps.step_state import StepState
 
 
 class Gaps:

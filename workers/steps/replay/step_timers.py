@@ -11,18 +11,18 @@ from functools import partial
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
-from rota.workers.running.step_doubts import Firing
-from rota.workers.running.task_tree import SLEEP, TIMEOUT
-from rota.workers.running.timer_search import Found, TimerSearch, any_locked
+from rota.workers.steps.replay.step_doubts import Firing
+from rota.workers.steps.replay.timer_search import Found, TimerSearch, any_locked
+from rota.workers.steps.tasks.task_tree import SLEEP, TIMEOUT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, Protocol
 
-    from rota.workers.running.branches import Branches
-    from rota.workers.running.step_doubts import Doubts
-    from rota.workers.running.step_timeouts import Timeouts
-    from rota.workers.running.task_tree import Branch, Timer
+    from rota.workers.steps.replay.step_doubts import Doubts
+    from rota.workers.steps.replay.step_timeouts import Timeouts
+    from rota.workers.steps.tasks.branches import Branches
+    from rota.workers.steps.tasks.task_tree import Branch, Timer
 
     class Replay(Protocol):
         """The members of `Order` that `Timers` uses."""

@@ -22,8 +22,8 @@ from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import run_awaited
-from rota.workers.running.task_tree import Tree
 from rota.workers.runtime.left_tasks import variables_of
+from rota.workers.steps.tasks.task_tree import Tree
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterator

@@ -37,7 +37,7 @@ from rota.sched.store.transaction import transaction
 from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import DETAILS, call_again, summary_of
 from rota.workers.commits.transaction import TURN
-from rota.workers.running.step_waits import POLL_SECONDS, deadline, length_of
+from rota.workers.steps.step_waits import POLL_SECONDS, deadline, length_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -47,8 +47,8 @@ if TYPE_CHECKING:
     from rota.sched.store.common.children import Called
     from rota.sched.store.transaction import Steps as Statements
     from rota.sched.store.transaction import Work
-    from rota.workers.running.step_order import Call
-    from rota.workers.running.steps import Steps
+    from rota.workers.steps.replay.step_order import Call
+    from rota.workers.steps.steps import Steps
 
 _OF_CHILD = Policy(child=True)
 STOP_SECONDS, AWAIT_SECONDS = 4.0, 60.0

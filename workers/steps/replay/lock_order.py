@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 from bisect import bisect
 from collections import OrderedDict, defaultdict
 from contextlib import ExitStack
@@ -18,16 +17,16 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from rota.sched.model.steps import in_turns
-from rota.workers.running.branches import awaited_tasks, is_idle, is_locked, is_working
+from rota.workers.steps import log
+from rota.workers.steps.tasks.branches import awaited_tasks, is_idle, is_locked, is_working
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from rota.sched.model.steps import Step
     from rota.workers.attempts.attempt import Attempt
-    from rota.workers.running.task_tree import Branch, Tree
+    from rota.workers.steps.tasks.task_tree import Branch, Tree
 
-log = logging.getLogger("rota.workers.steps")
 
 _DISORDER = (
     "the tasks of run %s have come to a lock in another order than the first time, because of a deploy or of work outside the "

@@ -21,8 +21,8 @@ from rota.sched.handlers.exceptions import NoRetry, NoSignal
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.attempts.judge_attempt import verdict_in
-from rota.workers.running.branches import handled_by, held_by, in_branch
 from rota.workers.runtime.left_threads import forget
+from rota.workers.steps.tasks.branches import handled_by, held_by, in_branch
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

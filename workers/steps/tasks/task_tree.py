@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, WeakMethod, WeakValueDictionary, ref
 from zlib import crc32
 
-from rota.workers.running.task_marks import is_app, item_of
+from rota.workers.steps.tasks.task_marks import is_app, item_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

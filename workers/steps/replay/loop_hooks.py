@@ -15,16 +15,16 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
-from rota.workers.running.branches import BRANCHES, own_tree
-from rota.workers.running.lock_order import LockOrder, note_user
-from rota.workers.running.task_marks import is_app, place_of
-from rota.workers.running.task_tree import calling_frame
 from rota.workers.runtime.left_threads import around, wrap
+from rota.workers.steps.replay.lock_order import LockOrder, note_user
+from rota.workers.steps.tasks.branches import BRANCHES, own_tree
+from rota.workers.steps.tasks.task_marks import is_app, place_of
+from rota.workers.steps.tasks.task_tree import calling_frame
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rota.workers.running.task_tree import Tree
+    from rota.workers.steps.tasks.task_tree import Tree
 
 
 def _tree(loop: asyncio.AbstractEventLoop, variables: Context | None) -> Tree | None:

@@ -22,16 +22,16 @@ from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
 from rota.sched.model.steps import Step, call_name
 from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import DETAILS, UNDONE, summary_of, verdict_in
-from rota.workers.running import branches
-from rota.workers.running.step_failures import Failure, handled_around
-from rota.workers.running.step_outcomes import is_passing
+from rota.workers.steps.step_failures import Failure, handled_around
+from rota.workers.steps.step_outcomes import is_passing
+from rota.workers.steps.tasks import branches
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rota.sched.store.transaction import Work
-    from rota.workers.running.step_order import Call
-    from rota.workers.running.step_state import StepState
+    from rota.workers.steps.replay.step_order import Call
+    from rota.workers.steps.step_state import StepState
 
 
 class _Note(NamedTuple):

@@ -6,22 +6,21 @@ Otherwise later outcomes would overtake these tasks, and a saga would forget wha
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.chance import CHANCE
 from rota.sched.handlers.exceptions import Snooze
-from rota.workers.running import branches
-from rota.workers.running.branches import entered, frames_of, held_by, is_idle, is_locked, waits_in
-from rota.workers.running.task_marks import attributes, is_app
+from rota.workers.steps import log
+from rota.workers.steps.tasks import branches
+from rota.workers.steps.tasks.branches import entered, frames_of, held_by, is_idle, is_locked, waits_in
+from rota.workers.steps.tasks.task_marks import attributes, is_app
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
 
-    from rota.workers.running.branches import Branches
+    from rota.workers.steps.tasks.branches import Branches
 
-log = logging.getLogger("rota.workers.steps")
 
 _OVERDUE = (
     "the resume of run %s waits for a lock, semaphore or queue on the way to a stored step. Unless a deploy has changed the "

@@ -24,17 +24,17 @@ from typing import TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.steps import in_turns
-from rota.workers.running.branches import LOOK_SECONDS
-from rota.workers.running.step_outcomes import fired
 from rota.workers.runtime.left_threads import POOL_CALL, PoolCall
+from rota.workers.steps.step_outcomes import fired
+from rota.workers.steps.tasks.branches import LOOK_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.model.steps import Step
-    from rota.workers.running.step_failures import Failure
-    from rota.workers.running.step_order import Call
-    from rota.workers.running.step_state import StepState
+    from rota.workers.steps.replay.step_order import Call
+    from rota.workers.steps.step_failures import Failure
+    from rota.workers.steps.step_state import StepState
 
 _RACE, _TIMEOUT, _OVERTAKES = "race of threads", "timeout of a thread", "overtakes a thread"
 """The kinds of the stored timers that stand for giving up."""

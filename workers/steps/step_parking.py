@@ -8,7 +8,6 @@ comes.
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
@@ -21,18 +20,18 @@ from rota.sched.store.optional import Throwaway, lacks
 from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import sleep, verdict_in
 from rota.workers.commits.transaction import TURN
-from rota.workers.running import branches
-from rota.workers.running.branches import LOOK_SECONDS
-from rota.workers.running.step_failures import watchers
-from rota.workers.running.step_outcomes import go_on
+from rota.workers.steps import log
+from rota.workers.steps.step_failures import watchers
+from rota.workers.steps.step_outcomes import go_on
+from rota.workers.steps.tasks import branches
+from rota.workers.steps.tasks.branches import LOOK_SECONDS
 
 if TYPE_CHECKING:
     from rota.sched.store.transaction import Work
-    from rota.workers.running.branches import Branches, Look
-    from rota.workers.running.step_order import Call
-    from rota.workers.running.step_state import StepState
+    from rota.workers.steps.replay.step_order import Call
+    from rota.workers.steps.step_state import StepState
+    from rota.workers.steps.tasks.branches import Branches, Look
 
-log = logging.getLogger("rota.workers.steps")
 
 ACTED = (
     "the handler has submitted a job or committed a transaction outside the steps, which each resume would do again: "

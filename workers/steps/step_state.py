@@ -24,9 +24,9 @@ from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
-from rota.workers.running.branches import LOOK_SECONDS, outlasting
-from rota.workers.running.step_doubts import Doubts
-from rota.workers.running.step_failures import Failures
+from rota.workers.steps.replay.step_doubts import Doubts
+from rota.workers.steps.step_failures import Failures
+from rota.workers.steps.tasks.branches import LOOK_SECONDS, outlasting
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
-    from rota.workers.running.branches import Branches
-    from rota.workers.running.step_order import Call
-    from rota.workers.running.step_turns import Racer
+    from rota.workers.steps.replay.step_order import Call
+    from rota.workers.steps.replay.step_turns import Racer
+    from rota.workers.steps.tasks.branches import Branches
 
 IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
 """The `StepAttempt` whose function is running in this thread or task."""

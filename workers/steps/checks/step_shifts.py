@@ -14,19 +14,19 @@ from bisect import bisect_right
 from typing import TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
-from rota.workers.running.shared_locks import held_locks
-from rota.workers.running.step_outcomes import log
-from rota.workers.running.task_cancels import Cancels
-from rota.workers.running.task_ties import collectors_of
+from rota.workers.steps import log
+from rota.workers.steps.replay.shared_locks import held_locks
+from rota.workers.steps.replay.task_cancels import Cancels
+from rota.workers.steps.tasks.task_ties import collectors_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Work
-    from rota.workers.running.step_order import Call, Order
-    from rota.workers.running.step_state import StepState
-    from rota.workers.running.task_tree import Branch
+    from rota.workers.steps.replay.step_order import Call, Order
+    from rota.workers.steps.step_state import StepState
+    from rota.workers.steps.tasks.task_tree import Branch
 
 _SHIFTED = (
     "has %s step %r in this resume, because its code or data from outside its steps has changed, so its asyncio tasks may "

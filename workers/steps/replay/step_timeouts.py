@@ -14,12 +14,12 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rota.workers.commits.transaction import TURN
-from rota.workers.running.branches import LOOK_SECONDS
+from rota.workers.steps.tasks.branches import LOOK_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rota.workers.running.branches import Branches
+    from rota.workers.steps.tasks.branches import Branches
 
 LOCK_SECONDS = 5.0
 """While another step runs, a timeout waits only this long. That step may hold a lock which the commit needs."""

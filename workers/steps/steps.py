@@ -31,21 +31,22 @@ from rota.sched.store.transaction import run_awaited, run_now, transaction
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import describe, judge, summary_of, unsure, verdict_in
 from rota.workers.commits.transaction import TURN, refuse_if_over
-from rota.workers.running import branches, step_outcomes
-from rota.workers.running.branches import BRANCHES, Branches
-from rota.workers.running.lock_order import LockOrder
-from rota.workers.running.loop_hooks import watch_running_loop
-from rota.workers.running.shared_locks import SharedLocks
-from rota.workers.running.step_detours import Detours
-from rota.workers.running.step_failures import Failure, reads_errors
-from rota.workers.running.step_functions import Function, StepAttempt, conversion_of
-from rota.workers.running.step_gaps import Gaps
-from rota.workers.running.step_order import Call, Order
-from rota.workers.running.step_parking import ACTED, Parking, log
-from rota.workers.running.step_retries import Unsettled, begin_retry, fingerprint, is_only_holder
-from rota.workers.running.step_shifts import Shifts
-from rota.workers.running.step_state import IN_STEP, StepState
-from rota.workers.running.step_threads import Threads
+from rota.workers.steps import log, step_outcomes
+from rota.workers.steps.checks.step_detours import Detours
+from rota.workers.steps.checks.step_gaps import Gaps
+from rota.workers.steps.checks.step_retries import Unsettled, begin_retry, fingerprint, is_only_holder
+from rota.workers.steps.checks.step_shifts import Shifts
+from rota.workers.steps.checks.step_threads import Threads
+from rota.workers.steps.replay.lock_order import LockOrder
+from rota.workers.steps.replay.loop_hooks import watch_running_loop
+from rota.workers.steps.replay.shared_locks import SharedLocks
+from rota.workers.steps.replay.step_order import Call, Order
+from rota.workers.steps.step_failures import Failure, reads_errors
+from rota.workers.steps.step_functions import Function, StepAttempt, conversion_of
+from rota.workers.steps.step_parking import ACTED, Parking
+from rota.workers.steps.step_state import IN_STEP, StepState
+from rota.workers.steps.tasks import branches
+from rota.workers.steps.tasks.branches import BRANCHES, Branches
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
