@@ -155,6 +155,12 @@ def _from_step(name: str) -> str:
     return f"redrive the run with --from-step {name!r}, unless its handler has undone earlier steps"
 
 
+def off_path(step: str, why: str) -> NoRetry:
+    """The error for a resume that has left its stored path at a step. A person has to decide, so `explain` offers no redrive."""
+    vars(error := NoRetry(why))[DETAILS] = {"then": step}
+    return error
+
+
 def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     """The reason for the death of a run whose handler has acted on an error, and has then raised it."""
     summary, then = summary_of(error), OUTSIDE if step.then == OUTSIDE else f"step {step.then!r}"

@@ -21,7 +21,7 @@ from rota.sched.model.steps import MOST_STEPS, RUN_LIMIT, Step, call_name, timer
 from rota.sched.store.common.steps import keep_calls, keeping_steps
 from rota.sched.store.transaction import run_awaited
 from rota.workers.attempts.attempt import FailedStep, Halt
-from rota.workers.attempts.judge_attempt import judge
+from rota.workers.attempts.judge_attempt import judge, off_path
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
 from rota.workers.steps.replay.step_doubts import Doubts
@@ -113,10 +113,11 @@ class StepState:
             if (turn := name in stored and not stored[name].call_of and stored[name].turn) and any(
                 (row.after_turn or 0) >= turn for row in stored.values() if row.number != stored[name].number
             ):
-                return NoRetry(
+                return off_path(
+                    name,
                     f"the handler has got the result of step {name!r} before, but cancels or skips that step now, probably because a "
                     "deadline has passed meanwhile: compute the length of the timeout in a step. If a deploy has changed the steps, "
-                    "take it back, and redrive the run"
+                    "take it back, and redrive the run",
                 )
         return None
 
@@ -124,9 +125,10 @@ class StepState:
         if not self.expected:
             return None
         then, name = next(iter(self.expected.items()))
-        return NoRetry(
+        return off_path(
+            then,
             f"the handler has not gone on to step {then!r} again, probably because the class of the stored error of step {name!r} "
-            "did not exist yet: catch a base class that can be imported, or raise an error of your own in the step's function"
+            "did not exist yet: catch a base class that can be imported, or raise an error of your own in the step's function",
         )
 
     def halt(self, halt: Halt) -> None:

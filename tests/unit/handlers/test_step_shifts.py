@@ -64,6 +64,7 @@ def test_a_shift_stops_the_run_until_the_deploy_is_taken_back(start, caplog, old
     box.advance("1h")
     assert (outcomes(box), effects) == (["sleep", "dead"], [path])
     assert "take the deploy back" in caplog.text
+    assert box.client.explain(job)[0].remedy.startswith("rota show ")  # a redrive would take the second path
     names[:] = old
     box.client.redrive(job)
     box.advance("1h")
@@ -350,8 +351,8 @@ def test_a_list_does_not_change_because_an_added_step_holds_up_its_task(start, w
 
 @pytest.mark.parametrize("change", ["added last", "added wait", "added first", "removed", "none"])
 @pytest.mark.parametrize("crashed", [False, True])
-@pytest.mark.parametrize("taken_back", [False, True])
-def test_a_cancel_does_not_meet_a_task_at_another_place(start, change, crashed, taken_back):  # noqa: C901
+@pytest.mark.parametrize("redriven_too_early", [False, True])
+def test_a_cancel_does_not_meet_a_task_at_another_place(start, change, crashed, redriven_too_early):  # noqa: C901
     deployed, seen = [], []
 
     async def flow(ctx: Context):
@@ -393,11 +394,14 @@ def test_a_cancel_does_not_meet_a_task_at_another_place(start, change, crashed, 
     box.advance("1h")
     if change != "none":
         assert (outcomes(box), seen) == (["sleep", "dead"], [])
-        deployed *= not taken_back
+        if redriven_too_early:
+            box.client.redrive(job)
+            box.advance("1h")
+            assert (outcomes(box)[-1], seen) == ("dead", [])
+        deployed.clear()
         box.client.redrive(job)
         box.advance("1h")
-    assert outcomes(box)[-1] == "succeeded"
-    assert deployed or seen == [{"booked", "begun"}]
+    assert (outcomes(box)[-1], seen) == ("succeeded", [{"booked", "begun"}])
 
 
 @pytest.mark.parametrize("way", ["cancel", "leave", "timeout", "locked timeout"])
@@ -434,7 +438,7 @@ def test_the_handler_does_not_go_on_without_a_task_that_it_has_seen_finish(start
     deployed.append(True)
     box.advance("2d")
     assert (outcomes(box)[-1], seen) == ("dead", [])
-    assert "Do not redrive it as it is" in caplog.text
+    assert "A redrive alone stops here again" in caplog.text
     deployed.clear()
     box.client.redrive(job)
     box.advance("2d")

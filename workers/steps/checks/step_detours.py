@@ -21,7 +21,7 @@ from rota.sched.base.shell import word
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
 from rota.sched.model.steps import Step, call_name
 from rota.workers.attempts.attempt import FailedStep
-from rota.workers.attempts.judge_attempt import DETAILS, UNDONE, summary_of, verdict_in
+from rota.workers.attempts.judge_attempt import UNDONE, off_path, summary_of, verdict_in
 from rota.workers.steps.step_failures import Failure, handled_around
 from rota.workers.steps.step_outcomes import is_passing
 from rota.workers.steps.tasks import branches
@@ -165,11 +165,10 @@ class Detours:
         for name, note in self._owed.items():
             skipped = name not in self._steps.occurrences and self._reached <= self._ends[note.detour]
             if skipped and note.after_turn <= turn and note.error != handling:
-                error = NoRetry(
+                return off_path(
+                    name,
                     f"the handler has begun step {name!r} because code outside the steps raised {note.error}, but takes "
                     "another path in this resume: move that code into a step. Check what the handler has done. "
-                    f"{UNDONE}. Otherwise redrive the run with --from-step={word(name)}"
+                    f"{UNDONE}. Otherwise redrive the run with --from-step={word(name)}",
                 )
-                vars(error)[DETAILS] = {"then": name}
-                return error
         return None

@@ -11,8 +11,7 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
-from rota.sched.handlers.exceptions import NoRetry
-from rota.workers.attempts.judge_attempt import summary_of
+from rota.workers.attempts.judge_attempt import off_path, summary_of
 from rota.workers.steps.tasks import branches
 
 if TYPE_CHECKING:
@@ -51,10 +50,11 @@ class Gaps:
         while tasks and self._went_on(call) and time.monotonic() < limit and (yield tasks.look_from_outside()).working:
             yield asyncio.sleep(branches.LOOK_SECONDS)
         if then := self._went_on(call) or steps.doubts.after_unstored_timeout(call.name, gaps=bool(self._after)):
-            error = NoRetry(
+            error = off_path(
+                then,
                 f"an error or a timeout has probably stopped or skipped step {call.name!r} or a later one under Rota 0.5, which stored "
                 f"neither, and the handler has gone on to step {then!r}: if it is safe to call all steps without a result now, "
-                "redrive the run. Otherwise first deploy a handler that skips them"
+                "redrive the run. Otherwise first deploy a handler that skips them",
             )
             steps.refuse(error)
             steps.new_number(call)

@@ -12,8 +12,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.handlers.exceptions import NoRetry
-from rota.workers.attempts.judge_attempt import DETAILS
+from rota.workers.attempts.judge_attempt import off_path
 from rota.workers.steps.tasks.branches import BRANCHES, entered, held_by
 
 if TYPE_CHECKING:
@@ -67,8 +66,8 @@ class Unsettled:
         if look.working or look.locked or any(each.outcome for each in steps.calls.copy()):
             return
         for name in (name for name in later if name not in steps.occurrences):
-            raise _refusal(
-                call,
+            raise off_path(
+                call.name,
                 f"the handler has run step {name!r} when step {first.call_of!r} had failed, but goes on to {call.name!r} in this "
                 "retry, probably because it had noticed the error: catch the error with `except`, so that Rota stores it. "
                 f"Check what {name!r} has done. To go on without it, redrive the run with --from-step and that step",
@@ -88,18 +87,12 @@ class Unsettled:
         """
         notes = json.loads(call.row.result) if call.row and call.row.result else {}
         if self.retried and "arguments" in notes and (self.awaited or notes["arguments"] != fingerprint(function)):
-            raise _refusal(
-                call,
+            raise off_path(
+                call.name,
                 f"the handler has run step {call.name!r} when step {self.retried!r} had failed, and so without its result: give the "
                 "failing function @step(retry=...), so that no other task goes on too early. "
                 f"Check what {call.name!r} has done. To repeat it, redrive the run with --from-step and that step",
             )
-
-
-def _refusal(call: Call, why: str) -> NoRetry:
-    """An error for which `explain` offers no plain redrive, which would go on as if the path were the same."""
-    vars(error := NoRetry(why))[DETAILS] = {"then": call.name}
-    return error
 
 
 def fingerprint(function: Function) -> int | None:

@@ -13,7 +13,7 @@ import math
 from bisect import bisect_right
 from typing import TYPE_CHECKING
 
-from rota.sched.handlers.exceptions import NoRetry
+from rota.workers.attempts.judge_attempt import off_path
 from rota.workers.steps import log
 from rota.workers.steps.replay.shared_locks import held_locks
 from rota.workers.steps.replay.task_cancels import Cancels
@@ -47,8 +47,8 @@ _IF_HARMLESS = (
     "probably raced outside their steps, and a redrive may run a step that the run had skipped"
 )
 _IF_CUT = (
-    f"{_WAY_BACK}. Do not redrive it as it is: a cancel, a timeout or an error now meets that task at another place, so the "
-    "handler would count other work as done"
+    f"{_WAY_BACK}. A redrive alone stops here again: a cancel, a timeout or an error now meets that task at another place, "
+    "so the handler would count other work as done"
 )
 
 
@@ -109,7 +109,7 @@ class Shifts:
         steps = self._steps
         if steps.failures.pending or not call.outcome:
             self._look_for_abandoned(order)
-        if self._cut and not self._is_accepted():  # before it stores that cancel, which a rollback would replay
+        if self._cut:  # before it stores that cancel, which a rollback would replay
             yield from self._stop(call, ("gained", str(self._gained)))
         intrudes = bool(call.ties and call.branch and self.cancels.may_explain(call.branch, steps.seen))
         if error := order.late.left_out(replays=bool(call.outcome), final=intrudes):
@@ -137,7 +137,7 @@ class Shifts:
     def _stop(self, call: Call, shift: tuple[str, str]) -> Work[None]:
         remedy = _IF_CUT if self._has_moved_a_cancel() else _IF_HARMLESS
         self._warned = True
-        error = self._steps.refuse(NoRetry(f"the handler {_SHIFTED % shift}: {remedy}"))
+        error = self._steps.refuse(off_path(shift[1], f"the handler {_SHIFTED % shift}: {remedy}"))
         yield from self._steps.note(call, shift=shift)
         raise error
 
@@ -157,7 +157,7 @@ class Shifts:
             return error
         self._look_for_abandoned(order)
         shift = self._stopping(order, math.inf) if self._cut or not self._over else None
-        return NoRetry(f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else None
+        return off_path(shift[1], f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else None
 
     def note_cancel(self, call: Call) -> None:
         """Notes a cancel that has hit a new call at a place that the run has passed. The rest of its task has run before."""
@@ -291,8 +291,10 @@ class Shifts:
         return shift if order.entangled else None
 
     def _is_accepted(self) -> bool:
-        """Whether the run was redriven with the change for which it has stopped."""
-        return bool(self._stopped) and (self._stopped[0] == "gained") == (self._stopped[1] in self._steps.occurrences)
+        """Whether the run was redriven with the change for which it has stopped. A moved cancel is never harmless."""
+        if not self._stopped or self._has_moved_a_cancel():
+            return False
+        return (self._stopped[0] == "gained") == (self._stopped[1] in self._steps.occurrences)
 
 
 def _name(row: Step) -> str:

@@ -22,8 +22,8 @@ from bisect import bisect_left, insort
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
-from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.steps import in_turns
+from rota.workers.attempts.judge_attempt import off_path
 from rota.workers.runtime.left_threads import POOL_CALL, PoolCall
 from rota.workers.steps.step_outcomes import fired
 from rota.workers.steps.tasks.branches import LOOK_SECONDS
@@ -31,6 +31,7 @@ from rota.workers.steps.tasks.branches import LOOK_SECONDS
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rota.sched.handlers.exceptions import NoRetry
     from rota.sched.model.steps import Step
     from rota.workers.steps.replay.step_order import Call
     from rota.workers.steps.step_failures import Failure
@@ -146,10 +147,11 @@ class Threads:
                 and (name := row.call_of or row.step_name) not in steps.occurrences
             ):
                 if time.monotonic() >= limit:
-                    return NoRetry(
+                    return off_path(
+                        name,
                         f"the handler has run step {name!r} before, but leaves it out now, probably because a wait for a thread has "
                         "ended in another way: run races and timeouts in an async handler, or inside one step. Check what both paths "
-                        "have done, and then redrive the run with --from-step and that step"
+                        "have done, and then redrive the run with --from-step and that step",
                     )
                 time.sleep(LOOK_SECONDS)
         return None

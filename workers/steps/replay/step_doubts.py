@@ -14,13 +14,14 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
-from rota.sched.handlers.exceptions import NoRetry
 from rota.workers.attempts.attempt import OUTSIDE
+from rota.workers.attempts.judge_attempt import off_path
 from rota.workers.steps.tasks.task_tree import SLEEP
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
+    from rota.sched.handlers.exceptions import NoRetry
     from rota.sched.model.steps import Step
     from rota.workers.steps.tasks.task_tree import Timer
 
@@ -221,17 +222,19 @@ class Doubts:
         """The error for a resume that does something new after a doubt, and has left out a stored call."""
         for then, step in self._given_up.items():
             if then not in self._reached:
-                return NoRetry(
+                return off_path(
+                    step,
                     f"the handler has given up on step {step!r} and gone on to step {then!r}, but tries it once more in this resume: "
-                    "limit its tries by a fixed number, and not by a clock, or use @step(retry=...). Then redrive without --from-step"
+                    "limit its tries by a fixed number, and not by a clock, or use @step(retry=...). Then redrive without --from-step",
                 )
         if not self._owes(-1):
             return None
         missed = (each.turn for each in self.firings.values() if self._matters(each) and self._is_missed(each))
         if name := self._next_owed(min(self._unsure, next(missed, math.inf))):
-            return NoRetry(
+            return off_path(
+                name,
                 f"the handler has gone on to step {name!r} after a timeout of asyncio, but takes another path in this resume, "
-                f"and Rota is not sure that the timeout has fired in the same way: {_REMEDY}"
+                f"and Rota is not sure that the timeout has fired in the same way: {_REMEDY}",
             )
         if name := self._next_owed(self._anew):
             return Refused(
@@ -251,8 +254,9 @@ class Doubts:
         cutting = (each for each in deadlines if not (each.running and self._cancelled.isdisjoint(each.running)))
         covered = any(self.timers.may_cover(each, step, is_next=self._seen() >= each.turn) for each in cutting)
         if covered or (locked and any(name not in self._reached for name in self._cancelled - self._begun)):
-            return NoRetry(
+            return off_path(
+                step,
                 f"step {step!r} is new where a timeout or a race has cancelled other work before, and Rota cannot tell whether "
-                f"that holds for this step, too: {_REMEDY}"
+                f"that holds for this step, too: {_REMEDY}",
             )
         return None
