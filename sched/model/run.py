@@ -37,7 +37,7 @@ from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import JOB, only_alone
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import STATES, Outcome, State, is_idle, is_pending, lose
-from rota.sched.model.waits import BEHIND
+from rota.sched.model.waits import waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -460,7 +460,7 @@ class Run(NamedTuple):
         retry, ready = self.retry_at, self.ready_at
         if retry and retry > failed > now:
             retry = ready = shifted(now, seconds_between(failed, retry))
-        elif ready and self.state == "waiting" and ready != BEHIND:
+        elif ready and self.state == "waiting" and waits_for({"ready_at": ready}) != "turn":
             ready = min(ready, now)
         sent = self.dispatched_at and min(self.dispatched_at, now)
         return self._replace(

@@ -22,7 +22,9 @@ BEHIND = "9999-12-29T00:00:00.000000Z"
 NEEDS = "9999-12-30T00:00:00.000000Z"
 """The due time of a job that waits for other jobs."""
 HELD = "9999-12-31T00:00:00.000000Z"
-"""The `ready_at` of a run that a limit holds back on Postgres, and the end of a limit's pause that lasts until a resume."""
+"""The `ready_at` of a run that a limit holds back on Postgres."""
+NEVER = HELD
+"""The end of a limit's pause that lasts until a resume."""
 
 WaitsFor = Literal["time", "limit", "jobs", "turn", "signal", "nothing"]
 """The kinds of things for which a job or run can wait. A job of any kind can also be paused.

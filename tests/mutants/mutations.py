@@ -1595,7 +1595,7 @@ MUTATIONS = (
     Mutation(
         "order-redriven-job-does-not-wait",
         0,
-        (Edit(SQL_LINES, "values(ready_at=BEHIND, expires_at=None)", "values(expires_at=None)"),),
+        (Edit(SQL_LINES, "values(ready_at=t.BEHIND, expires_at=None)", "values(expires_at=None)"),),
         (ON_SQLITE + "test_a_job_that_releases_its_key_at_its_death_is_redriven_to_the_end_of_the_line",),
     ),
     Mutation(

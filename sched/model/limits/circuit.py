@@ -28,15 +28,13 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import rfc3339, seconds_between
-from rota.sched.model.waits import HELD
+from rota.sched.model.waits import NEVER as NEVER  # noqa: PLC0414
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rota.sched.model.limits.gates import StoredLimit
 
-NEVER = HELD
-"""The end of a pause without an end."""
 LEVELS = 8
 """After its pause, a breaker lets one run through, then two, four, and this many. Then it is closed."""
 KEY_ROW = "key:"

@@ -171,6 +171,7 @@ HELD = f"timestamptz '{waits.HELD}'"
 NOT_HELD = f"ready_at is distinct from {HELD}"
 """The condition of the indexes run_claimed and run_slots."""
 BEHIND = f"timestamptz '{waits.BEHIND}'"
+FOREVER = f"timestamptz '{waits.FOREVER}'"
 
 
 def job_waits_for(what: waits.WaitsFor, of: str = "") -> str:

@@ -11,7 +11,6 @@ import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between
 from rota.sched.model.order import COUNTED, RETRY_SECONDS, SEARCHED, First, Head, Place
 from rota.sched.model.run import expiry
-from rota.sched.model.waits import BEHIND
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, insert_missing, locking
 from rota.sched.store.sql.drivers import MYSQL
@@ -73,7 +72,7 @@ def _heads() -> sa.Executable:
         (_r.ended_at.is_(None) | (_r.state == "dead"), t.shown_state(_r)),
         (t.GOES_ON, "running"),
     )
-    due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, BEHIND), _j.scheduled_for, _r.due_at)
+    due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, t.BEHIND), _j.scheduled_for, _r.due_at)
     since = sa.case(
         (_r.state == "dead", _r.ended_at),
         (t.asleep(_r), _r.scheduled_for),
@@ -110,7 +109,7 @@ def add_places(store: Base, places: Sequence[Place], *, redriven: bool = False) 
     ids = [place.job_id for place in places]
     if redriven:
         yield from in_portions(
-            sa.update(t.run).where(_r.job_id.in_(KEYS)).values(ready_at=BEHIND, expires_at=None), ids
+            sa.update(t.run).where(_r.job_id.in_(KEYS)).values(ready_at=t.BEHIND, expires_at=None), ids
         )
     else:
         stored = {job_id for (job_id,) in (yield from in_portions(sa.select(_j.id).where(_j.id.in_(KEYS)), ids))}
@@ -218,7 +217,7 @@ def without_early(jobs: Sequence[Any]) -> Steps[list[Any]]:
     firsts = {first.job_id for first in (yield from first_jobs(keys))}
     early = {job.id: job.order_key for job in jobs if job.order_key is not None and job.id not in firsts}
     if early:
-        yield Query(_MAKE_DUE, [{"its_id": job_id, "next_run_at": BEHIND} for job_id in early])
+        yield Query(_MAKE_DUE, [{"its_id": job_id, "next_run_at": t.BEHIND} for job_id in early])
     return [job for job in jobs if job.id not in early]
 
 

@@ -18,7 +18,6 @@ from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import OUTCOMES, SLEEPING, STATES, is_idle, states_that
-from rota.sched.model.waits import FOREVER
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
@@ -113,7 +112,7 @@ def _paused_runs() -> sa.Select[Any]:
     own = dict(r.items()) | {
         "id": r.job_id,
         "next_run_at": sa.func.coalesce(
-            sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), FOREVER), r.scheduled_for
+            sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), t.FOREVER), r.scheduled_for
         ),
         "created_at": r.scheduled_for,
         "paused": r.paused_by.is_not(None),

@@ -14,11 +14,11 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.model import waits
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
 from rota.sched.model.states import SLEEPING
-from rota.sched.model.waits import DUE, READY, WaitsFor
 from sqlalchemy.dialects.mysql import LONGTEXT
 
 if TYPE_CHECKING:
@@ -152,10 +152,10 @@ job = _table(
     sa.UniqueConstraint("name", name="rota_job_name"),
     sa.CheckConstraint(
         "coalesce(missed, 0) >= 0 and"
-        " (needs is not null or policy is null or next_run_at <> '9999-12-30T00:00:00.000000Z' or next_run_at = scheduled_for)",
+        f" (needs is not null or policy is null or next_run_at <> '{waits.NEEDS}' or next_run_at = scheduled_for)",
         "rota_upgrade_this_client_for_ties",
     ),
-    sa.CheckConstraint("needs is null or next_run_at = '9999-12-30T00:00:00.000000Z'", "rota_job_waits_for_others"),
+    sa.CheckConstraint(f"needs is null or next_run_at = '{waits.NEEDS}'", "rota_job_waits_for_others"),
 )
 """Jobs that have not ended.
 
@@ -319,13 +319,16 @@ def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
     return sa.and_(table.c.job_id == key.job_id, table.c.scheduled_for == key.scheduled_for)
 
 
-def job_waits_for(what: WaitsFor, columns: Any = job.c) -> sa.ColumnElement[bool]:
+BEHIND, FOREVER = waits.BEHIND, waits.FOREVER
+
+
+def job_waits_for(what: waits.WaitsFor, columns: Any = job.c) -> sa.ColumnElement[bool]:
     """The condition that a job waits for this, as `waits.waits_for` says."""
-    return sa.and_(columns.next_run_at == DUE[what])
+    return sa.and_(columns.next_run_at == waits.DUE[what])
 
 
-def run_waits_for(what: WaitsFor) -> sa.ColumnElement[bool]:
-    return sa.and_(run.c.ready_at == READY[what])
+def run_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
+    return sa.and_(run.c.ready_at == waits.READY[what])
 
 
 def asleep(columns: Any) -> sa.ColumnElement[bool]:

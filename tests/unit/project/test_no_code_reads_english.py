@@ -55,6 +55,16 @@ def test_no_code_compares_a_text_with_several_words():
     assert sorted(each for each in found if each[0] not in OF_OTHERS and each[1] not in NAMES) == []
 
 
+def test_one_module_of_the_model_and_one_of_each_store_know_the_times_that_stand_for_waiting():
+    times, found = {"FOREVER", "BEHIND", "NEEDS", "HELD"}, set()
+    for path, node in nodes("sched", "workers", "cli"):
+        imports = getattr(node, "module", None) == "rota.sched.model.waits" and {a.name for a in node.names} & times
+        reads = isinstance(node, ast.Attribute) and ast.unparse(node.value) == "waits" and node.attr in times
+        if imports or reads or any(re.search(r"9999-12-\d\d[T ]00", text) for text in texts(node)):
+            found.add(path)
+    assert found == {"sched/model/waits.py", "sched/store/postgres/fragments.py", "sched/store/sql/tables.py"}
+
+
 def test_the_reference_has_exactly_the_codes_that_explain_gives():
     calls = (node for _, node in nodes("sched/client/explain") if isinstance(node, ast.Call))
     given = {text for call in calls if getattr(call.func, "id", None) == "Reason" for text in texts(call.args[0])}

@@ -16,7 +16,6 @@ from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.model.states import SLEEPING, STATES
-from rota.sched.model.waits import FOREVER
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.order import blocked_lines, stuck_lines
@@ -25,6 +24,7 @@ from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, p
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     CANCELLED_FOR,
+    FOREVER,
     IS_HELD,
     JOB_TO_RUN,
     NOT_HELD,
@@ -102,7 +102,7 @@ _WITH_PAUSED_RUNS = f"""(
   select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, paused_by, paused_reason, paused_at,
     held, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
-    coalesce(nullif(coalesce(retry_at, due_at), '{FOREVER}'), scheduled_for),
+    coalesce(nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for),
     scheduled_for, true, coalesce(run.paused_by, p.paused_by),
     coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
     false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text

@@ -13,7 +13,7 @@ from uuid import UUID
 
 from rota.sched.base.durations import count_text
 from rota.sched.model.planning import not_computed
-from rota.sched.store.postgres.fragments import SAME_RUN, run_waits_for
+from rota.sched.store.postgres.fragments import ASLEEP, SAME_RUN, run_waits_for
 from rota.sched.store.postgres.jobs.changes import WAKE
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.recompute import corrected
@@ -75,7 +75,7 @@ RUNS = f"""
 with x as materialized (
   select job_id as id, scheduled_for as tick, clock_timestamp() as now,
     greatest(begun_at, (jsonb_path_query_array(errors, '$[*] ? (!(@.type == "MessageLost")).at') ->> -1)::timestamptz) as failed
-  from rota.run where greatest(claimed_at, dispatched_at, ready_at, retry_at) > clock_timestamp() and claimed_at is distinct from retry_at
+  from rota.run where greatest(claimed_at, dispatched_at, ready_at, retry_at) > clock_timestamp() and ({ASLEEP}) is not true
   order by 1, 2 for update skip locked
 ),
 y as materialized (
