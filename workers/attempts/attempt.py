@@ -190,7 +190,7 @@ class Attempt:
     failed_step: FailedStep | None = None
 
     step = None
-    """Always None here. Inside a step, `ctx` uses a `StepAttempt`, which has the step's name (`running/step_functions.py`)."""
+    """Always None here. Inside a step, `ctx` uses a `StepAttempt`, which has the step's name (`steps/step_functions.py`)."""
 
     def __post_init__(self) -> None:
         if self.run.policy is not None:

@@ -346,6 +346,12 @@ def test_a_list_does_not_change_because_an_added_step_holds_up_its_task(start, w
     assert outcomes(box) == ["sleep", "dead"]
     box.client.redrive(job)
     box.advance("1h")
+    if way == "group" or (way, undoes) == ("gather", False):  # the error has cut off the added step
+        assert outcomes(box)[-1] == "dead"
+        seen.clear()
+        box.client.redrive(job)
+        box.advance("1h")
+        assert seen == [[0]]
     assert outcomes(box)[-1] == "succeeded"
 
 
