@@ -267,9 +267,10 @@ def _apart(handle: Callable[..., bool]) -> Callable[..., bool]:
 
 
 def _shows_all(handler: logging.Handler, record: logging.LogRecord) -> bool:
-    """Whether a log handler shows a whole record. Rota's own counts as showing all fields, because the app has no log then."""
+    """Whether a log handler shows a whole record. If the app has no log of its own, all fields count as shown."""
     fields = not _USUAL.issuperset(vars(record).keys() - _NO_FIELDS)
-    return not handler.filters and _hides_nothing(handler) and (_is_ours(handler) or not fields)
+    only = _is_ours(handler) or (handler is logging.lastResort and not logging.root.handlers)
+    return not handler.filters and _hides_nothing(handler) and (only or not fields)
 
 
 def _hides_nothing(handler: logging.Handler) -> bool:

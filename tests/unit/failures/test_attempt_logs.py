@@ -449,6 +449,15 @@ def test_the_setting_holds_in_a_sandbox(monkeypatch):
     assert messages(lambda: log.info("hello")) == []
 
 
+def test_a_script_without_log_handlers_keeps_its_extra_values(monkeypatch):
+    def work():
+        monkeypatch.setattr(logging.root, "handlers", [])
+        log.handlers, log.propagate = [], True
+        log.warning("hello", extra={"order": 7})
+
+    assert messages(work) == ["hello order=7"]
+
+
 def test_a_line_has_its_exception_and_its_extra_values():
     def work():
         try:
