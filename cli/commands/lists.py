@@ -8,7 +8,9 @@ from rota.cli.common import command
 from rota.cli.options import OF_JOBS, OF_RUNS, count, flag, keywords, text
 from rota.cli.render import output, rows
 from rota.sched.base import deprecation
+from rota.sched.base.shell import word
 from rota.sched.model.states import OUTCOMES
+from rota.sched.model.waits import waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -38,6 +40,9 @@ def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) ->
     if it still waits for a worker or a limit: see `rota runs`. Only --state paused lists such a job, if the job itself is paused.
     """
     _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN + 1, **keywords(which)), limit)
+    key = None if schedules else which["order_key"]
+    if key and "turn" in map(waits_for, client.runs(order_key=key, state="waiting", limit=SHOWN)):
+        output.complain(f"redriven jobs also wait in this line: see `rota runs --order-key={word(key)}`")
 
 
 @command(

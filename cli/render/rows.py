@@ -58,7 +58,7 @@ def _policy(name: str, value: object) -> str:
 
 
 def awaited_text(job: Row) -> str:
-    """Names what a job without a due time waits for. Empty for all other jobs."""
+    """Names what a job or run without a due time waits for. Empty for all others."""
     return AWAITED.get(waits_for(job), "")
 
 
@@ -91,8 +91,8 @@ def reason(run: Row) -> str:
     if run.get("state") and "limits" in run and waits_for_resume(run):
         error = run["state"] == "retrying" and reason({"errors": run["errors"]})
         return f"its job is paused, after {error}" if error else "its job is paused"
-    if run.get("woken"):
-        return "its wait has ended"
+    if run.get("woken") or (run.get("ready_at") and awaited_text(run)):
+        return "its wait has ended" if run.get("woken") else f"it waits for {awaited_text(run)}"
     match run.get("errors"):
         case [*_, last] if is_sleep(last):
             return str(last["message"]) if run.get("state") == "sleeping" else ""

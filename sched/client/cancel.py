@@ -86,6 +86,11 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         raise UsageError(f"state {state} selects jobs, but {of_runs[0]} selects runs: leave one of them out")
     chosen = yield from by_task_name(store, Filter(**given, state=state, limit=None, page=PORTION))
     yield from _check_names(store, chosen)
+    if state == "waiting" and chosen.order_key and (yield store.find("job", replace(chosen, page=None, limit=1))).rows:
+        raise UsageError(
+            f"state waiting would cancel the first job of order key {chosen.order_key!r}, and let the jobs behind it run: "
+            "select those with the state scheduled, or leave the state out to cancel the whole line"
+        )
     return (yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run))
 
 

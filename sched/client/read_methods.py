@@ -121,7 +121,7 @@ class ReadMethods(Base):
             awaits: only runs with a wait that this signal would end now. A dead or ended run is judged at its end.
             cause: only dead runs with this cause, as `rota dead --causes` prints it.
             since, until: only runs that a scheduler claimed in this period, or for ended runs, that ended in it. For a sleeping
-                run, the end of its wait counts.
+                run, the begin of its latest attempt counts.
         """
         from rota.sched.client import lists
 

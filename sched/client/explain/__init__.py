@@ -20,7 +20,7 @@ from rota.sched.client.explain.order import of_blocker, of_turn, with_first
 from rota.sched.client.explain.reasons import Reason as Reason
 from rota.sched.client.explain.reasons import action_of, command, run_id, trouble
 from rota.sched.client.explain.redrives import with_redrives
-from rota.sched.client.explain.upcoming import blocked, not_due
+from rota.sched.client.explain.upcoming import blocked, not_due, own_time
 from rota.sched.client.lists import full_id
 from rota.sched.client.plans import Plan, single
 from rota.sched.client.show import naming, showing
@@ -65,7 +65,6 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     found = [
         reason
         for run in sorted(view.runs, key=lambda run: run["state"] == "held")[:MOST]  # held ones may wait for the others
-        if waits_for(run) != "turn"
         for reason in of_run(run, job or schedule, status, view.steps)
     ]
     if len(view.runs) > MOST:
@@ -89,6 +88,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
         found.append(of_turn(view.order, status))
     elif job and not (stopped or view.needs):
         found.append(not_due(job, status.now, live=bool(view.runs)))
+    found += own_time(job, status.now)
     if job and job["overdue"]:
         text = overdue_text(job["overdue"])
         found.insert(0, Reason("overdue", f"{text[0].upper()}{text[1:]}."))

@@ -33,6 +33,7 @@ from rota.sched.model.limits.held import is_paused, waits_for_resume
 from rota.sched.model.needs import OPEN
 from rota.sched.model.policy import stored_field
 from rota.sched.model.states import SUSPECT_LOSSES
+from rota.sched.model.waits import waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -54,6 +55,8 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
     """
     state: State | Literal["sleeping"] = run["state"]
     stopped = is_stopped(run, job, status)
+    if waits_for(run) == "turn":  # `order.py` explains that
+        return [*_paused(run, job), *_in_store(run, status, due=False)]
     match state:
         case "sleeping" if run["retry_at"] <= status.now:
             then = "it continues after the resume" if stopped else "a scheduler publishes it next"

@@ -41,7 +41,7 @@ def of_waiter(view: JobView, status: StatusView) -> Reason:
 def of_member(view: JobView, member: str, reason: Reason) -> Reason:
     """Rewords the reason that explains a member, so that it explains why the waiter waits."""
     assert view.needs is not None
-    if action_of(reason) == "resume" and view.needs["states"].get("paused", 0) > 1:
+    if (reason.code, action_of(reason)) == ("paused", "resume") and view.needs["states"].get("paused", 0) > 1:
         reason = reason._replace(remedy=f"rota resume {short(view.id)} --members")
     return reason._replace(text=f"It needs job {short(member)}: {reason.text}")
 

@@ -18,6 +18,7 @@ from rota.sched.client.explain.reasons import (
     time_text,
 )
 from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.waits import AWAITED, waits_for
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import fires
 
@@ -62,6 +63,13 @@ def not_due(job: Row, now: str, *, live: bool) -> Reason:
     schedule = stored_schedule(job["schedule"])
     refused = live and schedule is not None and schedule.overlap != "allow"
     return Reason("not_due", f"The next run is at {at}{_local(job)}.", "" if refused else f"rota trigger {name}")
+
+
+def own_time(job: Row | None, now: str) -> list[Reason]:
+    """Names the time of a job that waits for its turn or for other jobs, if that time has not come either."""
+    if job and waits_for(job) in AWAITED and job["scheduled_for"] > now:
+        return [Reason("not_due", f"It also waits for its own time, {time_text(job['scheduled_for'])}.")]
+    return []
 
 
 def _local(job: Row) -> str:

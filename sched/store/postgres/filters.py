@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.filters import Selection, escaped
 from rota.sched.store.postgres.causes import HAS_CAUSE
-from rota.sched.store.postgres.fragments import OF_HANDLER
+from rota.sched.store.postgres.fragments import LAST_ACTIVE, OF_HANDLER
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -72,7 +72,7 @@ def conditions(
         "cause": HAS_CAUSE,
         "error": mentions(errors),
         "backfilled": "(backfill is not null) = %(backfilled)s",
-        "awaits": _AWAITS.format(end="now()" if at == "claimed_at" else at),
+        "awaits": _AWAITS.format(end="now()" if at == LAST_ACTIVE else at),
         "since": f"{at} >= %(since)s",
         "until": f"{at} <= %(until)s",
     }

@@ -115,6 +115,9 @@ PAST = columns(("job_id", "scheduled_for", *INHERITED_BY_HISTORY, *_ATTEMPTS))
 ASLEEP = "claimed_at = retry_at"
 """SQL that is true if a run sleeps. Its stored state is then `retrying`."""
 
+LAST_ACTIVE = f"case when {ASLEEP} then begun_at else claimed_at end"
+"""When a live run was last claimed. A sleeping run has the end of its wait in that column, so its latest begin counts."""
+
 CANCELLED_PAST = columns(
     PAST.split(", "),
     **{at: f"case when {ASLEEP} then begun_at else {at} end" for at in ("due_at", "claimed_at")},

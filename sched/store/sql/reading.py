@@ -124,11 +124,18 @@ def _paused_runs() -> sa.Select[Any]:
     return sa.select(*columns).where(held_up(r), ~twin, ~sa.exists().where(t.job.c.id == r.job_id))
 
 
+def _time(kind: RowKind, c: Any) -> Any:
+    """The time that `since` and `until` compare. A sleeping run has the end of its wait in `claimed_at`."""
+    if kind == "run":
+        return sa.case((t.asleep(c), c.begun_at), else_=c.claimed_at)
+    return c.created_at if kind in {"job", "schedule"} else c.ended_at
+
+
 def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     jobs = kind in {"job", "schedule"}
     paused = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.paused)))}
     c = _table(kind, which).c
-    at = c.created_at if jobs else c.claimed_at if kind == "run" else c.ended_at
+    at = _time(kind, c)
     where = yield from chosen(c, at, which)
     where += [] if which.tick is None else [c.scheduled_for == which.tick]
     if kind == "schedule":
@@ -140,7 +147,9 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     elif which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
         where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
-    order = [c.next_run_at] if jobs else [*[t.asleep(c)] * (kind == "run"), at.desc(), c.scheduled_for.desc()]
+    order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
+    if kind == "run":
+        order = [t.asleep(c), c.claimed_at.desc(), c.scheduled_for.desc()]
     if jobs and which.order_key is not None:
         order = [sa.select(t.order_place.c.position).where(t.order_place.c.job_id == c.id).scalar_subquery()]
     # All databases agree on the lower case of ASCII.
@@ -178,7 +187,7 @@ def _overdue() -> Steps[list[tuple[Any, Expected]]]:
 def _latest(kind: RowKind, which: Filter) -> Any:
     """All rows of a kind, the latest first. With `until`, only those before it."""
     jobs = kind in {"job", "schedule"}
-    at = t.job.c.created_at if jobs else t.run.c.claimed_at if kind == "run" else t.run.c.ended_at
+    at = _time(kind, t.job.c if jobs else t.run.c)
     until = [] if which.until is None else [at <= rfc3339(which.until)]
     if jobs:
         return sa.select(t.job).where(*[t.job.c.recurring] * (kind == "schedule"), *until).order_by(t.job.c.id.desc())

@@ -57,8 +57,12 @@ def latest(kind: RowKind, which: Filter) -> str:
         return f"({' union all '.join(branches)}) job"
     if kind == "run":
         held = f"(select * from rota.run where {run_waits_for('limit')} limit {RECENT})"
-        others = (f"{NOT_HELD} and claimed_at {side} now()" for side in ("<=", ">"))
-        return f"({' union all '.join([*(rows('run', 'claimed_at', where=each) for each in others), held])}) run"
+        split = "now()" if which.until is None else "least(now(), %(until)s)"  # sleeping runs lie above it
+        others = (
+            f"(select * from rota.run where {NOT_HELD} and claimed_at {side} {split} order by claimed_at desc limit {RECENT})"
+            for side in ("<=", ">")
+        )
+        return f"({' union all '.join([*others, held])}) run"
     share = f"greatest(100, {RECENT} / (select count(*) from {_QUEUES} n))"
     of_queue = rows("dead", "died_at", where="queue = q.name", most=share)
     return f"(select d.* from {_QUEUES} q cross join lateral {of_queue} d) dead"

@@ -27,6 +27,7 @@ from rota.sched.store.postgres.fragments import (
     FOREVER,
     IS_HELD,
     JOB_TO_RUN,
+    LAST_ACTIVE,
     NOT_HELD,
     RESULT_MAY_COME,
     SHOWN_STATE,
@@ -123,7 +124,7 @@ LISTS = {
     "schedule": _JOBS._replace(table="(select * from rota.job where schedule is not null) job"),
     "run": _List(
         "rota.run",
-        at="claimed_at",
+        at=LAST_ACTIVE,
         order="claimed_at > now(), claimed_at desc, scheduled_for desc",
         state=SHOWN_STATE,
         errors=ERROR_TEXTS,
