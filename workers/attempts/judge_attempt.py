@@ -178,7 +178,7 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     retries = (
         ""
         if step.retry or isinstance(error, NoRetry)
-        else " To retry the step before its handler sees the error, use @step(retry=...)."
+        else " To retry the step before its handler sees the error, use @step(retry=...). A child has its own retries."
     )
     return (
         f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {then}, so each resume "
