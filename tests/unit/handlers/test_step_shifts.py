@@ -211,6 +211,69 @@ def test_a_loop_of_new_steps_does_not_starve_the_outcome_that_ends_it(start):
     assert (outcomes(box), max(turns) < 50) == (["sleep", "dead", "succeeded"], True)
 
 
+def polling(added, billed, ends_by, *, races):
+    async def flow(ctx: Context):
+        ending = {
+            "signal": lambda: ctx.await_for("stop"),
+            "deadline": lambda: ctx.asleep("deadline", "220m"),
+        }[ends_by]
+        stop, polls = asyncio.create_task(ending()), []
+
+        async def loop():
+            while not stop.done():
+                polls.append(await ctx.astep(f"poll {len(polls)}", int))
+                if "step" in added:
+                    await ctx.astep(f"log {len(polls)}", asyncio.sleep, 0.02)
+                if "wait" in added:
+                    await ctx.asleep(f"cool {len(polls)}", "2h")
+                await ctx.asleep(f"pause {len(polls)}", "1h")
+
+        if races:
+            task = asyncio.create_task(loop())
+            await stop
+            task.cancel()
+        else:
+            await loop()
+        await ctx.astep("bill", billed.append, len(polls))
+
+    return flow
+
+
+@pytest.mark.parametrize("ends_by", ["signal", "deadline"])
+@pytest.mark.parametrize("races", [False, True])
+def test_an_open_wait_does_not_end_in_a_step_that_a_deploy_has_added_to_the_replay(start, ends_by, races):
+    added, billed = [], []
+    box, job = start(polling(added, billed, ends_by, races=races))
+    box.advance("210m")
+    added.append("step")
+    box.client.signal(job, "stop")
+    box.advance("3h")
+    if races:  # the loop is a task of its own, so the deploy counts as a shift
+        assert (outcomes(box)[-1], billed) == ("dead", [])
+        box.client.redrive(job)
+        box.advance("3h")
+    assert (outcomes(box)[-1], billed) == ("succeeded", [4])
+
+
+@pytest.mark.parametrize("asleep_in_it", [False, True])
+@pytest.mark.parametrize("races", [False, True])
+def test_an_open_wait_that_ends_in_an_added_wait_stops_the_run(start, asleep_in_it, races):
+    added, billed = [], []
+    box, job = start(polling(added, billed, "signal", races=races))
+    box.advance("210m")
+    added.append("wait")
+    box.advance("40m" if asleep_in_it else 0)
+    box.client.signal(job, "stop")
+    box.advance("5h")
+    assert (outcomes(box)[-1], billed) == ("dead", [])
+    added.clear()
+    for _ in range(2):  # the rollback removes a stored wait, which stops the run once more
+        if outcomes(box)[-1] == "dead":
+            box.client.redrive(job)
+            box.advance("5h")
+    assert (outcomes(box)[-1], billed) == ("succeeded", [4])
+
+
 def test_a_redriven_step_is_not_taken_for_an_added_one(start):
     ends = []
 

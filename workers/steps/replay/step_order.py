@@ -209,6 +209,8 @@ class Order:
         """Whether the stored steps are more than a plain fan-out, so that their tasks may well watch each other."""
         self.overtaken: str | None = None
         """An `added` call during which the replay has gone on."""
+        self._hasty: dict[Call, str] = {}
+        """The open waits that have begun before their place, each with the added call that holds up the replay."""
         self.turns = Turns(tasks, calls)
 
     def replay(self, outcomes: Sequence[Step]) -> None:
@@ -307,13 +309,31 @@ class Order:
                 self._todo.pop(call.outcome.step_name, None)
         if self._doubts.owes():
             self.held_up.pop(call, None)
+        self._note_begin(call)
+
+    def _note_begin(self, call: Call) -> None:
         self._live, call.inserted = self._place(call) == math.inf, bool(self._todo) and not call.outcome
         (self._unstored if self._live else self._replaying).add(call)
         if call.inserted and call.signals is None:
             self.inserted.add(call)
+        elif self._ends_after_replay(call) and (added := self._added_calls()):
+            self._hasty[call], call.inserted = min(each.name for each in added), False
         self._lock_order.waits = [] if self._live and not self._todo else self._lock_order.waits
         if self._live or not self._todo:
             self.timers.go_live()
+
+    def _ends_after_replay(self, call: Call) -> bool:
+        """Whether a wait was open during a stored outcome to which the handler has not come back."""
+        row = call.stored or call.row
+        if call.signals is None or call.outcome or not (row and self._todo and self._doubts.is_replaying()):
+            return False
+        last = next((each for each in reversed(self._todo.values()) if not each.is_timer), None)
+        return bool(last and (row.number < last.number or row.begun_at < str(last.ended_at)))
+
+    def _added_calls(self) -> list[Call]:
+        """The calls in progress that the run did not have when it stored its latest outcome."""
+        calls = (each for each in self._calls.copy() if each.occurrence and not each.outcome)
+        return [each for each in calls if not (each.row if each.signals is None else self._ends_after_replay(each))]
 
     def _note_ties(self, call: Call, branch: Branch) -> None:
         self.entangled = self.entangled or bool((call.stored or call.row) and not self.fan_out.is_plain(branch))
@@ -371,7 +391,7 @@ class Order:
                     continue
                 if stored is None:
                     self._pass_last_timers()
-                    await self._admit(lambda _: True)
+                    await self._admit_new()
                 elif self._skip_before(stored):
                     heapq.heappop(self._line)[-1].set_result(None)
                     self._note_event()
@@ -457,6 +477,20 @@ class Order:
         while self._replaying:
             await asyncio.sleep(LOOK_SECONDS / 5)
             await self._branches.settle()
+
+    async def _admit_new(self) -> None:
+        """Lets the calls in line begin. Added steps go before open waits, whose ends would otherwise cut the replay short."""
+        waits = {call for *_, call, _ in self._line if self._ends_after_replay(call)}
+        if waits and self._rounds < _MOST_ROUNDS and any(each.signals is None for each in self._added_calls()):
+            if len(waits) < len(self._line):
+                self._rounds += 1
+                await self._admit(lambda call: call not in waits)
+                return
+            if any(time.monotonic() - each.began < branches.PATIENCE for each in self.inserted):
+                self.timers.release()
+                await asyncio.sleep(LOOK_SECONDS)
+                return
+        await self._admit(lambda _: True)
 
     async def _admit(self, chosen: Callable[[Call], bool]) -> None:
         """Lets calls begin that have no stored outcome."""
@@ -717,6 +751,8 @@ class Order:
         A cancelled wait also returns first, even if the store delays it, because a replay cancels it at once. But
         while a step commits writes, outcomes return without this delay. Otherwise the handler could cancel that step.
         """
+        if (added := self._hasty.pop(call, None)) and self._doubts.is_replaying():
+            self.overtaken, self.entangled = self.overtaken or added, True
         line = self.turns.line
         alone = self._alone is call and not self.timers.pending and len(self._branches.calls) == 1
         before = self.timers.firings if alone else -1
