@@ -1,7 +1,8 @@
 """Implements `Client.cancel` for a job, a run, or all that match a filter, as a plan (`plans.py`).
 
 With a filter, the plan reads jobs first and live runs second, in batches. So it also finds a job that a scheduler turns
-into a run meanwhile. Each cancel is a separate transaction, which keeps no other job locked. If the cancel is
+into a run meanwhile. It leaves the first job of each order key to a second round, because its cancel would let the next one
+start. Each cancel is a separate transaction, which keeps no other job locked. If the cancel is
 interrupted, repeating the request does the rest.
 """
 
@@ -9,6 +10,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
+from itertools import product
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_callback, check_count, check_flags
@@ -20,10 +22,11 @@ from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import LISTED_STATES
+from rota.sched.model.waits import AWAITED, waits_for
 from rota.sched.store.common.needs.graph import above, top_down
 from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import transaction
-from rota.sched.store.views import JOB_STATES, Filter
+from rota.sched.store.views import JOB_STATES, LISTED_JOB_STATES, Filter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -78,7 +81,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         )
     kinds: list[RowKind] = []
     of_runs = [name for name in RUN_FILTERS if name not in JOB_FILTERS and which.get(name) is not None]
-    if state not in LISTED_STATES and not of_runs:
+    if state in {None, *LISTED_JOB_STATES} and not of_runs:
         kinds.append("job")
     if state not in JOB_STATES:
         kinds.append("run")
@@ -86,11 +89,6 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         raise UsageError(f"state {state} selects jobs, but {of_runs[0]} selects runs: leave one of them out")
     chosen = yield from by_task_name(store, Filter(**given, state=state, limit=None, page=PORTION))
     yield from _check_names(store, chosen)
-    if state == "waiting" and chosen.order_key and (yield store.find("job", replace(chosen, page=None, limit=1))).rows:
-        raise UsageError(
-            f"state waiting would cancel the first job of order key {chosen.order_key!r}, and let the jobs behind it run: "
-            "select those with the state scheduled, or leave the state out to cancel the whole line"
-        )
     return (yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run))
 
 
@@ -135,9 +133,9 @@ def _walk(  # noqa: PLR0913 - the fields of the request
     """Cancels one batch after the other, until the end, the limit, or an exception of `progress`."""
     batches: list[Cancelled] = []
     taken: set[str] = set()
-    more = False
-    for kind in kinds:
-        rest: Filter | None = which
+    more = has_lines = False
+    for firsts, kind in product((False, True), kinds):
+        rest: Filter | None = which if has_lines or not firsts else None
         while rest is not None and not more:
             page: Page = yield store.find(kind, rest)
             rest = None if page.after is None else replace(rest, after=page.after)
@@ -145,7 +143,8 @@ def _walk(  # noqa: PLR0913 - the fields of the request
             rows = page.rows
             if kind == "job" and not lacks(store, Needs):
                 rows = yield _waiters_first(store, rows, which)
-            for row in [row for row in rows if _passes(row, which)]:
+            has_lines = has_lines or any(map(_is_first_in_line, rows))
+            for row in [row for row in rows if _passes(row, which) and _is_first_in_line(row) == firsts]:
                 if row["id" if kind == "job" else "job_id"] in taken:  # the cancel of a job includes its runs
                     continue
                 target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
@@ -201,8 +200,14 @@ def _if_it_matches(
     return cancel.with_steps(steps)
 
 
+def _is_first_in_line(row: Row) -> bool:
+    return bool(row.get("order_key")) and waits_for(row) not in AWAITED
+
+
 def _passes(row: Row, which: Filter) -> bool:
-    """Applies the filters that a third-party store may ignore for live runs."""
+    """Applies the filters that a third-party store may ignore."""
+    if which.state == "waiting" and "next_run_at" in row and waits_for(row) != "turn":
+        return False
     if which.backfilled is not None and which.backfilled != bool(row.get("backfill")):
         return False
     return which.error is None or mentions(which.error, row.get("backfill"), row["errors"])

@@ -112,7 +112,9 @@ def _paused_runs() -> sa.Select[Any]:
     own = dict(r.items()) | {
         "id": r.job_id,
         "next_run_at": sa.func.coalesce(
-            sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), t.FOREVER), r.scheduled_for
+            sa.case((t.run_waits_for("turn"), r.ready_at)),
+            sa.func.nullif(sa.func.coalesce(r.retry_at, r.due_at), t.FOREVER),
+            r.scheduled_for,
         ),
         "created_at": r.scheduled_for,
         "paused": r.paused_by.is_not(None),
@@ -254,7 +256,7 @@ def status(store: Base) -> Steps[StatusView]:
     states = sa.select(live.state, sa.func.count(), sa.func.min(live.begun_at)).group_by(live.state)
     runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
     waiting = sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(states_that(is_idle))).distinct()
-    due = sa.case((sa.and_(~j.paused, j.next_run_at <= now), 1), else_=0)
+    due = sa.case((sa.and_(~j.paused, ~j.held, j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
     counted = counted.add_columns(sa.func.sum(sa.case((~j.paused & t.job_waits_for("turn", j), 1), else_=0)))
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}

@@ -192,13 +192,6 @@ def test_a_command_names_the_pause_that_it_does_not_end(box):
     assert f"it waits for `rota resume {short(later)}`" in rota("update", later, "--in", "0s")
 
 
-def test_a_cancel_of_waiting_runs_says_that_it_leaves_the_jobs_in_line(box):
-    for _ in range(2):
-        rota("submit", "report", "--order-key", "a")
-    assert "by their ids" in rota("cancel", "--state", "waiting", "--handler", "report")
-    assert "by their ids" not in rota("cancel", "--state", "waiting", "--order-key", "b")
-
-
 def test_a_retry_does_not_name_a_pause_that_spares_its_run(box):
     rota("submit", "fails", "--every", "1d", "--name", "daily")
     rota("pause", "daily")

@@ -3,7 +3,8 @@
 from datetime import datetime
 
 import pytest
-from rota import Context, NoRetry, UsageError, after
+from rota import Context, NoRetry, after, every
+from rota.cli.render.rows import next_run
 
 from tests.store.monitoring.test_filters_in_interfaces import COMMANDS
 from tests.store.monitoring.test_screens import page, text
@@ -29,15 +30,39 @@ def test_a_period_selects_a_sleeping_run_by_its_latest_begin(shop, timeout, rece
     assert (shop.client.cancel(since=now).runs, shop.client.cancel(until=now).runs) == (0, 1)
 
 
-def test_a_cancel_of_the_waiting_jobs_of_a_key_does_not_hit_only_the_first(shop):
+def test_a_cancel_of_what_is_waiting_takes_the_runs_and_the_jobs_that_are_listed_as_waiting(shop):
     first = shop.submit(lambda: None, handler={"name": "apply"}, order_key="k")
     shop.house.bed.wake()
     shop.house.claim(shop.scheduler)
     second = shop.submit(lambda: None, handler={"name": "next"}, order_key="k")
-    with pytest.raises(UsageError, match="leave the state out"):
-        shop.client.cancel(order_key="k", state="waiting")
-    assert shop.client.cancel(order_key="k", state="scheduled").targets == (second.id,)
-    assert shop.client.cancel(order_key="k", state="waiting").targets[0].startswith(first.id)
+    later = shop.submit(lambda: None, after("1h"), handler={"name": "later"})
+    assert [each.partition("@")[0] for each in shop.client.cancel(state="waiting").targets] == [second.id, first.id]
+    assert [row["id"] for row in shop.client.jobs()] == [later.id]
+
+
+@pytest.mark.parametrize("delay", [0, 3600])
+@pytest.mark.parametrize("dry_run", [False, True])
+def test_a_cancel_takes_the_first_job_of_a_line_last_so_that_no_other_starts(shop, delay, dry_run):
+    def fails():
+        raise NoRetry("no")
+
+    redriven = shop.submit(fails, order_key="k", release_on_dead=True)
+    assert shop.run() == ["dead"]
+    first = shop.submit(lambda: None, after(delay), handler={"name": "first"}, order_key="k")
+    shop.house.bed.wake()
+    shop.house.claim(shop.scheduler)
+    shop.client.redrive(redriven)
+    done = shop.client.cancel(order_key="k", dry_run=dry_run)
+    assert [each.partition("@")[0] for each in done.targets] == [redriven.id, first.id]
+
+
+def test_a_schedule_that_waits_for_its_run_is_not_due(shop):
+    def rests(ctx: Context):
+        ctx.wait_for("go")
+
+    shop.submit(rests, every("10s", overlap="wait"))
+    assert [*shop.run(11), *shop.run(11), *shop.run(11)] == ["sleep"]
+    assert shop.client.status().jobs["due"] == 0
 
 
 def test_a_redriven_run_shows_that_it_waits_for_its_turn_and_names_its_pauses(shop, said, capsys):
@@ -56,6 +81,7 @@ def test_a_redriven_run_shows_that_it_waits_for_its_turn_and_names_its_pauses(sh
     said("pause", "--queue", "shop")
     reasons = shop.client.explain(job)
     assert sorted(each.code for each in reasons) == ["order", "paused", "paused"]
+    assert [next_run(row) for row in shop.client.jobs(state="paused", job=job.id)] == [""]
 
 
 def test_a_job_in_a_line_names_its_own_time(shop):

@@ -103,7 +103,7 @@ _WITH_PAUSED_RUNS = f"""(
   select id, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, paused, paused_by, paused_reason, paused_at,
     held, version, name, schedule, runs_left, changes, needs from {{jobs}}
   union all (select distinct on (job_id) job_id, {JOB_TO_RUN}, scheduled_for,
-    coalesce(nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for),
+    coalesce(case when {run_waits_for("turn")} then ready_at end, nullif(coalesce(retry_at, due_at), {FOREVER}), scheduled_for),
     scheduled_for, true, coalesce(run.paused_by, p.paused_by),
     coalesce(run.paused_reason, p.paused_reason), coalesce(run.paused_at, p.paused_at),
     false, 1, null::text, null::jsonb, null::int, null::jsonb, null::text
