@@ -143,8 +143,8 @@ def _walk(  # noqa: PLR0913 - the fields of the request
             rows = page.rows
             if kind == "job" and not lacks(store, Needs):
                 rows = yield _waiters_first(store, rows, which)
-            has_lines = has_lines or any(map(_is_first_in_line, rows))
-            for row in [row for row in rows if _passes(row, which) and _is_first_in_line(row) == firsts]:
+            has_lines = has_lines or any(map(is_first_in_line, rows))
+            for row in [row for row in rows if _passes(row, which) and is_first_in_line(row) == firsts]:
                 if row["id" if kind == "job" else "job_id"] in taken:  # the cancel of a job includes its runs
                     continue
                 target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
@@ -200,7 +200,8 @@ def _if_it_matches(
     return cancel.with_steps(steps)
 
 
-def _is_first_in_line(row: Row) -> bool:
+def is_first_in_line(row: Row) -> bool:
+    """Whether the cancel of this job or live run would let the next job of its order key start."""
     return bool(row.get("order_key")) and waits_for(row) not in AWAITED
 
 

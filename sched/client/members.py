@@ -159,8 +159,9 @@ def _changing_below(  # noqa: PLR0913 - keywords
     """Changes the members in these states at all depths, after the job itself has changed. Returns the results by id.
 
     Each waiter is changed before its members: a waiter with the option `regardless` would start once they are
-    cancelled. A member that is added after its waiter was changed is stored as cancelled or paused. Further rounds
-    find the members that were added just before.
+    cancelled. Later members come first, because the cancel of an earlier one would give them the turn of their order key.
+    A member that is added after its waiter was changed is stored as cancelled or paused. Further rounds find the members
+    that were added just before.
 
     waits: before each further round, wait for the open transactions of running members, because they may add members or
         children. Do not set it in a caller's transaction, whose locks would then block later completions.
@@ -172,7 +173,8 @@ def _changing_below(  # noqa: PLR0913 - keywords
         pairs = yield from _below(store, target)
         if not ((chosen := {member.job_id for _, member in pairs if member.state in states} - seen) or first):
             break
-        ids = [each for each in top_down((waiter, member.job_id) for waiter, member in pairs) if each in chosen]
+        edges = ((waiter, member.job_id) for waiter, member in reversed(pairs))
+        ids = [each for each in top_down(edges) if each in chosen]
         for n in range(0, len(ids), TOGETHER):
             done |= yield replace(_change_all(ids[n : n + TOGETHER], change), dry=dry_run)
         seen |= chosen

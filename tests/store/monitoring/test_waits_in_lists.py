@@ -56,6 +56,14 @@ def test_a_cancel_takes_the_first_job_of_a_line_last_so_that_no_other_starts(sho
     assert [each.partition("@")[0] for each in done.targets] == [redriven.id, first.id]
 
 
+def test_a_cancel_of_named_jobs_or_of_members_also_takes_the_first_of_a_line_last(shop, said):
+    line = [shop.submit(lambda: None, after("1h"), handler={"name": f"m{n}"}, order_key="k").id for n in range(3)]
+    waiter = shop.submit(lambda: None, handler={"name": "waiter"}, needs=line)
+    assert shop.run() == []
+    assert shop.client.cancel(waiter, members=True, dry_run=True).targets[-1] == line[0]
+    assert [each.partition(":")[0] for each in said("cancel", *line).splitlines()] == [*line[1:], line[0]]
+
+
 def test_a_schedule_that_waits_for_its_run_is_not_due(shop):
     def rests(ctx: Context):
         ctx.wait_for("go")
