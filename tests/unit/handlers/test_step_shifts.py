@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import anyio
 import pytest
 import sqlalchemy as sa
-from rota import Context, NoRetry, Snooze
+from rota import Context, NoRetry, Retry, Snooze, step
 from rota.workers.steps.replay import shared_locks
 from rota.workers.steps.replay.loop_hooks import watch_running_loop
 from rota.workers.steps.replay.shared_locks import SharedLocks
@@ -224,6 +224,8 @@ def polling(added, billed, ends_by, *, races):
                 polls.append(await ctx.astep(f"poll {len(polls)}", int))
                 if "step" in added:
                     await ctx.astep(f"log {len(polls)}", asyncio.sleep, 0.02)
+                for function in filter(callable, added):
+                    await ctx.astep(f"log {len(polls)}", function)
                 if "wait" in added:
                     await ctx.asleep(f"cool {len(polls)}", "2h")
                 await ctx.asleep(f"pause {len(polls)}", "1h")
@@ -252,6 +254,29 @@ def test_an_open_wait_does_not_end_in_a_step_that_a_deploy_has_added_to_the_repl
         assert (outcomes(box)[-1], billed) == ("dead", [])
         box.client.redrive(job)
         box.advance("3h")
+    assert (outcomes(box)[-1], billed) == ("succeeded", [4])
+
+
+@pytest.mark.parametrize("backoff", [None, 0.05, 3600])
+@pytest.mark.parametrize("races", [False, True])
+def test_an_open_wait_does_not_cut_the_replay_short_when_an_added_step_fails_once(start, monkeypatch, backoff, races):
+    monkeypatch.setattr(branches, "PATIENCE", 0.5)
+    added, billed, errors = [], [], [KeyError()]
+
+    def log():
+        if errors:
+            raise errors.pop()
+
+    box, job = start(polling(added, billed, "signal", races=races))
+    box.advance("210m")
+    added.append(step(retry=Retry(base=backoff, cap=backoff))(log) if backoff else log)
+    box.client.signal(job, "stop")
+    box.advance("5h")
+    added.clear()
+    for _ in range(2):
+        if outcomes(box)[-1] == "dead":
+            box.client.redrive(job)
+            box.advance("5h")
     assert (outcomes(box)[-1], billed) == ("succeeded", [4])
 
 

@@ -43,8 +43,9 @@ _LATE = (
 )
 _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new handler"
 _IF_HARMLESS = (
-    f"if no task depends on the progress of another, redrive the run. Otherwise {_WAY_BACK}. Without a deploy, the tasks have "
-    "probably raced outside their steps, and a redrive may run a step that the run had skipped"
+    f"if one task depends on the progress of another, as a loop that runs until a signal does, {_WAY_BACK}. Otherwise just "
+    "redrive the run. Without a deploy, the tasks have probably raced outside their steps, and a redrive may run a step that the "
+    "run had skipped"
 )
 _IF_CUT = (
     f"{_WAY_BACK}. A redrive alone stops here again: a cancel, a timeout or an error now meets that task at another place, "

@@ -209,8 +209,9 @@ class Order:
         """Whether the stored steps are more than a plain fan-out, so that their tasks may well watch each other."""
         self.overtaken: str | None = None
         """An `added` call during which the replay has gone on."""
-        self._hasty: dict[Call, str] = {}
-        """The open waits that have begun before their place, each with the added call that holds up the replay."""
+        self._hasty: set[Call] = set()
+        self._holdups: dict[Call, None] = {}
+        """The open waits that have begun before their place, and the added calls that have held up the replay."""
         self.turns = Turns(tasks, calls)
 
     def replay(self, outcomes: Sequence[Step]) -> None:
@@ -286,6 +287,8 @@ class Order:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         call.branch = self.timers.begin(call.name)
         self._note_ties(call, call.branch)
+        if self._holds_up_replay(call):
+            self._holdups[call] = None
         self.late.note_call(call.branch, call.name, call.outcome)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
@@ -316,24 +319,27 @@ class Order:
         (self._unstored if self._live else self._replaying).add(call)
         if call.inserted and call.signals is None:
             self.inserted.add(call)
-        elif self._ends_after_replay(call) and (added := self._added_calls()):
-            self._hasty[call], call.inserted = min(each.name for each in added), False
+        elif self._ends_after_replay(call):
+            self._hasty.add(call)
+            call.inserted = False  # so that the next resume gets its outcome after the others
         self._lock_order.waits = [] if self._live and not self._todo else self._lock_order.waits
         if self._live or not self._todo:
             self.timers.go_live()
 
-    def _ends_after_replay(self, call: Call) -> bool:
-        """Whether a wait was open during a stored outcome to which the handler has not come back."""
-        row = call.stored or call.row
-        if call.signals is None or call.outcome or not (row and self._todo and self._doubts.is_replaying()):
-            return False
-        last = next((each for each in reversed(self._todo.values()) if not each.is_timer), None)
-        return bool(last and (row.number < last.number or row.begun_at < str(last.ended_at)))
+    def _last_owed(self, call: Call) -> Step | None:
+        """For a call without an outcome, the last stored outcome to which the handler has not come back."""
+        rows = reversed(self._todo.values()) if self._todo and not call.outcome and self._doubts.is_replaying() else ()
+        return next((each for each in rows if not each.is_timer), None)
 
-    def _added_calls(self) -> list[Call]:
-        """The calls in progress that the run did not have when it stored its latest outcome."""
-        calls = (each for each in self._calls.copy() if each.occurrence and not each.outcome)
-        return [each for each in calls if not (each.row if each.signals is None else self._ends_after_replay(each))]
+    def _ends_after_replay(self, call: Call) -> bool:
+        """Whether a wait was open during such an outcome."""
+        row, last = call.stored or call.row, self._last_owed(call)
+        return bool(call.signals is not None and row and last and _has_begun_before(row, last))
+
+    def _holds_up_replay(self, call: Call) -> bool:
+        """Whether a call comes before such an outcome now, but did not exist then."""
+        row, last = call.stored or call.row, self._last_owed(call)
+        return bool(last and not (row and (_has_begun_before(row, last) or (row.after_turn or 0) >= last.seen_at)))
 
     def _note_ties(self, call: Call, branch: Branch) -> None:
         self.entangled = self.entangled or bool((call.stored or call.row) and not self.fan_out.is_plain(branch))
@@ -481,7 +487,11 @@ class Order:
     async def _admit_new(self) -> None:
         """Lets the calls in line begin. Added steps go before open waits, whose ends would otherwise cut the replay short."""
         waits = {call for *_, call, _ in self._line if self._ends_after_replay(call)}
-        if waits and self._rounds < _MOST_ROUNDS and any(each.signals is None for each in self._added_calls()):
+        if (
+            waits
+            and self._rounds < _MOST_ROUNDS
+            and any(each.signals is None for each in self._holdups.keys() & self._calls)
+        ):
             if len(waits) < len(self._line):
                 self._rounds += 1
                 await self._admit(lambda call: call not in waits)
@@ -751,8 +761,8 @@ class Order:
         A cancelled wait also returns first, even if the store delays it, because a replay cancels it at once. But
         while a step commits writes, outcomes return without this delay. Otherwise the handler could cancel that step.
         """
-        if (added := self._hasty.pop(call, None)) and self._doubts.is_replaying():
-            self.overtaken, self.entangled = self.overtaken or added, True
+        if call in self._hasty and self._holdups and self._doubts.is_replaying():
+            self.overtaken, self.entangled = self.overtaken or next(reversed(self._holdups)).name, True
         line = self.turns.line
         alone = self._alone is call and not self.timers.pending and len(self._branches.calls) == 1
         before = self.timers.firings if alone else -1
@@ -800,6 +810,11 @@ def _punctual(calls: set[Call], outcome: Step) -> set[Branch]:
 
 def _is_cancelled_wait(call: Call) -> bool:
     return call.signals is not None and bool(call.cancelled)
+
+
+def _has_begun_before(row: Step, outcome: Step) -> bool:
+    """Unlike `Step.began_before`, it goes by the time, which a call that a deploy has added does not share with its place."""
+    return row.number < outcome.number or row.begun_at < str(outcome.ended_at)
 
 
 def _is_new_step(call: Call) -> bool:
