@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import asdict
-from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
@@ -13,9 +11,9 @@ from rota.cli.common import command, still_paused
 from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
-from rota.sched.base.ids import RunKey, short, split_run
-from rota.sched.client.cancel import is_first_in_line
+from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.base.ids import RunKey, short
+from rota.sched.client.cancel_order import in_cancel_order
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.edits import PauseResult
 from rota.sched.model.limits.held import is_paused
@@ -96,14 +94,7 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
             return row | {"dry_run": True}, f"{words} (dry run: nothing has changed)"
         return row, words
 
-    _each(sorted(ids, key=partial(_leads_a_line, client)) if len(ids) > 1 else ids, one)
-
-
-def _leads_a_line(client: Client, target: str) -> bool:
-    with suppress(RotaError):  # the cancel reports it
-        job = split_run(target)[0]
-        return any(map(is_first_in_line, (*client.jobs(job=job), *client.runs(job=job, limit=1))))
-    return False
+    _each(client.run(in_cancel_order(client.store, ids)) if len(ids) > 1 else ids, one)
 
 
 def _cancel_matches(client: Client, which: dict[str, Any]) -> None:

@@ -1,20 +1,19 @@
 """Implements `Client.cancel` for a job, a run, or all that match a filter, as a plan (`plans.py`).
 
 With a filter, the plan reads jobs first and live runs second, in batches. So it also finds a job that a scheduler turns
-into a run meanwhile. It leaves the first job of each order key to a second round, because its cancel would let the next one
-start. Each cancel is a separate transaction, which keeps no other job locked. If the cancel is
-interrupted, repeating the request does the rest.
+into a run meanwhile. It leaves the jobs to the end for which others may wait (`cancel_order.py`). Each cancel is a
+separate transaction, which keeps no other job locked. If the cancel is interrupted, repeating the request does the rest.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
-from itertools import product
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_callback, check_count, check_flags
 from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.client.cancel_order import Ties, ties_of
 from rota.sched.client.lists import by_task_name, check_state, only_of_dead
 from rota.sched.client.members import cancelling_members
 from rota.sched.model.dead import PORTION, mentions
@@ -22,9 +21,7 @@ from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import LISTED_STATES
-from rota.sched.model.waits import AWAITED, waits_for
-from rota.sched.store.common.needs.graph import above, top_down
-from rota.sched.store.optional import Needs, lacks
+from rota.sched.model.waits import waits_for
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import JOB_STATES, LISTED_JOB_STATES, Filter
 
@@ -121,7 +118,7 @@ def _check_names(store: Store, which: Filter) -> Plan[None]:
 
 
 def _walk(  # noqa: PLR0913 - the fields of the request
-    store: Store,
+    store: Any,
     kinds: Sequence[RowKind],
     which: Filter,
     cancel: Callable[[str], Transaction[Cancelled]],
@@ -131,55 +128,67 @@ def _walk(  # noqa: PLR0913 - the fields of the request
     dry_run: bool,
 ) -> Plan[Cancelled]:
     """Cancels one batch after the other, until the end, the limit, or an exception of `progress`."""
-    batches: list[Cancelled] = []
-    taken: set[str] = set()
-    more = has_lines = False
-    for firsts, kind in product((False, True), kinds):
-        rest: Filter | None = which if has_lines or not firsts else None
-        while rest is not None and not more:
+    tally, ties, later = _Tally(store, which, cancel, limit, progress, dry_run), Ties(), dict[str, None]()
+    for kind in kinds:
+        rest: Filter | None = which
+        while rest is not None and not tally.more:
             page: Page = yield store.find(kind, rest)
             rest = None if page.after is None else replace(rest, after=page.after)
-            results = []
-            rows = page.rows
-            if kind == "job" and not lacks(store, Needs):
-                rows = yield _waiters_first(store, rows, which)
-            has_lines = has_lines or any(map(is_first_in_line, rows))
-            for row in [row for row in rows if _passes(row, which) and is_first_in_line(row) == firsts]:
-                if row["id" if kind == "job" else "job_id"] in taken:  # the cancel of a job includes its runs
-                    continue
-                target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
-                full = len(taken) == limit
-                with suppress(NotFound):  # it has ended, and its history is gone
-                    done: Cancelled = yield replace(
-                        _if_it_matches(store, kind, row, which, cancel(target)), dry=dry_run or full
-                    )
-                    if done.nothing:
-                        results.append(done)
-                    elif more := full:
-                        break
-                    else:
-                        taken.add(target)
-                        results.append(replace(done, targets=(target,)))
-            batches.append(_total(results))
-            if progress is not None and results:
-                progress(batches[-1])
-    return replace(_total(batches), more=more)
+            rows = [row for row in page.rows if _passes(row, which)]
+            ties.extend(new := (yield transaction(reads=True)(ties_of)(store, [*map(_job_of, rows)])))
+            awaited = new.awaited()
+            later |= dict.fromkeys(job for job in map(_job_of, rows) if job in awaited)
+            yield from tally.take(kind, [row for row in rows if _job_of(row) not in awaited])
+            tally.report()
+    for n, job in enumerate(ties.ordered(later), 1):
+        for kind in (each for each in kinds if not (tally.more or job in tally.taken)):
+            rows = yield transaction(reads=True)(store.rows)(kind, replace(which, job=job, page=None))
+            yield from tally.take(kind, [row for row in rows if _passes(row, which)])
+        if n % PORTION == 0 or n == len(later):
+            tally.report()
+    return replace(_total(tally.batches), more=tally.more)
 
 
-@transaction(reads=True)
-def _waiters_first(store: Any, rows: Sequence[Row], which: Filter) -> Steps[list[Row]]:
-    """Returns `rows`, preceded by the matching jobs that wait for them.
+@dataclass
+class _Tally:
+    """The cancels of one request so far. `more` is true once the limit has kept one from happening."""
 
-    A job with the option `regardless` starts once the jobs that it waits for have ended, even by a cancel. So it has to
-    be cancelled before them.
-    """
-    edges = yield from above(store, [row["id"] for row in rows])
-    waiters = {edge.waiter for edge in edges}
-    first = []
-    for job in top_down((edge.waiter, edge.member) for edge in edges):
-        if job in waiters and which.job is None:
-            first += yield from store.rows("job", replace(which, job=job, page=None))
-    return [*first, *rows]
+    store: Store
+    which: Filter
+    cancel: Callable[[str], Transaction[Cancelled]]
+    limit: int | None
+    progress: Callable[[Cancelled], object] | None
+    dry_run: bool
+    more: bool = False
+    taken: set[str] = field(default_factory=set)
+    results: list[Cancelled] = field(default_factory=list)
+    batches: list[Cancelled] = field(default_factory=list)
+
+    def take(self, kind: RowKind, rows: Sequence[Row]) -> Plan[None]:
+        for row in (each for each in rows if _job_of(each) not in self.taken):  # a job's cancel includes its runs
+            target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
+            full = len(self.taken) == self.limit
+            with suppress(NotFound):  # it has ended, and its history is gone
+                cancel = _if_it_matches(self.store, kind, row, self.which, self.cancel(target))
+                done: Cancelled = yield replace(cancel, dry=self.dry_run or full)
+                if done.nothing:
+                    self.results.append(done)
+                elif full:
+                    self.more = True
+                    return
+                else:
+                    self.taken.add(target)
+                    self.results.append(replace(done, targets=(target,)))
+
+    def report(self) -> None:
+        results, self.results = self.results, []
+        self.batches.append(_total(results))
+        if self.progress is not None and results:
+            self.progress(self.batches[-1])
+
+
+def _job_of(row: Row) -> str:
+    return str(row["job_id"] if "job_id" in row else row["id"])
 
 
 def _if_it_matches(
@@ -198,11 +207,6 @@ def _if_it_matches(
         return (yield from cancel.steps())
 
     return cancel.with_steps(steps)
-
-
-def is_first_in_line(row: Row) -> bool:
-    """Whether the cancel of this job or live run would let the next job of its order key start."""
-    return bool(row.get("order_key")) and waits_for(row) not in AWAITED
 
 
 def _passes(row: Row, which: Filter) -> bool:

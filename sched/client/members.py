@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rota.sched.base.arguments import check_flags
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import check_target
+from rota.sched.client.cancel_order import Ties
 from rota.sched.client.lists import Listing, check_state
 from rota.sched.client.plans import Plan, named
+from rota.sched.model.dead import PORTION
 from rota.sched.model.edits import Pause, PauseResult, Resume
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
-from rota.sched.store.common.needs.graph import top_down
 from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
@@ -159,7 +160,7 @@ def _changing_below(  # noqa: PLR0913 - keywords
     """Changes the members in these states at all depths, after the job itself has changed. Returns the results by id.
 
     Each waiter is changed before its members: a waiter with the option `regardless` would start once they are
-    cancelled. Later members come first, because the cancel of an earlier one would give them the turn of their order key.
+    cancelled. The first job of an order key comes last (`cancel_order.py`).
     A member that is added after its waiter was changed is stored as cancelled or paused. Further rounds find the members
     that were added just before.
 
@@ -173,8 +174,10 @@ def _changing_below(  # noqa: PLR0913 - keywords
         pairs = yield from _below(store, target)
         if not ((chosen := {member.job_id for _, member in pairs if member.state in states} - seen) or first):
             break
-        edges = ((waiter, member.job_id) for waiter, member in reversed(pairs))
-        ids = [each for each in top_down(edges) if each in chosen]
+        ties, jobs = Ties([(waiter, member.job_id) for waiter, member in pairs]), sorted(chosen)
+        for n in range(0, len(jobs), PORTION):
+            ties.places += yield transaction(reads=True)(keeping_needs(store).places_of)(jobs[n : n + PORTION])
+        ids = ties.ordered(chosen)
         for n in range(0, len(ids), TOGETHER):
             done |= yield replace(_change_all(ids[n : n + TOGETHER], change), dry=dry_run)
         seen |= chosen

@@ -1480,7 +1480,7 @@ MUTATIONS = (
     Mutation(
         "cancel-takes-members-first",
         0,
-        (Edit("sched/client/cancel.py", "return [*first, *rows]", "return [*rows]"),),
+        (Edit("sched/client/cancel.py", "awaited = new.awaited()", "awaited = set()"),),
         (CONFORMANCE + "test_a_cancel_by_filter_takes_a_job_before_its_members",),
     ),
     Mutation(
@@ -1522,7 +1522,7 @@ MUTATIONS = (
     Mutation(
         "crossing-cancel-takes-members-first",
         0,
-        (Edit("sched/client/cancel.py", "return [*first, *rows]", "return [*rows]"),),
+        (Edit("sched/client/cancel.py", "awaited = new.awaited()", "awaited = set()"),),
         (f"{CROSSINGS}[400101]",),
     ),
     Mutation(

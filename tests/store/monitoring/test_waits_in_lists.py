@@ -56,12 +56,40 @@ def test_a_cancel_takes_the_first_job_of_a_line_last_so_that_no_other_starts(sho
     assert [each.partition("@")[0] for each in done.targets] == [redriven.id, first.id]
 
 
-def test_a_cancel_of_named_jobs_or_of_members_also_takes_the_first_of_a_line_last(shop, said):
+@pytest.mark.parametrize("way", [1, -1])
+def test_a_cancel_of_named_jobs_or_of_members_also_takes_the_first_of_a_line_last(shop, said, way):
     line = [shop.submit(lambda: None, after("1h"), handler={"name": f"m{n}"}, order_key="k").id for n in range(3)]
-    waiter = shop.submit(lambda: None, handler={"name": "waiter"}, needs=line)
+    waiter = shop.submit(lambda: None, handler={"name": "waiter"}, needs=line[::way])
     assert shop.run() == []
     assert shop.client.cancel(waiter, members=True, dry_run=True).targets[-1] == line[0]
-    assert [each.partition(":")[0] for each in said("cancel", *line).splitlines()] == [*line[1:], line[0]]
+    assert [each.partition(":")[0] for each in said("cancel", *line).splitlines()][-1] == line[0]
+
+
+def test_a_cancel_takes_a_sleeping_parent_before_its_child_so_that_it_undoes_nothing(shop):
+    child = shop.app.handler(name="child")(lambda: None)
+
+    def parent(ctx: Context):
+        ctx.call("book", child.call())
+
+    job = shop.submit(parent, order_key="k")
+    assert shop.run() == ["sleep"]
+    done = shop.client.cancel(everything=True, limit=1)
+    assert ([each.partition("@")[0] for each in done.targets], done.more) == ([job.id], True)
+
+
+def test_a_cancel_of_named_jobs_takes_waiters_first_and_a_dead_blocker_last(shop, said):
+    def fails():
+        raise NoRetry("no")
+
+    dead = shop.submit(fails, order_key="k").id
+    assert shop.run() == ["dead"]
+    behind = shop.submit(lambda: None, handler={"name": "behind"}, order_key="k").id
+    final = shop.submit(lambda: None, handler={"name": "final"}, needs=[behind], regardless=True).id
+    assert [each.partition(":")[0] for each in said("cancel", dead, behind, final).splitlines()] == [
+        final,
+        behind,
+        dead,
+    ]
 
 
 def test_a_schedule_that_waits_for_its_run_is_not_due(shop):

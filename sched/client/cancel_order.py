@@ -1,0 +1,71 @@
+"""Puts the jobs of a cancel into an order in which the end of one starts none of the others.
+
+Each cancel is a transaction of its own. Its commit wakes the job's parent, can release a job that `needs` it regardless, and
+gives the next job of its order key the turn. So parents and waiters go first, and the first job of a line goes last.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.base.ids import split_run
+from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.needs.graph import above, top_down
+from rota.sched.store.optional import Children, Needs, OrderKeys, lacks
+from rota.sched.store.transaction import transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from rota.sched.model.order import Place
+    from rota.sched.store.transaction import Steps
+
+
+@dataclass
+class Ties:
+    """The places of jobs in their lines, and pairs of a job or call and one for which it waits."""
+
+    pairs: list[tuple[str, str]] = field(default_factory=list)
+    places: list[Place] = field(default_factory=list)
+
+    def extend(self, other: Ties) -> None:
+        self.pairs += other.pairs
+        self.places += other.places
+
+    def awaited(self) -> set[str]:
+        """The jobs whose end may start another."""
+        return {job for _, job in self.pairs} | {place.job_id for place in self.places}
+
+    def ordered(self, ids: Collection[str]) -> list[str]:
+        places = sorted(self.places, key=lambda place: -place.position)
+        first = {place.order_key: place.job_id for place in places}
+        lines = ((place.job_id, first[place.order_key]) for place in places)
+        tied = dict.fromkeys(top_down([*self.pairs, *(pair for pair in lines if pair[0] != pair[1])]))
+        return [*(job for job in ids if job not in tied), *(job for job in tied if job in ids)]
+
+
+def ties_of(store: Any, ids: Sequence[str]) -> Steps[Ties]:
+    """Reads the places of these jobs, and all that waits for them, at any height."""
+    ties = Ties(places=[] if lacks(store, OrderKeys) else (yield from store.places_of(ids)))
+    seen = level = set() if lacks(store, Needs) else {*ids}
+    while edges := (yield from above(store, level)):
+        calls = [] if lacks(store, Children) else (yield from store.callers(sorted({edge.waiter for edge in edges})))
+        ties.pairs += [*((edge.waiter, edge.member) for edge in edges), *((call.run.job_id, call.id) for call in calls)]
+        level = {call.run.job_id for call in calls} - seen
+        seen = seen | level
+    return ties
+
+
+@transaction(reads=True)
+def in_cancel_order(store: Any, targets: Sequence[str]) -> Steps[list[str]]:
+    """Sorts the names of jobs and runs. Those that name nothing come first, and their cancels report that."""
+    ids = {}
+    for target in () if lacks(store, Needs) and lacks(store, OrderKeys) else targets:
+        with suppress(NotFound, Refused, UsageError):
+            ids[target] = yield from find_job(store, split_run(target)[0])
+    jobs = dict.fromkeys(ids.values())
+    ranks = {job: n for n, job in enumerate((yield from ties_of(store, [*jobs])).ordered(jobs))}
+    return sorted(targets, key=lambda target: ranks[ids[target]] if target in ids else -1)
