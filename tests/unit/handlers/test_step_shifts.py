@@ -225,7 +225,7 @@ def polling(added, billed, ends_by, *, races):
                 if "step" in added:
                     await ctx.astep(f"log {len(polls)}", asyncio.sleep, 0.02)
                 for function in filter(callable, added):
-                    await ctx.astep(f"log {len(polls)}", function)
+                    await ctx.astep(f"track {len(polls)}", function)
                 if "wait" in added:
                     await ctx.asleep(f"cool {len(polls)}", "2h")
                 await ctx.asleep(f"pause {len(polls)}", "1h")
@@ -263,7 +263,8 @@ def test_an_open_wait_does_not_cut_the_replay_short_when_an_added_step_fails_onc
     monkeypatch.setattr(branches, "PATIENCE", 0.5)
     added, billed, errors = [], [], [KeyError()]
 
-    def log():
+    async def log():
+        await asyncio.sleep(0.02)
         if errors:
             raise errors.pop()
 

@@ -152,8 +152,10 @@ class Doubts:
 
     def is_replaying(self) -> bool:
         """Whether the handler has not come back to a later stored outcome yet."""
+        if not self.owes():  # it shortens the list, so it has to come before `reversed`
+            return False
         ended = (at for at, name in reversed(self._owed) if at < math.inf and name not in self._reached)
-        return self._owes(self._seen()) and next(ended, 0) > self._seen()
+        return next(ended, 0) > self._seen()
 
     def _matters(self, firing: Firing) -> bool:
         """A library's timer may be for something else, such as an idle connection."""
