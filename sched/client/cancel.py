@@ -21,9 +21,8 @@ from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import LISTED_STATES
-from rota.sched.model.waits import waits_for
 from rota.sched.store.transaction import transaction
-from rota.sched.store.views import JOB_STATES, LISTED_JOB_STATES, Filter
+from rota.sched.store.views import JOB_STATES, Filter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -78,7 +77,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         )
     kinds: list[RowKind] = []
     of_runs = [name for name in RUN_FILTERS if name not in JOB_FILTERS and which.get(name) is not None]
-    if state in {None, *LISTED_JOB_STATES} and not of_runs:
+    if state not in LISTED_STATES and not of_runs:
         kinds.append("job")
     if state not in JOB_STATES:
         kinds.append("run")
@@ -210,9 +209,7 @@ def _if_it_matches(
 
 
 def _passes(row: Row, which: Filter) -> bool:
-    """Applies the filters that a third-party store may ignore."""
-    if which.state == "waiting" and "next_run_at" in row and waits_for(row) != "turn":
-        return False
+    """Applies the filters that a third-party store may ignore for live runs."""
     if which.backfilled is not None and which.backfilled != bool(row.get("backfill")):
         return False
     return which.error is None or mentions(which.error, row.get("backfill"), row["errors"])

@@ -30,14 +30,20 @@ def test_a_period_selects_a_sleeping_run_by_its_latest_begin(shop, timeout, rece
     assert (shop.client.cancel(since=now).runs, shop.client.cancel(until=now).runs) == (0, 1)
 
 
-def test_a_cancel_of_what_is_waiting_takes_the_runs_and_the_jobs_that_are_listed_as_waiting(shop):
-    first = shop.submit(lambda: None, handler={"name": "apply"}, order_key="k")
+def test_a_cancel_of_waiting_runs_leaves_the_jobs_in_line_and_says_so(shop, said):
+    shop.submit(lambda: None, handler={"name": "apply"}, order_key="k")
     shop.house.bed.wake()
     shop.house.claim(shop.scheduler)
     second = shop.submit(lambda: None, handler={"name": "next"}, order_key="k")
-    later = shop.submit(lambda: None, after("1h"), handler={"name": "later"})
-    assert [each.partition("@")[0] for each in shop.client.cancel(state="waiting").targets] == [second.id, first.id]
-    assert [row["id"] for row in shop.client.jobs()] == [later.id]
+    assert "by their ids" not in said("cancel", "--state", "waiting", "--order-key", "other")
+    assert "the next one starts" in said("cancel", "--state", "waiting", "--order-key", "k")
+    assert [row["id"] for row in shop.client.jobs()] == [second.id]
+
+
+def test_a_cancel_with_members_may_also_name_a_member(shop, said):
+    member = shop.submit(lambda: None, after("1h"), handler={"name": "member"}).id
+    final = shop.submit(lambda: None, handler={"name": "final"}, needs=[member]).id
+    assert f"{member}: cancelled as a member" in said("cancel", member, final, "--members")
 
 
 @pytest.mark.parametrize("delay", [0, 3600])
