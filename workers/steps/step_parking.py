@@ -83,7 +83,9 @@ class Parking:
                 if tasks and tasks.ended:
                     raise asyncio.CancelledError  # noqa: TRY301 - as if the handler had cancelled it
                 if len(self._parked) < len(self._steps.calls):  # ending now would cut off a step
-                    if self._steps.failures.unfinished:
+                    if self._steps.failures.unfinished or (
+                        call.inserted and call.signals is None
+                    ):  # the replay needs it
                         self._since = self._busy_at = time.monotonic()
                 elif (yield from self._end_if_idle(call, tasks)):
                     continue

@@ -281,6 +281,30 @@ def test_an_open_wait_does_not_cut_the_replay_short_when_an_added_step_fails_onc
     assert (outcomes(box)[-1], billed) == ("succeeded", [4])
 
 
+def test_the_backoff_of_an_added_step_ends_while_the_replay_of_another_task_waits_for_it(start):
+    deployed, errors = [], [KeyError()]
+
+    @step(retry=Retry(base=0.05, cap=0.05))
+    def audit():
+        if errors:
+            raise errors.pop()
+
+    async def flow(ctx: Context):
+        async def one(n):
+            await ctx.astep(f"book {n}", int)
+            if deployed:
+                await ctx.astep(f"audit {n}", audit)
+            await ctx.astep(f"mail {n}", int)
+
+        await asyncio.gather(one(0), one(1))
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    deployed.append(True)
+    box.advance("1h")
+    assert (outcomes(box)[-1], errors) == ("succeeded", [])
+
+
 @pytest.mark.parametrize("asleep_in_it", [False, True])
 @pytest.mark.parametrize("races", [False, True])
 def test_an_open_wait_that_ends_in_an_added_wait_stops_the_run(start, asleep_in_it, races):
