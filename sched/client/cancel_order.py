@@ -48,14 +48,16 @@ class Ties:
 
 
 def ties_of(store: Any, ids: Sequence[str]) -> Steps[Ties]:
-    """Reads the places of these jobs, and all that waits for them, at any height."""
-    ties = Ties(places=[] if lacks(store, OrderKeys) else (yield from store.places_of(ids)))
+    """Reads all that waits for these jobs, at any height, and the places of both."""
+    ties = Ties()
     seen = level = set() if lacks(store, Needs) else {*ids}
     while edges := (yield from above(store, level)):
         calls = [] if lacks(store, Children) else (yield from store.callers(sorted({edge.waiter for edge in edges})))
         ties.pairs += [*((edge.waiter, edge.member) for edge in edges), *((call.run.job_id, call.id) for call in calls)]
         level = {call.run.job_id for call in calls} - seen
         seen = seen | level
+    if not lacks(store, OrderKeys):  # the cancel of a member also ends its waiters, which may lead lines
+        ties.places = yield from store.places_of(sorted({*ids, *(waiter for waiter, _ in ties.pairs)}))
     return ties
 
 

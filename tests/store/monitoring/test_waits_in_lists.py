@@ -98,6 +98,14 @@ def test_a_cancel_of_named_jobs_takes_waiters_first_and_a_dead_blocker_last(shop
     ]
 
 
+def test_a_cancel_takes_a_line_before_the_member_of_its_first_job(shop):
+    fetch = shop.submit(lambda: None, after("1h"), handler={"name": "fetch"}, tenant="t")
+    shop.submit(lambda: None, handler={"name": "report"}, needs=[fetch], order_key="k")
+    behind = [shop.submit(lambda: None, handler={"name": f"x{n}"}, order_key="k", tenant="t").id for n in range(2)]
+    *others, last = shop.client.cancel(tenant="t").targets
+    assert (sorted(others), last) == (behind, fetch.id)
+
+
 def test_a_schedule_that_waits_for_its_run_is_not_due(shop):
     def rests(ctx: Context):
         ctx.wait_for("go")
