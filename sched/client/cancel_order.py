@@ -63,11 +63,11 @@ def ties_of(store: Any, ids: Sequence[str]) -> Steps[Ties]:
 
 @transaction(reads=True)
 def in_cancel_order(store: Any, targets: Sequence[str]) -> Steps[list[str]]:
-    """Sorts the names of jobs and runs. Those that name nothing come first, and their cancels report that."""
+    """Sorts the names of jobs and runs. Those without ties keep their order, also if they name nothing."""
     ids = {}
     for target in () if lacks(store, Needs) and lacks(store, OrderKeys) else targets:
         with suppress(NotFound, Refused, UsageError):
             ids[target] = yield from find_job(store, split_run(target)[0])
-    jobs = dict.fromkeys(ids.values())
-    ranks = {job: n for n, job in enumerate((yield from ties_of(store, [*jobs])).ordered(jobs))}
-    return sorted(targets, key=lambda target: ranks[ids[target]] if target in ids else -1)
+    jobs = dict.fromkeys(ids.get(target, target) for target in targets)
+    ranks = {job: n for n, job in enumerate((yield from ties_of(store, [*{*ids.values()}])).ordered(jobs))}
+    return sorted(targets, key=lambda target: ranks[ids.get(target, target)])
