@@ -230,7 +230,9 @@ def _wrap_timed(owner: Any, name: str, works: Callable[[Any], bool]) -> None:
             try:
                 result = inner(work, timeout)
             except TimeoutError:
-                if not works(work) or _gives_up(may_wait=True):
+                if not works(work):  # either it has ended only just now, or this is its own error
+                    return inner(work, 0)
+                if _gives_up(may_wait=True):
                     raise
             else:
                 if not works(work) or _gives_up(may_wait=True):

@@ -29,6 +29,7 @@ from rota import App, Cancel, Context, Limit, NoRetry, NoSignal, Retry, RetryAft
 from rota.sched.store.shared_links import SharedAsyncLink
 from rota.testing import Sandbox
 from rota.workers.commits.step_commits import StepCommits
+from rota.workers.runtime import left_threads
 from rota.workers.steps.replay.step_timeouts import Timeouts
 from rota.workers.steps.steps import Steps
 
@@ -1369,10 +1370,22 @@ def test_a_deploy_may_remove_a_step_after_a_pool_whose_results_the_handler_has_r
     assert outcomes(box) == ["sleep", "succeeded"]
 
 
-def test_a_slow_read_of_the_stored_steps_fires_no_timeout_of_a_thread(start, monkeypatch):
+def test_a_wait_for_a_future_that_ends_right_after_the_timeout_returns_its_result():
+    class Ending:
+        def result(self, timeout):
+            if timeout:
+                raise TimeoutError
+            return "stored"
+
+    left_threads._wrap_timed(Ending, "result", lambda _: False)
+    assert Ending().result(0.05) == "stored"
+
+
+@pytest.mark.parametrize("hand_over", [0, 0.1])
+def test_a_slow_read_of_the_stored_steps_fires_no_timeout_of_a_thread(start, monkeypatch, hand_over):
     def flow(ctx: Context):
         with ThreadPoolExecutor() as pool:
-            future = pool.submit(ctx.step, "quote", lambda: rota.current_run().job_id)
+            future = pool.submit(lambda: (ctx.step("quote", lambda: rota.current_run().job_id), time.sleep(hand_over)))
             until(lambda: future.done() or (ctx._own_steps and ctx._own_steps.calls))
             future.result(0.05 if ctx.attempt == 1 and ctx._whole.run.returned else BOUND)
         ctx.sleep("rest", 60)

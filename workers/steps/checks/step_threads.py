@@ -42,6 +42,8 @@ _RACE, _TIMEOUT, _OVERTAKES = "race of threads", "timeout of a thread", "overtak
 _UNSEEN = "after a thread"
 _AT_ONCE = 0.02
 """A pool's thread that begins a step this soon after another begin or return has not waited for a clock."""
+_HAND_OVER = 0.5
+"""The seconds that a thread gets after the replay of its step, in which to pass the result to its future."""
 
 
 class Threads:
@@ -64,6 +66,7 @@ class Threads:
         """The pool's call, if any, of each new step that another thread has begun since the handler's own last one."""
         self._unsure = math.inf
         """The turn after which the handler's path may depend on a clock."""
+        self._replayed_at = -math.inf
         self._changed = 0.0
         """When a call has last begun or returned."""
 
@@ -81,9 +84,10 @@ class Threads:
 
     def is_replaying(self) -> bool:
         """Whether a thread is about to get a stored outcome, which a timeout must not overtake."""
-        return any(
-            self._steps.stored is None or call.outcome for call in self._steps.calls - self._held if not call.order
-        )
+        steps, now = self._steps, time.monotonic()
+        if any(steps.stored is None or call.outcome for call in steps.calls - self._held if not call.order):
+            self._replayed_at = now
+        return now - self._replayed_at < _HAND_OVER
 
     def give_up(self, *, race: bool) -> None:
         steps, kind = self._steps, _RACE if race else _TIMEOUT
