@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_callback, check_count, check_flags
 from rota.sched.base.errors import NotFound, Refused, UsageError
-from rota.sched.client.cancel_order import Ties, ties_of
+from rota.sched.client.cancel_order import Dependents, dependents_of
 from rota.sched.client.lists import by_task_name, check_state, only_of_dead
 from rota.sched.client.members import cancelling_members
 from rota.sched.model.dead import PORTION, mentions
@@ -127,19 +127,19 @@ def _walk(  # noqa: PLR0913 - the fields of the request
     dry_run: bool,
 ) -> Plan[Cancelled]:
     """Cancels one batch after the other, until the end, the limit, or an exception of `progress`."""
-    tally, ties, later = _Tally(store, which, cancel, limit, progress, dry_run), Ties(), dict[str, None]()
+    tally, dependents, later = _Tally(store, which, cancel, limit, progress, dry_run), Dependents(), dict[str, None]()
     for kind in kinds:
         rest: Filter | None = which
         while rest is not None and not tally.more:
             page: Page = yield store.find(kind, rest)
             rest = None if page.after is None else replace(rest, after=page.after)
             rows = [row for row in page.rows if _passes(row, which)]
-            ties.extend(new := (yield transaction(reads=True)(ties_of)(store, [*map(_job_of, rows)])))
+            dependents.extend(new := (yield transaction(reads=True)(dependents_of)(store, [*map(_job_of, rows)])))
             awaited = new.awaited()
             later |= dict.fromkeys(job for job in map(_job_of, rows) if job in awaited)
             yield from tally.take(kind, [row for row in rows if _job_of(row) not in awaited])
             tally.report()
-    for n, job in enumerate(ties.ordered(later), 1):
+    for n, job in enumerate(dependents.ordered(later), 1):
         for kind in (each for each in kinds if not (tally.more or job in tally.taken)):
             rows = yield transaction(reads=True)(store.rows)(kind, replace(which, job=job, page=None))
             yield from tally.take(kind, [row for row in rows if _passes(row, which)])

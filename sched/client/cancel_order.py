@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 
 
 @dataclass
-class Ties:
+class Dependents:
     """The places of jobs in their lines, and pairs of a job or call and one for which it waits."""
 
     pairs: list[tuple[str, str]] = field(default_factory=list)
     places: list[Place] = field(default_factory=list)
 
-    def extend(self, other: Ties) -> None:
+    def extend(self, other: Dependents) -> None:
         self.pairs += other.pairs
         self.places += other.places
 
@@ -47,27 +47,30 @@ class Ties:
         return [*(job for job in ids if job not in tied), *(job for job in tied if job in ids)]
 
 
-def ties_of(store: Any, ids: Sequence[str]) -> Steps[Ties]:
+def dependents_of(store: Any, ids: Sequence[str]) -> Steps[Dependents]:
     """Reads all that waits for these jobs, at any height, and the places of both."""
-    ties = Ties()
+    dependents = Dependents()
     seen = level = set() if lacks(store, Needs) else {*ids}
     while edges := (yield from above(store, level)):
         calls = [] if lacks(store, Children) else (yield from store.callers(sorted({edge.waiter for edge in edges})))
-        ties.pairs += [*((edge.waiter, edge.member) for edge in edges), *((call.run.job_id, call.id) for call in calls)]
+        dependents.pairs += [
+            *((edge.waiter, edge.member) for edge in edges),
+            *((call.run.job_id, call.id) for call in calls),
+        ]
         level = {call.run.job_id for call in calls} - seen
         seen = seen | level
     if not lacks(store, OrderKeys):  # the cancel of a member also ends its waiters, which may lead lines
-        ties.places = yield from store.places_of(sorted({*ids, *(waiter for waiter, _ in ties.pairs)}))
-    return ties
+        dependents.places = yield from store.places_of(sorted({*ids, *(waiter for waiter, _ in dependents.pairs)}))
+    return dependents
 
 
 @transaction(reads=True)
 def in_cancel_order(store: Any, targets: Sequence[str]) -> Steps[list[str]]:
-    """Sorts the names of jobs and runs. Those without ties keep their order, also if they name nothing."""
-    ids = {}
+    """Sorts the names of jobs and runs. Unrelated ones keep their order, also if they name nothing."""
+    ids: dict[str, str] = {}
     for target in () if lacks(store, Needs) and lacks(store, OrderKeys) else targets:
         with suppress(NotFound, Refused, UsageError):
             ids[target] = yield from find_job(store, split_run(target)[0])
     jobs = dict.fromkeys(ids.get(target, target) for target in targets)
-    ranks = {job: n for n, job in enumerate((yield from ties_of(store, [*{*ids.values()}])).ordered(jobs))}
+    ranks = {job: n for n, job in enumerate((yield from dependents_of(store, [*{*ids.values()}])).ordered(jobs))}
     return sorted(targets, key=lambda target: ranks[ids.get(target, target)])

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rota.sched.base.arguments import check_flags
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import check_target
-from rota.sched.client.cancel_order import Ties
+from rota.sched.client.cancel_order import Dependents
 from rota.sched.client.lists import Listing, check_state
 from rota.sched.client.plans import Plan, named
 from rota.sched.model.dead import PORTION
@@ -174,10 +174,10 @@ def _changing_below(  # noqa: PLR0913 - keywords
         pairs = yield from _below(store, target)
         if not ((chosen := {member.job_id for _, member in pairs if member.state in states} - seen) or first):
             break
-        ties, jobs = Ties([(waiter, member.job_id) for waiter, member in pairs]), sorted(chosen)
+        dependents, jobs = Dependents([(waiter, member.job_id) for waiter, member in pairs]), sorted(chosen)
         for n in range(0, len(jobs), PORTION):
-            ties.places += yield transaction(reads=True)(keeping_needs(store).places_of)(jobs[n : n + PORTION])
-        ids = ties.ordered(chosen)
+            dependents.places += yield transaction(reads=True)(keeping_needs(store).places_of)(jobs[n : n + PORTION])
+        ids = dependents.ordered(chosen)
         for n in range(0, len(ids), TOGETHER):
             done |= yield replace(_change_all(ids[n : n + TOGETHER], change), dry=dry_run)
         seen |= chosen

@@ -813,7 +813,7 @@ def _is_cancelled_wait(call: Call) -> bool:
 
 
 def _has_begun_before(row: Step, outcome: Step) -> bool:
-    """Unlike `Step.began_before`, it goes by the time, which a call that a deploy has added does not share with its place."""
+    """Compares numbers and times, and not turns, because a call that a deploy has added gets an early turn."""
     return row.number < outcome.number or row.begun_at < str(outcome.ended_at)
 
 
