@@ -73,4 +73,4 @@ def in_cancel_order(store: Any, targets: Sequence[str]) -> Steps[list[str]]:
             ids[target] = yield from find_job(store, split_run(target)[0])
     jobs = dict.fromkeys(ids.get(target, target) for target in targets)
     ranks = {job: n for n, job in enumerate((yield from dependents_of(store, [*{*ids.values()}])).ordered(jobs))}
-    return sorted(targets, key=lambda target: ranks[ids.get(target, target)])
+    return sorted(targets, key=lambda target: ranks[ids.get(target) or target])
