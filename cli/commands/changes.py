@@ -14,10 +14,12 @@ from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
 from rota.sched.base.ids import RunKey, short
+from rota.sched.client.cancel import total_of
 from rota.sched.client.cancel_order import in_cancel_order
+from rota.sched.client.members import cancelling_families
 from rota.sched.model.declared_schedules import stored_schedule
-from rota.sched.model.edits import PauseResult
-from rota.sched.model.filters import JOB_FILTERS
+from rota.sched.model.edits import Cancel, PauseResult
+from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.names import find_handler
 
@@ -87,10 +89,15 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
         _cancel_matches(client, which)
         return
 
-    taken: set[str] = set()
+    taken, families = set[str](), {}
+    ids = client.run(in_cancel_order(client.store, ids)) if len(ids) > 1 else ids
+    given = {name for name, value in which.items() if value is not None and (value is not False or name in RUN_FILTERS)}
+    if len(ids) > 1 and given - {"reason", "running"} == {"members"}:  # neither a dry run, nor filters to reject
+        change = Cancel(client.name, which["reason"], running=which["running"])
+        families = client._do(cancelling_families(client.store, ids, lambda job: client.store.change(job, change)))  # noqa: SLF001 - a plan without a method
 
     def one(target: str) -> tuple[dict[str, Any], str]:
-        done = client.cancel(target, **which)
+        done = total_of(families.pop(target)) if target in families else client.cancel(target, **which)
         taken.update(done.targets if which["members"] else ())
         if done.nothing and taken and client.get(target).id in taken:
             return done.to_json(), "cancelled as a member of another named job"
@@ -101,7 +108,7 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
             return row | {"dry_run": True}, f"{words} (dry run: nothing has changed)"
         return row, words
 
-    _each(client.run(in_cancel_order(client.store, ids)) if len(ids) > 1 else ids, one)
+    _each(ids, one)
 
 
 def _cancel_matches(client: Client, which: dict[str, Any]) -> None:

@@ -68,7 +68,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     if target is not None:
         if members:
             plan = cancelling_members(store, target, cancel, change.sender, dry_run=dry_run, borrowed=borrowed)
-            return _total((yield from plan))
+            return total_of((yield from plan))
         done: Cancelled = yield replace(cancel(target), dry=dry_run)
         return done
     if name := only_of_dead(which):
@@ -213,6 +213,11 @@ def _passes(row: Row, which: Filter) -> bool:
     if which.backfilled is not None and which.backfilled != bool(row.get("backfill")):
         return False
     return which.error is None or mentions(which.error, row.get("backfill"), row["errors"])
+
+
+def total_of(done: Mapping[str, Cancelled]) -> Cancelled:
+    """Adds up the results of a job and its members, which `done` has by id."""
+    return _total([replace(each, targets=() if each.nothing else (job_id,)) for job_id, each in done.items()])
 
 
 def _total(parts: Sequence[Cancelled]) -> Cancelled:

@@ -13,9 +13,9 @@ from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.arguments import check_flags
-from rota.sched.base.errors import NotFound
+from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import check_target
-from rota.sched.client.cancel_order import Dependents
+from rota.sched.client.cancel_order import Dependents, dependents_of
 from rota.sched.client.lists import Listing, check_state
 from rota.sched.client.plans import Plan, named
 from rota.sched.model.dead import PORTION
@@ -28,7 +28,7 @@ from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from rota.sched.model.access import Sender
     from rota.sched.model.edits import Cancelled
@@ -98,8 +98,8 @@ def cancelling_members(  # noqa: PLR0913 - the fields of the request
     *,
     dry_run: bool,
     borrowed: bool = False,
-) -> Plan[list[Cancelled]]:
-    """Cancels a job, and its unfinished members at all depths.
+) -> Plan[dict[str, Cancelled]]:
+    """Cancels a job, and its unfinished members at all depths. Returns the results by id.
 
     After an interruption, repeating the request does the rest.
     """
@@ -108,7 +108,27 @@ def cancelling_members(  # noqa: PLR0913 - the fields of the request
     done |= yield from _changing_below(
         store, target, {*OPEN, "dead"}, cancel, dry_run=dry_run, waits=not (dry_run or borrowed)
     )
-    return [replace(each, targets=() if each.nothing else (job_id,)) for job_id, each in done.items()]
+    return done
+
+
+def cancelling_families(
+    store: Store, targets: Sequence[str], cancel: Callable[[str], Transaction[Cancelled]]
+) -> Plan[dict[str, dict[str, Cancelled]]]:
+    """Cancels several jobs and their members in one order. Returns the results of `cancelling_members` by target.
+
+    A job counts for the first target that includes it. The result omits the targets that name no job.
+    """
+    families, pairs = dict[str, set[str]](), []
+    for target in targets:
+        with suppress(Refused):
+            job = yield _find(keeping_needs(store), target, None)
+            pairs += (below := (yield from _below(store, job)))
+            families[target] = {job, *(member.job_id for _, member in below if member.state in {*OPEN, "dead"})}
+    done, results = (yield from _in_order(store, pairs, set[str]().union(*families.values()), cancel)), {}
+    for target, family in families.items():
+        results[target] = yield from cancelling_members(store, target, cancel, None, dry_run=False)  # added meanwhile
+        results[target] |= {job: done.pop(job) for job in family if job in done}
+    return results
 
 
 def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResult]:
@@ -174,14 +194,26 @@ def _changing_below(  # noqa: PLR0913 - keywords
         pairs = yield from _below(store, target)
         if not ((chosen := {member.job_id for _, member in pairs if member.state in states} - seen) or first):
             break
-        dependents, jobs = Dependents([(waiter, member.job_id) for waiter, member in pairs]), sorted(chosen)
-        for n in range(0, len(jobs), PORTION):
-            dependents.places += yield transaction(reads=True)(keeping_needs(store).places_of)(jobs[n : n + PORTION])
-        ids = dependents.ordered(chosen)
-        for n in range(0, len(ids), TOGETHER):
-            done |= yield replace(_change_all(ids[n : n + TOGETHER], change), dry=dry_run)
+        done |= yield from _in_order(store, pairs, chosen, change, dry_run=dry_run)
         seen |= chosen
         running = {member.job_id for _, member in pairs if member.state in {"running", "waiting"}} & chosen
+    return done
+
+
+def _in_order(
+    store: Store,
+    pairs: Sequence[tuple[str, BatchMember]],
+    chosen: Collection[str],
+    change: Callable[[str], Transaction[T]],
+    *,
+    dry_run: bool = False,
+) -> Plan[dict[str, T]]:
+    dependents, jobs = Dependents([(waiter, member.job_id) for waiter, member in pairs]), sorted(chosen)
+    for n in range(0, len(jobs), PORTION):
+        dependents.extend((yield transaction(reads=True)(dependents_of)(store, jobs[n : n + PORTION])))
+    done, ids = dict[str, T](), dependents.ordered(chosen)
+    for n in range(0, len(ids), TOGETHER):
+        done |= yield replace(_change_all(ids[n : n + TOGETHER], change), dry=dry_run)
     return done
 
 

@@ -152,3 +152,59 @@ def test_the_remedy_for_a_member_behind_a_paused_stranger_resumes_the_stranger(s
     remedies = {each.code: each.remedy for each in shop.client.explain(waiter)}
     assert remedies["order"] == shop.client.explain(stranger)[0].remedy
     assert remedies["paused"].endswith("--members")
+
+
+def spy_on_cancels(shop, monkeypatch):
+    """Returns a list that gets the id of each job that a cancel is about to change, once."""
+    order, change = [], shop.client.store.change
+
+    def noting(target, how):
+        order.extend({target} - {*order})
+        return change(target, how)
+
+    monkeypatch.setattr(shop.client.store, "change", noting)
+    return order
+
+
+@pytest.mark.parametrize("way", [1, -1])
+@pytest.mark.parametrize("tie", ["lines", "needs", "behind the named job"])
+def test_a_cancel_of_several_jobs_with_their_members_has_one_order(shop, said, monkeypatch, tie, way):
+    def submit(name, when=None, **options):
+        return shop.submit(lambda: None, when, handler={"name": name}, **options).id
+
+    a1, b1 = submit("a1", after("1h"), order_key="j"), submit("b1", after("1h"), order_key="k")
+    if tie == "lines":
+        a2, b2 = submit("a2", order_key="k"), submit("b2", order_key="j")
+    else:
+        a2 = submit("a2", needs=[b1], regardless=True)
+    a = submit("a", needs=[a1, a2], order_key="of a")
+    if tie != "lines":
+        b2 = submit("b2", needs=[a1], regardless=True) if tie == "needs" else submit("b2", order_key="of a")
+    b = submit("b", needs=[b1, b2])
+    order = spy_on_cancels(shop, monkeypatch)
+    lines = said("cancel", *[a, b][::way], "--members").splitlines()
+    for before, later in [(a, a2), (b, b2), (a2, b1), (b2, a if tie == "behind the named job" else a1)]:
+        assert order.index(before) < order.index(later)
+    assert sum(int(line.split()[1]) if "jobs cancelled" in line else 1 for line in lines) == 6
+    assert [*shop.client.jobs()] == []
+
+
+def test_a_cancel_of_members_takes_a_line_before_the_member_of_its_first_job(shop):
+    fetch = shop.submit(lambda: None, after("1h"), handler={"name": "fetch"})
+    shop.submit(lambda: None, handler={"name": "stranger"}, needs=[fetch], order_key="k")
+    behind = shop.submit(lambda: None, handler={"name": "behind"}, order_key="k")
+    waiter = shop.submit(lambda: None, handler={"name": "waiter"}, needs=[fetch, behind])
+    assert shop.client.cancel(waiter, members=True).targets == (waiter.id, behind.id, fetch.id)
+
+
+def test_a_cancel_of_several_jobs_with_their_members_reports_each_bad_argument(shop, said, capsys):
+    member = shop.submit(lambda: None, after("1h"), handler={"name": "member"}).id
+    final = shop.submit(lambda: None, handler={"name": "final"}, needs=[member]).id
+    for more in (["--queue", "shop"], ["--all"], ["--limit", "1"], ["--no-backfilled"]):
+        with pytest.raises(SystemExit, match="2"):
+            said("cancel", member, final, "--members", *more)
+    assert "2 jobs cancelled (dry run" in said("cancel", member, final, "--members", "--dry-run")
+    assert len([*shop.client.jobs()]) == 2
+    assert COMMANDS.main(["cancel", "nobody", final, "--members"], standalone_mode=False) == 1
+    out, err = capsys.readouterr()
+    assert ("nobody" in err, out) == (True, f"{final}: 2 jobs cancelled\n")
