@@ -83,6 +83,7 @@ class FailedStep(NamedTuple):
     stored: the error is the step's outcome, because the handler has acted on it.
     then: the step or wait with which the handler has acted on it.
     trace: the traceback of an error that an earlier attempt has stored.
+    missed: the wait whose `NoSignal` the handler has caught before it raised this error, with no step in between.
     """
 
     name: str | None = None
@@ -93,6 +94,7 @@ class FailedStep(NamedTuple):
     stored: bool = False
     then: str | None = None
     trace: str | None = None
+    missed: str | None = None
 
 
 @dataclass(eq=False, slots=True)

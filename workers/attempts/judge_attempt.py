@@ -343,6 +343,7 @@ def describe(
     entry = {
         **({"step": step.name, "stored": step.stored} if step and step.name else {}),
         **({"then": step.then} if step and step.then else {}),
+        **({"missed": step.missed} if step and step.missed else {}),
         **vars(error).get(DETAILS, {}),
         "attempt": attempt,
         "type": _name(error),

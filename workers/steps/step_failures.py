@@ -249,6 +249,9 @@ class Failures:
             found += [each.step for each in self._of.values() if each.step.then == OUTSIDE and each.step.name]
         if not found and isinstance(error, TimeoutError):
             found = [FailedStep(name) for name in list(self.unfinished)[-1:]]
+        lasts = isinstance(error, Exception) and not isinstance(error, OSError | NoSignal)  # an outage may pass
+        if lasts and not any(each.name or each.then for each in found):
+            found[:0] = (FailedStep(missed=wait.name) for each, wait in self.missed if isinstance(each, NoSignal))
         return max(found, key=lambda step: (bool(step.then), bool(step.retry)), default=None)
 
     def behind(self, error: BaseException | None) -> list[Failure]:

@@ -126,7 +126,7 @@ def _key_used(view: JobView, target: str) -> Iterator[Reason]:
     if any(row and task_of(row).id == target for row in (view.job, *view.runs, *view.dead, *view.history)):
         return  # Celery's transport stores a second task with a used id, too
     days = count_text(KEY_SECONDS // 86_400, "day")
-    text = f"{target} is the key of job {short(view.id)}, or the name of an ended schedule. For {days}, a submit with a used key returns the first job and stores no other, unless it sets on_conflict."
+    text = f"This matters only if you have submitted {target} more than once: for {days}, a submit with a used key returns the first job ({short(view.id)}) and stores no other, unless it sets on_conflict."
     yield Reason("key_used", text)
 
 

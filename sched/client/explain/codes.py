@@ -38,7 +38,7 @@ CODES = {
     "skipped": "the schedule has skipped a tick",
     "missed": "a backfill can run a tick that did not succeed",
     "unread_signal": "the run has ended without taking a signal",
-    "key_used": "you gave the key of an earlier job, or the name of an ended schedule. For 7 days, a submit with a used key stores nothing, except with `keep` or `replace`",
+    "key_used": "a hint, because you have named the job by its key, or an ended schedule by its name. Rota does not record whether you have submitted it again. For 7 days, a submit with a used key stores nothing, except with `keep` or `replace`",
     "unknown": "the store has no job with this id",
 }
 """The meaning of each code. An explanation can also have the problems of the status that are in `TROUBLE`."""

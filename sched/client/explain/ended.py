@@ -40,7 +40,10 @@ def final_step(run: Row) -> str | None:
     That is the step's outcome, so a redrive without `--from-step` would die again.
     """
     match run.get("errors"):
-        case [*_, {"step": str(step), "stored": True} | {"step": str(step), "type": "NoSignal"}]:
+        case [
+            *_,
+            {"step": str(step), "stored": True} | {"step": str(step), "type": "NoSignal"} | {"missed": str(step)},
+        ]:
             return step
     return None
 
@@ -141,6 +144,7 @@ def _skip_less(job: Row | None, policy: str) -> str:
 def _ended(run: Row, status: StatusView, *, final: bool) -> Reason:
     end = " No other run is planned." if final else ""
     if run["outcome"] != "succeeded":
+        end = " A discarded run cannot be redriven." * (run["outcome"] == "discarded") + end
         why = f": {run['reason']}" if run["reason"] else ""
         return Reason(run["outcome"], f"{run_text(run)} ended at {time_text(run['ended_at'])}{why}.{end}")
     if run.get("late_result") == "pending":

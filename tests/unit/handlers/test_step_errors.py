@@ -178,6 +178,33 @@ def test_explain_offers_to_wait_again_only_if_the_handler_has_not_acted_on_the_t
     )
 
 
+@pytest.mark.parametrize(
+    "way", ["from", "in except", "later", "NoRetry", "after a step", "in a step", "default", "outage"]
+)
+def test_explain_offers_to_wait_again_if_the_handler_turns_the_timeout_into_its_own_error(start, way):
+    def flow(ctx: Context):
+        try:
+            return ctx.wait_for("stock", timeout=60, **{"default": {}} if way == "default" else {})["n"]
+        except NoSignal as error:
+            if way in {"from", "outage"}:
+                raise (KeyError if way == "from" else ConnectionError) from error
+            if way in {"in except", "NoRetry"}:
+                raise NoRetry("late") if way == "NoRetry" else KeyError()  # noqa: B904
+        if way.endswith("a step"):
+            ctx.step("order", int if way == "after a step" else {}.popitem)
+        raise KeyError
+
+    box, job = start(flow)
+    box.advance("30d")
+    remedy, waits_again = box.client.explain(job)[0].remedy, not way.endswith(("a step", "default", "outage"))
+    assert (remedy.split()[1], remedy.split()[3:]) == ("redrive", ["--from-step=stock"] * waits_again)
+    if waits_again:
+        box.client.redrive(job, from_step="stock")
+        box.client.signal(job, "stock", {"n": 3})
+        box.run_due()
+        assert box.client.wait(job, 0) == 3
+
+
 @pytest.mark.parametrize("way", ["no refund", "refund, then raise", "refund in except", "single call"])
 @pytest.mark.parametrize("begun", [False, True])
 def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_failure(way, begun):

@@ -163,8 +163,17 @@ def test_a_used_key_is_named_only_if_nothing_else_keeps_the_job_from_running(box
     box.client.submit(report.call(), key="waiter", needs=["dead"])
     box.run_due()
     assert codes("done") == ["succeeded", "key_used"]
+    assert box.client.explain("done")[1].text.startswith("This matters only if you have submitted done more than once")
     assert [codes(key) for key in ("held", "retrying", "dead")] == [["held"], ["retrying"], ["dead"]]
     assert codes("waiter") == ["dead_member"]
+
+
+def test_explain_says_that_a_discarded_run_cannot_run_again(box):
+    job = box.client.submit(fails_once.call(), retry={"attempts": 1})
+    box.run_due()
+    box.client.discard(job)
+    (reason,) = box.client.explain(job)
+    assert reason.text.endswith("A discarded run cannot be redriven. No other run is planned.")
 
 
 @app.handler
