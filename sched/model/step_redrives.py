@@ -39,9 +39,7 @@ def winners_over(steps: Collection[Step], name: str) -> list[str]:
     for lost in (step for step in steps if step.is_cancelled and step.step_name in deleted):
         began = lost.after_turn or 0
         if (lost is first or began >= first.seen_at) and lost.turn not in timeouts:
-            rivals = [
-                step.call_of or step.step_name for step in kept[bisect(turns, began) : bisect(turns, lost.seen_at)]
-            ]
+            rivals = [step.name for step in kept[bisect(turns, began) : bisect(turns, lost.seen_at)]]
             timers = (step for step in _timers_before(steps, lost) if step.step_name not in deleted)
             timed_out = [each for step in timers for each in _timer(step).get("running", ())] if lost is first else []
             if timed_out or rivals:

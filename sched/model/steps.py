@@ -87,6 +87,11 @@ class Step(NamedTuple):
     tasks: str | None = None
 
     @property
+    def name(self) -> str:
+        """The name that the handler has given the step."""
+        return self.call_of or self.step_name
+
+    @property
     def paths(self) -> list[int]:
         return list(json.loads(self.tasks or "[]"))
 

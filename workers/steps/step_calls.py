@@ -36,7 +36,6 @@ from rota.sched.store.common.older_members import OlderMembers
 from rota.sched.store.transaction import transaction
 from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import DETAILS, call_again, summary_of
-from rota.workers.commits.transaction import TURN
 from rota.workers.steps.step_waits import POLL_SECONDS, deadline, length_of
 
 if TYPE_CHECKING:
@@ -104,7 +103,7 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
                 raise
             raise NoRetry(f"step {name!r} cannot go on: {error}") from None
 
-    row = yield from steps.visit(name, [], outcome, awaited=awaited, handled=handled)
+    row = yield from steps.visit(name, [], outcome, awaited=awaited, handled=handled, children=True)
     found = outcomes_of(str(row.result))
     try:
         own = [found[place] for place in _places(name, row, prints, len(found))]
@@ -185,8 +184,7 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
     row = steps.row_of(call)._replace(fingerprints=json.dumps(prints))
     calls = request(Wait(call.name, call.number, [], length, steps.renews), row, room=RUN_LIMIT - steps.bytes)
     while True:
-        with TURN:
-            steps.take_turn(call)
+        yield from steps.line_up(call)
         over = ends is not None and time.monotonic() >= ends
         calls = calls._replace(wait=calls.wait._replace(turn=call.turn, over=over))
         done: Called = yield from steps.keep(call, decide_call(store, attempt.run.key, attempt.run.fence, calls))

@@ -83,9 +83,8 @@ class Parking:
                 if tasks and tasks.ended:
                     raise asyncio.CancelledError  # noqa: TRY301 - as if the handler had cancelled it
                 if len(self._parked) < len(self._steps.calls):  # ending now would cut off a step
-                    if self._steps.failures.unfinished or (
-                        call.inserted and call.signals is None
-                    ):  # the replay needs it
+                    needed = call.signals is None and (call.inserted or call.holds_up)  # the replay waits for it
+                    if needed or self._steps.failures.unfinished:
                         self._since = self._busy_at = time.monotonic()
                 elif (yield from self._end_if_idle(call, tasks)):
                     continue

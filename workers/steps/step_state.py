@@ -160,6 +160,14 @@ class StepState:
             call.turn = call.order.turns.take(call, self._turn, self.seen) if call.order else self._turn + 1
             self._turn, call.settling = max(self._turn, call.turn), True
 
+    def line_up(self, wait: Call) -> Work[None]:
+        """Gives a wait its turn, after those that `Order` has put ahead of it. A request to the store may have delayed them."""
+        while wait.ahead in self.calls and not wait.ahead.has_asked:
+            yield asyncio.sleep(LOOK_SECONDS / 5)
+        with TURN:
+            self.take_turn(wait)
+        wait.has_asked, wait.ahead = True, None
+
     def give_up_turn(self, call: Call) -> None:
         with TURN:
             if call.settling and call.order:

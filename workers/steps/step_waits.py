@@ -15,7 +15,6 @@ from rota.sched.handlers.exceptions import NoRetry, NoSignal
 from rota.sched.model.steps import MOST_AWAITED, Step, Wait, check_name
 from rota.sched.store.common.steps import decide
 from rota.workers.attempts.judge_attempt import DETAILS, wait_again
-from rota.workers.commits.transaction import TURN
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -86,8 +85,7 @@ def _wait(steps: Steps, handled: BaseException | None, length: Any, what: str, c
     wait = Wait(call.name, call.number, list(call.signals or ()), duration, steps.renews, after_turn=steps.seen)
     attempt, pause, ends = steps.attempt, POLL_SECONDS[0], None
     while True:
-        with TURN:
-            steps.take_turn(call)
+        yield from steps.line_up(call)
         wait = wait._replace(turn=call.turn, tasks=call.tasks, over=ends is not None and time.monotonic() >= ends)
         step: Step = yield from steps.keep(call, decide(steps.store, attempt.run.key, attempt.run.fence, wait))
         if step.ended_at is not None:

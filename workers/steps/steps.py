@@ -174,9 +174,10 @@ class Steps(StepState):
         rename: Callable[[Call], str] | None = None,
         retry: Retry | None = None,
         handled: BaseException | None = None,
+        children: bool = False,
     ) -> Work[Any]:
         """Replays the stored error of a call, or else returns its `outcome`. `rename` finds the former name of a wait."""
-        call = Call(name, _current_task(), signals, retry, awaited=awaited)
+        call = Call(name, _current_task(), signals, retry, children, awaited=awaited)
         tasks = (BRANCHES.get() or self._own_loop()) if awaited else None
         outside = BRANCHES.get() and BRANCHES.set(None)
         try:
@@ -307,6 +308,7 @@ class Steps(StepState):
             self.calls,
             self.doubts,
             cancels=self._shifts.cancels,
+            holdups=self._shifts.holdups,
             locks=SharedLocks(tasks, self.attempt.run.key, self.refuse, self._lock_order.tasks),
             lock_order=self._lock_order,
             fired=partial(step_outcomes.fired, self),
@@ -448,6 +450,8 @@ class Steps(StepState):
                 raise asyncio.CancelledError
         elif call.settling and not call.task:
             self.threads.deliver(call)
+        if call.signals is not None:
+            self._shifts.holdups.note_end_of_wait(call)
         self.seen = max(self.seen, call.turn or (call.outcome.seen_at if call.outcome else 0))
 
     # Steps with a function.

@@ -317,11 +317,138 @@ def test_an_open_wait_that_ends_in_an_added_wait_stops_the_run(start, asleep_in_
     box.advance("5h")
     assert (outcomes(box)[-1], billed) == ("dead", [])
     added.clear()
-    for _ in range(2):  # the rollback removes a stored wait, which stops the run once more
-        if outcomes(box)[-1] == "dead":
-            box.client.redrive(job)
-            box.advance("5h")
+    box.client.redrive(job)
+    box.advance("5h")
     assert (outcomes(box)[-1], billed) == ("succeeded", [4])
+
+
+def booking(added, undone, *, races=True):
+    """Books once an hour until a signal comes. `added` has what a deploy puts between a booking and its entry in the list."""
+
+    async def flow(ctx: Context):
+        stop, booked = asyncio.create_task(ctx.await_for("stop")), []
+
+        async def book(n):
+            await ctx.astep(f"book {n}", int)
+            if n in added:
+                await added[n](ctx)
+            booked.append(n)
+            await ctx.asleep(f"pause {n}", "1h")
+
+        async def loop():
+            for n in range(9):
+                await book(n)
+
+        if races:
+            task = asyncio.create_task(loop())
+            await stop
+            task.cancel()
+        while not (races or stop.done()):
+            await book(len(booked))
+        await ctx.astep("undo", undone.append, len(booked))
+
+    return flow
+
+
+def failing_once():
+    errors = [KeyError()]
+
+    @step(retry=Retry(base=3600, cap=3600))
+    def audit():
+        if errors:
+            raise errors.pop()
+
+    return lambda ctx: ctx.astep("audit", audit)
+
+
+ADDED = {
+    "step": lambda: lambda ctx: ctx.astep("audit", asyncio.sleep, 0.03),
+    "slow step": lambda: lambda ctx: ctx.astep("audit", asyncio.sleep, 0.8),
+    "backoff": failing_once,
+    "sleep": lambda: lambda ctx: ctx.asleep("cool", "2h"),
+    "child": lambda: lambda ctx: ctx.acall("audit", test_steps.other(ctx)),
+}
+
+
+def saga_flow(added, undone):
+    """Like `booking`, but no task polls another."""
+
+    async def flow(ctx: Context):
+        booked = []
+
+        async def trip():
+            await ctx.astep("book", int)
+            for each in added:
+                await each(ctx)
+            booked.append("hotel")
+            await ctx.asleep("settle", "9h")
+
+        task = asyncio.create_task(trip())
+        await ctx.await_for("stop")
+        task.cancel()
+        await ctx.astep("undo", undone.extend, booked)
+
+    return flow
+
+
+@pytest.mark.parametrize("kind", ["step", "slow step", "backoff", "child"])
+def test_a_saga_misses_no_undo_for_a_call_that_a_deploy_adds_after_the_last_outcome(start, monkeypatch, kind):
+    monkeypatch.setattr(branches, "PATIENCE", 5 if kind == "step" else 0.2)
+    added, undone = [], []
+    box, job = start(saga_flow(added, undone))
+    added.append(ADDED[kind]())
+    box.client.signal(job, "stop")
+    box.run_due()
+    if kind != "step":
+        assert (outcomes(box)[-1], undone) == ("dead", [])
+        added.clear()
+        box.client.redrive(job)
+        box.run_due()
+    assert (outcomes(box)[-1], undone) == ("succeeded", ["hotel"])
+
+
+def test_a_cancel_in_a_wait_that_has_taken_the_place_of_another_only_warns(start, caplog):
+    added, undone = [], []
+    box, job = start(saga_flow(added, undone))
+    added.append(ADDED["sleep"]())  # it may just be "settle" under a new name
+    box.client.signal(job, "stop")
+    box.run_due()
+    assert outcomes(box)[-1] == "succeeded"
+    assert "has gained step 'cool'" in caplog.text
+
+
+@pytest.mark.parametrize("races", [False, True])
+@pytest.mark.parametrize("kind", ["slow step", "sleep", "child"])
+def test_a_redrive_alone_never_cuts_a_loop_short_in_an_added_call(start, monkeypatch, kind, races):
+    monkeypatch.setattr(branches, "PATIENCE", 0.2)
+    added, undone = {}, []
+    box, job = start(booking(added, undone, races=races))
+    box.advance("210m")
+    added[0] = ADDED[kind]()
+    box.client.signal(job, "stop")
+    box.advance("3h")
+    for redrive in range(4):
+        if outcomes(box)[-1] == "dead":
+            if redrive == 2:
+                added.clear()
+            box.client.redrive(job)
+            box.advance("3h")
+    assert (outcomes(box)[-1], undone) == ("succeeded", [4])
+
+
+def test_a_wait_keeps_its_lead_while_it_stores_the_end_of_a_shift(start):
+    added, billed = [], []
+    box, job = start(polling(added, billed, "signal", races=True))
+    box.advance("210m")
+    added.append("step")
+    box.client.signal(job, "stop")
+    box.advance("12h")
+    assert outcomes(box)[-1] == "dead"
+    added.clear()
+    box.client.redrive(job)
+    box.run_due()
+    assert "poll 4" not in [each["step_name"] for each in box.client.get(job).steps]
+    assert billed == [4]
 
 
 def test_a_redriven_step_is_not_taken_for_an_added_one(start):

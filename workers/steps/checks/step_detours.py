@@ -98,7 +98,7 @@ class Detours:
         if call.stored or call.row or self._in_thread(call) or any(n.error == summary for n in self._owed.values()):
             return
         rows = (row for row in (steps.stored or {}).values() if row.after_turn == steps.seen and not row.is_timer)
-        later = {row.call_of or row.step_name for row in rows} - self._owed.keys() - steps.occurrences.keys()
+        later = {row.name for row in rows} - self._owed.keys() - steps.occurrences.keys()
         if later and (tasks := steps.tasks_of(call)):
             look = yield tasks.look_from_outside()
             if look.working or look.locked:  # another task may yet come to those steps

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from rota.workers.attempts.judge_attempt import off_path
 from rota.workers.steps import log
+from rota.workers.steps.replay.holdups import Holdups
 from rota.workers.steps.replay.shared_locks import held_locks
 from rota.workers.steps.replay.task_cancels import Cancels
 from rota.workers.steps.tasks.task_ties import collectors_of
@@ -58,6 +59,7 @@ class Shifts:
 
     def __init__(self, steps: StepState) -> None:
         self._steps, self.cancels = steps, Cancels(steps.doubts, steps.occurrences, lambda: steps.seen)
+        self.holdups = Holdups(steps.occurrences)
         self._rows: list[Step] = []
         self._cut_off = False
         """Whether a step has begun and left no row, because of a crash or a redrive. The rows do not say what it has overlapped."""
@@ -88,13 +90,15 @@ class Shifts:
             self.cancels.stored.update(note.get("cancels", ()))
             self._stopped = () if "excused" in note else note.get("shift", self._stopped)
             excused.update(note.get("excused", ()))
+        excused.update(self._stopped[1:] if "gained" in self._stopped[:1] else ())  # a rollback removes that step
         self._cut_off = bool(rows) and len({row.number for row in rows}) < self._rows[-1].number
         calls = [row for row in self._rows if not (row.after_turn is None or row.is_cancelled or row.is_timer)]
         self._turns = sorted(row.seen_at for row in calls if row.ended_at)
         self._timers = [row for row in self._rows if row.is_timer and row.ended_at]
-        owed = (row for row in calls if (row.ended_at or row.until) and _name(row) not in excused)
+        owed = (row for row in calls if (row.ended_at or row.until) and row.name not in excused)
         self._overlapped = [row for row in owed if self._is_overlapped(row)]
-        self.cancels.replay(row for row in rows if row.is_cancelled and _name(row) not in excused)
+        self.cancels.replay(row for row in rows if row.is_cancelled and row.name not in excused)
+        self.holdups.replay(row for row in calls if row.name not in excused)
         self._last_error = max((row.seen_at for row in calls if row.error and row.ended_at), default=-1)
         self._last_begin = max((row.after_turn or 0 for row in calls), default=-1)
         return [row for row in rows if row.ended_at or not row.is_timer]
@@ -168,14 +172,14 @@ class Shifts:
         passed = (call.inserted or call in order.held_up) and self._is_passed(call)
         ahead = call.number and steps.doubts.owes() and not (self._cut_off or order.timers.has_rivals(call.name))
         if (call.added or passed or ahead) and steps.seen <= self._last_begin:
-            self._note_cut(call, sure=call.added or not self.cancels.may_explain(call.branch, call.after_turn))
+            self._note_cut(call.name, sure=call.added or not self.cancels.may_explain(call.branch, call.after_turn))
         order.held_up.pop(call, None)
 
-    def _note_cut(self, call: Call, *, sure: bool) -> None:
+    def _note_cut(self, name: str, *, sure: bool) -> None:
         if sure:
-            self._gained, self._cut = self._gained or call.name, True
+            self._gained, self._cut = self._gained or name, True
         else:
-            self._warn(_FURTHER, call.name)
+            self._warn(_FURTHER, name)
 
     def _warn(self, text: str, *values: str) -> None:
         if not self._warned:
@@ -188,6 +192,8 @@ class Shifts:
 
     def _look_for_abandoned(self, order: Order) -> None:
         """Finds a new call without which the handler has gone on. The rest of its task has run before."""
+        for name, sure in self.holdups.cut_off():
+            self._note_cut(name, sure=True) if sure else self._warn(_WARNING, "gained", name)
         if self._over or not (order.held_up or order.inserted):
             return
         for call in (each for each in (*order.held_up, *order.inserted) if each.cancelled):
@@ -198,14 +204,14 @@ class Shifts:
             if self._is_passed(call) and not self._cut_off:
                 # Another run may have had its lock. But a saga must not go on in doubt.
                 unsure = call.task and held_locks(call.task) and call.after_turn >= self._last_error
-                self._note_cut(call, sure=at_once and not unsure)
+                self._note_cut(call.name, sure=at_once and not unsure)
 
     def _look_for_gain(self, call: Call, order: Order, *, settled: bool) -> None:
         if not self._places and self._steps.attempt.run.attempt > 1:
             self._thinned = bool(self._lost(max(call.after_turn, 1)))
         call.added = self._is_added(call, order, settled=settled)
         if call.added and call.branch and call.branch.parent and self.cancels.displaces(call.branch, call.after_turn):
-            self._note_cut(call, sure=True)  # it may be the step that this cancel has prevented
+            self._note_cut(call.name, sure=True)  # it may be the step that this cancel has prevented
         if call.added and self._follows_a_shift(call, order):
             self._gained, order.entangled = self._gained or call.name, True
         elif call.added and not self._gained and (call.overtaken or self._may_follow_from_a_loss(call)):
@@ -226,7 +232,7 @@ class Shifts:
         if not (call.ties and self._steps.doubts.is_added(call.name)) or self._thinned:
             return False
         creators, reached = collectors_of(branch), self._steps.occurrences
-        owed = (row for row in reversed(self._rows) if row.tasks and _name(row) not in reached)
+        owed = (row for row in reversed(self._rows) if row.tasks and row.name not in reached)
         passed = call.added or any(row.paths[0] in creators for row in owed)
         return passed and self._has_rivals(each.path for each in branch.lineage())
 
@@ -235,7 +241,7 @@ class Shifts:
         steps, seen = self._steps, math.inf if returned else self._steps.seen
         passed = (row for row in self._rows if row.ended_at and not row.call_of and row.seen_at <= seen)
         lost = (row for row in passed if row.step_name not in steps.occurrences and self._has_rivals(row.paths[:2]))
-        if name := self._odd or next(map(_name, lost), None):
+        if name := self._odd or next((row.name for row in lost), None):
             self._warn(_WARNING, "gained" if self._odd else "lost", name)
 
     def _follows_a_shift(self, call: Call, order: Order) -> bool:
@@ -264,15 +270,15 @@ class Shifts:
         )
         if settled:
             return any(
-                _name(row) not in steps.occurrences and (not row.ended_at or row.seen_at > steps.seen) for row in later
+                row.name not in steps.occurrences and (not row.ended_at or row.seen_at > steps.seen) for row in later
             )
         passed = self._last_begin > call.after_turn
         return passed and not (self._cut_off or order.timers.has_rivals(call.name))
 
     def _lost(self, seen: float) -> list[str]:
-        self._overlapped = [row for row in self._overlapped if _name(row) not in self._steps.occurrences]
+        self._overlapped = [row for row in self._overlapped if row.name not in self._steps.occurrences]
         return [
-            _name(row)
+            row.name
             for row in (*self._overlapped, *self.cancels.lost())
             if (row.after_turn or 0) < seen + row.is_cancelled
         ]
@@ -296,7 +302,3 @@ class Shifts:
         if not self._stopped or self._has_moved_a_cancel():
             return False
         return (self._stopped[0] == "gained") == (self._stopped[1] in self._steps.occurrences)
-
-
-def _name(row: Step) -> str:
-    return row.call_of or row.step_name

@@ -145,11 +145,7 @@ class Threads:
         steps, limit = self._steps, time.monotonic() + seconds
         since = -1 if self._kinds else self._unsure
         for row in in_turns((steps.stored or {}).values()) if since < math.inf else ():
-            while (
-                not row.is_timer
-                and row.seen_at > since
-                and (name := row.call_of or row.step_name) not in steps.occurrences
-            ):
+            while not row.is_timer and row.seen_at > since and (name := row.name) not in steps.occurrences:
                 if time.monotonic() >= limit:
                     return off_path(
                         name,

@@ -98,7 +98,7 @@ class LateTasks:
 
     def go_on_without(self, row: Step, *, passes: bool) -> None:
         """Notes that the replay `passes` an outcome, or else lets new steps or a timeout go first, for which its task may be waiting."""
-        name, blocked = row.call_of or row.step_name, self._blocked(row, early := self._early(row))
+        name, blocked = row.name, self._blocked(row, early := self._early(row))
         tasks = self._tree.branches
         at_event = any(is_idle(task) and not (wants_lock(task) or waits_in(task, asyncio.Queue)) for task in blocked)
         if passes and (at_event or self._unexplained(blocked, tasks, early)):

@@ -118,7 +118,7 @@ class LockOrder:
             self._latest = max(self._latest, each.turn)
         self._unmet, self._taken = {*self._lines}, {*self._tasks.values()}
         for row in sorted((row for row in rows if notes and row.tasks), key=lambda row: row.number):
-            self._last_calls[row.paths[0]] = row.call_of or row.step_name
+            self._last_calls[row.paths[0]] = row.name
             self._callers.update(row.paths)
         ended = {row.step_name for row in rows if row.ended_at}
         self.waits = [row for row in rows if notes and row.until and not row.ended_at and row.call_of not in ended]

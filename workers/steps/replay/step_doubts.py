@@ -111,7 +111,7 @@ class Doubts:
 
     def replay(self, rows: Sequence[Step]) -> None:
         for row in sorted(rows, key=lambda row: row.number):
-            name = row.call_of or row.step_name
+            name = row.name
             if row.is_timer:
                 fields = json.loads(str(row.result))
                 self.has_timeouts |= not isinstance(fields, dict) or fields["kind"] != SLEEP
@@ -124,7 +124,7 @@ class Doubts:
                 self._owed.append((row.seen_at, name))
         self._old = {row.step_name for row in rows if row.turn is row.after_turn is None and not row.call_of}
         known = self._ended | self._cancelled
-        unfinished = {row.call_of or row.step_name for row in rows if not row.is_timer}
+        unfinished = {row.name for row in rows if not row.is_timer}
         unfinished |= {each.then for each in self.firings.values() if each.then}
         self._owed = sorted([*self._owed, *((math.inf, name) for name in unfinished - known)])
 

@@ -17,7 +17,7 @@ from collections import OrderedDict
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from itertools import count, islice, starmap, takewhile
+from itertools import count, islice, pairwise, starmap, takewhile
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import seconds_between
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.policy import Retry
     from rota.sched.model.steps import Step
+    from rota.workers.steps.replay.holdups import Holdups
     from rota.workers.steps.replay.lock_order import LockOrder
     from rota.workers.steps.replay.step_doubts import Doubts, Firing
     from rota.workers.steps.replay.task_cancels import Cancels
@@ -63,6 +64,7 @@ class Call:
     """A call of a step or wait, from its begin until it returns to the handler.
 
     signals: None for a step that calls a function.
+    children: it is a `ctx.call`, which is otherwise like a sleep.
     stored: its result or wait in the store.
     row: the stored row of this call, which has its checkpoint and its error (`sched/model/steps.py`).
     occurrence: how often the handler has called a step of this name in this attempt.
@@ -72,11 +74,14 @@ class Call:
     left_its_task: an earlier attempt has raised an error here that did not become the outcome.
     inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
     added, overtaken: only a deploy can explain it, and the replay has gone on while it was in line (`step_shifts.py`).
+    holds_up: its task had got past its place before (`holdups.py`).
     ties: for a new call in a replay, how other tasks may have led to it.
+    has_asked: it is a wait, and has taken a turn at least once.
     settling: it has taken a turn, and has not returned.
     writes: it has begun to commit writes or jobs with its result.
     turn_at: when it has last joined the end of the line of turns, on the monotonic clock.
     free: the unused turns before its own (`step_turns.py`).
+    ahead: a wait that has begun together with this one, and has to take its turn first.
     first: set once the calls with earlier turns have returned.
     order, branch: None unless the call is one of an async handler's tasks.
     """
@@ -85,6 +90,7 @@ class Call:
     task: asyncio.Task[Any] | None
     signals: Sequence[str] | None = None
     retry: Retry | None = None
+    children: bool = False
     stored: Step | None = None
     row: Step | None = None
     occurrence: int = 0
@@ -93,6 +99,7 @@ class Call:
     attempts: int = 0
     failed_at: float = math.inf
     turn: int = 0
+    has_asked: bool = False
     settling: bool = False
     writes: bool = False
     free: range = range(0)
@@ -101,7 +108,9 @@ class Call:
     inserted: bool = False
     added: bool = False
     overtaken: bool = False
+    holds_up: bool = False
     ties: Ties | None = None
+    ahead: Call | None = None
     first: asyncio.Event | None = None
     awaited: bool = False
     order: Order | None = None
@@ -153,12 +162,13 @@ class Order:
         doubts: Doubts,
         *,
         cancels: Cancels,
+        holdups: Holdups,
         locks: SharedLocks,
         lock_order: LockOrder,
         fired: Callable[[str], object],
         arrange: Callable[[list[Call]], Awaitable[list[Call]]],
     ) -> None:
-        self._cancels, self._locks, self._lock_order = cancels, locks, lock_order
+        self._cancels, self._holdups, self._locks, self._lock_order = cancels, holdups, locks, lock_order
         tasks.tree.watch_cancels(self._note_cancel)
         self._branches, self._calls, self._doubts, self._arrange = tasks, calls, doubts, arrange
         self.timers = Timers(tasks, self, doubts, fired)
@@ -210,8 +220,8 @@ class Order:
         self.overtaken: str | None = None
         """An `added` call during which the replay has gone on."""
         self._hasty: set[Call] = set()
-        self._holdups: dict[Call, None] = {}
-        """The open waits that have begun before their place, and the added calls that have held up the replay."""
+        self._holdup: str | None = None
+        """The open waits that have begun before their place, and the latest added call that has come before stored outcomes."""
         self.turns = Turns(tasks, calls)
 
     def replay(self, outcomes: Sequence[Step]) -> None:
@@ -242,6 +252,7 @@ class Order:
         self._replaying.discard(call)
         self._alone = None
         self._unstored.discard(call)
+        self._holdups.note_return(call)
         self._live &= bool(self._unstored)
         if call.branch:
             added = call.outcome.step_name in self._added if call.outcome else call.inserted and not call.cancelled
@@ -267,9 +278,7 @@ class Order:
     def _misses_a_call(self) -> bool:
         """Whether a task had begun a call, or had come to a lock, before the next outcome, and has not done so now."""
         rows, todo = self._begins, self._todo or OrderedDict()
-        while rows and (
-            (row := rows[-1]).step_name not in todo or (row.call_of or row.step_name) in self._cancels.reached
-        ):
+        while rows and ((row := rows[-1]).step_name not in todo or row.name in self._cancels.reached):
             rows.pop()
         head = next(iter(todo.values()), None)
         return bool(head and ((rows and rows[-1].began_before(head)) or any(self._lock_order.missing(head))))
@@ -277,7 +286,7 @@ class Order:
     def _misses_a_wait(self) -> bool:
         """Whether a wait that is still open had begun by now, and has not begun again."""
         begun = (row for row in self._lock_order.waits if (row.after_turn or 0) <= self._cancels.seen())
-        return any((row.call_of or row.step_name) not in self._cancels.reached for row in begun)
+        return any(row.name not in self._cancels.reached for row in begun)
 
     def expect(self, call: Call) -> None:
         """Keeps others from overtaking a call that has to yield before its `begin`."""
@@ -287,8 +296,9 @@ class Order:
         """Waits until the outcomes that were stored earlier have returned. A new step comes after all stored ones."""
         call.branch = self.timers.begin(call.name)
         self._note_ties(call, call.branch)
+        self._holdups.note_call(call, call.branch, self._branches.tree)
         if self._holds_up_replay(call):
-            self._holdups[call] = None
+            self._holdup, call.holds_up = call.name, True
         self.late.note_call(call.branch, call.name, call.outcome)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
@@ -486,17 +496,14 @@ class Order:
 
     async def _admit_new(self) -> None:
         """Lets the calls in line begin. Added steps go before open waits, whose ends would otherwise cut the replay short."""
-        waits = {call for *_, call, _ in self._line if self._ends_after_replay(call)}
-        if (
-            waits
-            and self._rounds < _MOST_ROUNDS
-            and any(each.signals is None for each in self._holdups.keys() & self._calls)
-        ):
+        steps = {call for call in self._calls.copy() if call.signals is None and call.holds_up}
+        waits = {call for *_, call, _ in self._line if call.signals is not None and (call.stored or call.row)}
+        if steps and waits and self._rounds < _MOST_ROUNDS:
             if len(waits) < len(self._line):
                 self._rounds += 1
                 await self._admit(lambda call: call not in waits)
                 return
-            if any(time.monotonic() - each.began < branches.PATIENCE for each in self.inserted):
+            if any(time.monotonic() - each.began < branches.PATIENCE for each in steps):
                 self.timers.release()
                 await asyncio.sleep(LOOK_SECONDS)
                 return
@@ -516,6 +523,8 @@ class Order:
         while any(call.cancelled for call in self.turns.line):  # noqa: ASYNC110 - each would wait for this at its own pace
             await asyncio.sleep(LOOK_SECONDS / 5)
         admitted = await self._arrange([call for call, each in turns.items() if not each[-1].done()])
+        for ahead, call in pairwise(call for call in admitted if call.signals is not None and not call.outcome):
+            call.ahead = ahead
         for call in admitted:
             if not (turn := turns.pop(call)[-1]).done():
                 turn.set_result(None)
@@ -569,6 +578,8 @@ class Order:
 
     def _is_behind(self, stored: Step, asked: set[str]) -> bool:
         """Whether a step had begun before an outcome, and has not begun now. Or a new step delays a task's earlier timer."""
+        if self._holdups.steps_before(stored):
+            return True
         if paths := {each.path for each in self._next_timers() if each.turn < stored.seen_at}:
             added = (call for *_, call, _ in self._line if _is_new_step(call))
             if any(call.branch and call.branch.path in paths for call in (*self.inserted, *added)):
@@ -718,7 +729,7 @@ class Order:
             return set()
         asked, number = {call.name for call in self._calls}, self._todo[firing.row].number
         begun = (row for row in islice(self._todo.values(), _LOOKED) if row.number < number and not row.is_timer)
-        if any((row.call_of or row.step_name) not in asked for row in begun):
+        if any(row.name not in asked for row in begun):
             return added
         paths = {self._doubts.firings[row].path for row in lacking}
         return {call for call in added if call.branch and call.branch.path in paths}
@@ -761,8 +772,8 @@ class Order:
         A cancelled wait also returns first, even if the store delays it, because a replay cancels it at once. But
         while a step commits writes, outcomes return without this delay. Otherwise the handler could cancel that step.
         """
-        if call in self._hasty and self._holdups and self._doubts.is_replaying():
-            self.overtaken, self.entangled = self.overtaken or next(reversed(self._holdups)).name, True
+        if call in self._hasty and self._holdup and self._doubts.is_replaying():
+            self.overtaken, self.entangled = self.overtaken or self._holdup, True
         line = self.turns.line
         alone = self._alone is call and not self.timers.pending and len(self._branches.calls) == 1
         before = self.timers.firings if alone else -1
