@@ -10,7 +10,7 @@ from rota.cli.options import MAY_BE_EMPTY, REASON, count, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.client.explain.reasons import why_paused
-from rota.sched.model.limits import NEVER, EnforceLimits, PauseLimit, SetLimit, UnsetLimit
+from rota.sched.model.limits import NEVER, EnforceLimits, PauseLimit, SetLimit, UnsetLimit, key_text
 from rota.sched.model.policy import positive
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ def list_(client: Client) -> None:
         "STATE": _state,
     }
     output.listing(limits, columns, "there are no limits: see `rota limits set --help`")
-    keys = [{"name": row["name"], **key} for row in limits for key in row["paused_keys"]]
+    keys = [key | {"name": row["name"], "key": key_text(key["key"])} for row in limits for key in row["paused_keys"]]
     if keys and not output.scripted.get():
         output.say("")
         output.listing(keys, {"LIMIT": "name", "KEY": "key", "HELD": "held", "STATE": _state}, "")

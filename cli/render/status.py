@@ -15,6 +15,7 @@ from rota.sched.base.ids import short
 from rota.sched.client.explain.reasons import why_paused
 from rota.sched.model import order
 from rota.sched.model.expect import overdue_text
+from rota.sched.model.limits import key_text
 from rota.sched.model.order import behind_text, stuck_text
 from rota.sched.store.common.overdue import LISTED
 
@@ -179,7 +180,7 @@ def _limits(view: StatusView, width: int) -> list[Text]:
             lines.append(Text(form.format(*cells), "yellow" if limit["paused_until"] else ""))
         if limit["paused_until"]:
             lines.append(Text(cut(f"  paused by {limit['paused_by']}{why_paused(limit)}", width), "yellow"))
-        if keys := [each["key"] for each in limit["paused_keys"]]:
+        if keys := [key_text(each["key"]) for each in limit["paused_keys"]]:
             lines.append(Text(cut(f"  paused keys ({len(keys)}): {', '.join(keys[:width])}", width), "yellow"))
     return lines if len(lines) > 2 else []
 

@@ -245,12 +245,12 @@ def check_limit_name(name: str) -> str:
 
 def rules_text(limit: StoredLimit) -> str:
     """Describes the rules of a limit for people."""
-    rule, each = limit.rule(), limit.rule("")
+    rule, each = limit.rule(), limit.code.get("each") or {}
     parts = [_numbers(rule)]
     if limit.key:
         parts.append(f"by {limit.key}" + (f" (each {text})" if (text := _numbers(each)) else ""))
     for key, own in sorted(limit.own.get("keys", {}).items()):
-        parts.append(f"{'keys that begin with ' if len(key) == KEY_LIMIT else ''}{key}: {_numbers(own)}")
+        parts.append(f"{'keys that begin with ' if len(key) == KEY_LIMIT else ''}{key_text(key)}: {_numbers(own)}")
     if breaker := rule.get("breaker"):
         parts.append(
             f"breaker pauses {'a key ' if breaker.get('per_key') else ''}for {duration_text(breaker['pause'])}"
@@ -258,6 +258,11 @@ def rules_text(limit: StoredLimit) -> str:
     if "except" in limit.code and not limit.handlers:
         parts.append("no handler has this limit")
     return ", ".join(filter(None, parts))
+
+
+def key_text(key: str) -> str:
+    """Formats a key for people. The empty key, which runs without a key have, appears as users type it."""
+    return key or "''"
 
 
 def _numbers(rule: Mapping[str, Any]) -> str:

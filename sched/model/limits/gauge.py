@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from rota.sched.model.limits import JOB, StoredLimit, rate_text
+from rota.sched.model.limits import JOB, StoredLimit, key_text, rate_text
 from rota.sched.model.limits.circuit import KEY_ROW, NEVER, Circuit, circuit_of, key_row
 from rota.sched.model.limits.gates import SWEPT
 from rota.sched.model.limits.groups import gates_in, queue_in
@@ -156,12 +156,13 @@ class Gauge:
 
     def cause(self, queue: str, key: str) -> Cause:
         """Says why no other run of this key can start."""
+        named = f"{self.limit.key} {key_text(key)}"
         if what := self.paused(key):
             why = self.circuits[None if what == "limit" else key].why()
-            return Cause("paused", what == "key", why if what == "limit" else f"{self.limit.key} {key}: {why}")
+            return Cause("paused", what == "key", why if what == "limit" else f"{named}: {why}")
         for scope in (None, key):
             rule, of_key = self.rules(scope), scope is not None
-            whose = f" of {self.limit.key} {scope}" * of_key
+            whose = f" of {named}" * of_key
             if rule.get("running") is not None and self.used[scope] >= rule["running"]:
                 return Cause("running", of_key, f"{self.used[scope]} of {rule['running']} runs{whose} are active")
             if rule.get("rate") and self._ahead(queue, scope, rule["rate"]):

@@ -68,6 +68,12 @@ def test_rules_are_described_for_people():
     assert rules_text(stored) == "5 running, 100/s, by id (each 2 running), 7: weight 3, breaker pauses for 30s"
 
 
+def test_the_rules_of_the_empty_key_are_not_those_of_each_key():
+    limit = Limit("a", key="id", each=Each(running=1))
+    stored = StoredLimit("a", code=limit.rules(), own={"keys": {"": {"running": 3}}})
+    assert rules_text(stored) == "by id (each 1 running), '': 3 running"
+
+
 def attempt_with(limit, **run):
     attempt = a_delivered_attempt()
     attempt.run = attempt.run._replace(**run)
