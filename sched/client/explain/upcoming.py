@@ -66,9 +66,11 @@ def not_due(job: Row, now: str, *, live: bool) -> Reason:
 
 
 def own_time(job: Row | None, now: str) -> list[Reason]:
-    """Names the time of a job that waits for its turn or for other jobs, if that time has not come either."""
+    """Names the time of a job that waits for its turn, for other jobs or for a resume, if that time has not come either."""
     if job and waits_for(job) in AWAITED and job["scheduled_for"] > now:
         return [Reason("not_due", f"It also waits for its own time, {time_text(job['scheduled_for'])}.")]
+    if job and waits_for(job) == "time" and (job["paused"] or job["queue_paused"]) and (job["next_run_at"] or "") > now:
+        return [Reason("not_due", f"It is not due until {time_text(job['next_run_at'])}.")]
     return []
 
 

@@ -66,15 +66,17 @@ def test_jobs_that_are_not_due_or_paused(empty, client):
     (spring,) = client.explain("spring")
     assert "(03:00 in Europe/Paris), right after a clock change that skipped 02:30." in spring.text
     client.pause("spring", reason="the books are closed")
-    (paused,) = client.explain("spring")
+    paused, _ = client.explain("spring")
     assert re.fullmatch(r"ops@web-1 paused it at [-0-9 :]+ UTC: the books are closed\.", paused.text)
     assert paused.remedy == "rota resume spring"
     client.pause_queue("demo", reason="SMTP is down")
-    (paused,) = client.explain(later.id)
+    paused, not_due = client.explain(later.id)
     assert re.fullmatch(r"ops@web-1 paused queue demo at [-0-9 :]+ UTC: SMTP is down\.", paused.text)
     assert paused.remedy == "rota resume --queue demo"
-    assert json.loads(empty.rota("explain", later.id, "--json")) == paused._asdict()
-    assert empty.rota("explain", later.id) == f"Paused. {paused.text}\n  -> rota resume --queue demo\n"
+    lines = empty.rota("explain", later.id, "--json").splitlines()
+    assert [*map(json.loads, lines)] == [paused._asdict(), not_due._asdict()]
+    said = empty.rota("explain", later.id)
+    assert said == f"Paused. {paused.text}\n  -> rota resume --queue demo\nNot due. {not_due.text}\n"
 
 
 def test_jobs_without_members_or_handlers(empty, client):

@@ -92,7 +92,8 @@ def test_both_pauses_of_a_job_are_named(box):
     box.client.submit(report.call(), every("1h"), name="hourly")
     box.client.pause("hourly")
     box.client.pause_queue("pay")
-    assert [each.remedy for each in box.client.explain("hourly")] == ["rota resume hourly", "rota resume --queue pay"]
+    remedies = [each.remedy for each in box.client.explain("hourly") if each.code == "paused"]
+    assert remedies == ["rota resume hourly", "rota resume --queue pay"]
 
 
 def test_no_scheduler_is_blamed_for_a_limit_or_a_pause(box, held):
