@@ -10,7 +10,7 @@ from rota.cli.render import output, rows
 from rota.sched.base import deprecation
 from rota.sched.base.shell import word
 from rota.sched.model.states import OUTCOMES
-from rota.sched.model.waits import waits_for
+from rota.sched.model.waits import waits_for, with_waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -66,7 +66,8 @@ def runs(client: Client, limit: int | None, *, history: bool, **which: Any) -> N
         which["state"] = "held"
     found = list(client.runs(history=history, limit=limit or SHOWN + 1, **keywords(which)))
     state = found[0]["state"] if found else None
-    _print("dead" if state == "dead" else "history" if state in OUTCOMES else "run", found, limit)
+    listed = found if output.scripted.get() else rows.with_holders(client, found)
+    _print("dead" if state == "dead" else "history" if state in OUTCOMES else "run", listed, limit)
 
 
 @command(
@@ -87,7 +88,7 @@ def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> No
 def _print(kind: RowKind, found: Iterable[Mapping[str, Any]], limit: int | None) -> None:
     """Prints the rows. Without a `limit`, `found` has one row more than SHOWN if the list goes on."""
     listed = [{name: value for name, value in row.items() if name != "state" or kind == "run"} for row in found]
-    shown = listed[: limit or SHOWN]
+    shown = [with_waits_for(row) if kind in {"job", "run"} else row for row in listed[: limit or SHOWN]]
     output.listing(shown, rows.columns(kind, shown), "no jobs" if kind == "job" else "no runs")
     if len(shown) < len(listed):
         output.complain(f"these are only the first {SHOWN}: pass --limit to list more")

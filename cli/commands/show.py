@@ -12,6 +12,7 @@ from rota.cli.options import flag, text
 from rota.cli.render import output, rows
 from rota.sched.base.errors import NotFound, ResultLost
 from rota.sched.client.explain import explain as reasons_of
+from rota.sched.model.waits import with_waits_for
 
 if TYPE_CHECKING:
     from rota.sched.client.client import Client
@@ -35,6 +36,7 @@ def show(client: Client, job: Target) -> None:
     handlers = client.run(client.store.handlers([run["handler"] for run in view.runs]))
     unfinished = replace(view, history=[])
     reasons = reasons_of(unfinished, client.status(), view.id) if view.job or view.runs else ()
+    view = replace(view, job=view.job and with_waits_for(view.job), runs=[*map(with_waits_for, view.runs)])
     output.report(view.to_json(), *rows.job_lines(view, handlers, reasons))
 
 

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
     from rich.text import Text
     from rota.cli.render.output import Columns
+    from rota.sched.client.client import Client
     from rota.sched.client.explain import Reason
     from rota.sched.model.names import HandlerRow
     from rota.sched.store.views import JobView, Row, RowKind
@@ -101,6 +102,29 @@ def reason(run: Row) -> str:
     return ""
 
 
+def holder(run: Row) -> str:
+    """The limit or pause that keeps a run from starting. Empty if there is none."""
+    if run.get("state") == "held" and is_paused(run):
+        return "its job is paused"
+    if not (waits := run.get("waits")):
+        return ""
+    causes = waits.get("all") or [waits]
+    return "; ".join(
+        each["why"] if each["limit"] in {"overlap", "replaced"} else f"limit {each['limit']}: {each['why']}"
+        for each in causes
+    )
+
+
+def listed_reason(run: Row) -> str:
+    return holder(run) or reason(run)
+
+
+def with_holders(client: Client, runs: Sequence[Any]) -> list[Row]:
+    """Adds what `holder` needs to the first 1,000 runs of a list, if any run is held."""
+    most = 1000 if any(run["state"] == "held" for run in runs) else 0
+    return [*(client.run(client.store.described(runs[:most])) if most else ()), *runs[most:]]
+
+
 def redriven(run: Row) -> str:
     """Describes the redrives of a run: their number, and who made the last one."""
     match run["lineage"]:
@@ -137,7 +161,7 @@ COLUMNS: dict[str, Columns] = {
         "POLICIES": policies,
         "STATE": listed_state,
     },
-    "run": {**_RUN, "STATE": "state", "ATTEMPT": "attempt", "BEGUN AT": "begun_at", "REASON": reason},
+    "run": {**_RUN, "STATE": "state", "ATTEMPT": "attempt", "BEGUN AT": "begun_at", "REASON": listed_reason},
     "history": {**_RUN, "OUTCOME": "outcome", "ATTEMPT": "attempt", "ENDED AT": "ended_at", "REASON": reason},
     "dead": {**_RUN, "ATTEMPTS": "attempt", "REDRIVEN": redriven, "DIED AT (UTC)": "died_at", "REASON": "reason"},
     "cause": {
@@ -186,7 +210,8 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
     """
     from rich.text import Text  # noqa: PLC0415 - keeps `rota --help` fast
 
-    yield f"job {view.id}: {view.state}"
+    in_line = view.state != "paused" and "turn" in map(waits_for, (view.job or {}, *view.runs))
+    yield f"job {view.id}: {'waiting for its turn' if in_line else view.state}"
     yield from (f"  {line}" for line in task_lines(view))
     for each in reasons:
         line = f"  {each.title}. {each.text}" + (f" -> {each.remedy}" if each.remedy else "")

@@ -77,14 +77,14 @@ PANES = (
     ),
     Pane(
         "Runs",
-        lambda client, which: client.runs(recent=True, limit=LISTED, **which),
+        lambda client, which: rows.with_holders(client, [*client.runs(recent=True, limit=LISTED, **which)]),
         LIVE_FILTERS,
         [
             ("RUN OF (UTC)", 19, lambda run: output.when(run["scheduled_for"])),
             ("STATE", 8, lambda run: run["state"]),
             ("HANDLER", 20, handler_text),
             ("QUEUE", 10, lambda run: run["queue"]),
-            ("REASON", 0, rows.reason),
+            ("REASON", 0, rows.listed_reason),
         ],
         {"c": "cancel"},
         lambda run: {"id": run_id(run)},

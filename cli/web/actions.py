@@ -96,7 +96,7 @@ async def _current(desk: Desk, target: str) -> tuple[str, dict[str, str]]:
     view = await desk.client.get(target)
     row = view.job or next(filter(is_untouched, view.runs), None)
     if row is None:
-        raise UsageError("this job has ended, so it cannot be changed")
+        raise UsageError("this job was sent to a worker or has ended, so it cannot be changed")
     args = json.dumps(row["args"], ensure_ascii=False)
     values = {"queue": row["queue"]}
     if is_editable(row):

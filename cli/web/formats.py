@@ -18,7 +18,8 @@ from rota.sched.base.sizes import LARGE
 from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
-from rota.sched.model.limits.held import is_paused
+from rota.sched.model.limits import key_text
+from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.order import behind_text, stuck_text
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.steps import SHOWN_BYTES
@@ -143,19 +144,6 @@ def label(row: Row) -> str:
     return str(task_of(row).id or row.get("label") or row.get("name") or short(row.get("job_id") or row["id"]))
 
 
-def holder(run: Row) -> str:
-    """The limit or pause that keeps a run from starting. Empty if there is none."""
-    if run.get("state") == "held" and is_paused(run):
-        return "its job is paused"
-    if not (waits := run.get("waits")):
-        return ""
-    causes = waits.get("all") or [waits]
-    return "; ".join(
-        each["why"] if each["limit"] in {"overlap", "replaced"} else f"limit {each['limit']}: {each['why']}"
-        for each in causes
-    )
-
-
 def lasted(run: Row, now: str) -> str:
     """The duration of the last attempt, or of a running one so far."""
     if state(run) == "retrying" and run["errors"] and run["errors"][-1].get("at", "") >= (run["begun_at"] or now):
@@ -197,12 +185,13 @@ _ALL: dict[str, Callable[..., Any]] = {
     "duration": duration,
     "expression": expression,
     "handler": handler_text,
-    "holder": holder,
+    "holder": rows.holder,
     "job_state": rows.job_state,
     "kind": kind,
     "label": label,
     "lasted": lasted,
     "latest": latest,
+    "limit_key": key_text,
     "local": local,
     "moment": moment,
     "overdue": overdue_text,
@@ -225,6 +214,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "target": target,
     "task": task_of,
     "took": took,
+    "untouched": is_untouched,
     "waiting": rows.awaited_text,
     "behind": behind_text,
     "order": rows.order_text,

@@ -111,7 +111,7 @@ async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
-_CLAIMED = "a scheduler took it and published its message"
+_CLAIMED = "a scheduler took it"
 
 
 def _signalling(view: JobView) -> dict[str, str]:

@@ -10,6 +10,7 @@ from rota.cli.web.formats import described, kind, plain, target
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.states import LISTED_STATES, OUTCOMES
+from rota.sched.model.waits import waits_for
 from rota.sched.store.views import LISTED_JOB_STATES, RECENT
 
 if TYPE_CHECKING:
@@ -81,6 +82,9 @@ async def runs(desk: Desk, query: Query) -> Context:
     shown: Context = {"rows": rows, "list": name, "lists": list(LISTS), "states": of.states, "covered": covered}
     offered = [each for each in of.actions if each != "retry" or query.get("state") != "sleeping"]
     shown |= {"kind": of.kind, "offered": offered, "matching": filled(query, ["state", *of.filters])}
+    if name == "upcoming" and query.get("order_key") and query.get("state", "") in {"", "waiting"}:
+        waiting = _search(desk, LISTS["live"], {**filled(query, of.filters), "state": "waiting"}, limit_of(query))
+        shown["redriven"] = await described(client, [run async for run in waiting if waits_for(run) == "turn"])
     return shown | searched(of.command, query, of.filters, "state")
 
 

@@ -55,6 +55,11 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
     return "limit" if row.get("state") == "held" else "nothing"
 
 
+def with_waits_for(row: Mapping[str, Any]) -> dict[str, Any]:
+    """The row of a job or live run as --json prints it."""
+    return {**row, "waits_for": waits_for(row)}
+
+
 def due_waits_for(due: str | None) -> WaitsFor:
     """Says what a job waits for, given its stored due time."""
     return next((what for what, its in DUE.items() if its == due), "time")

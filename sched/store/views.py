@@ -73,7 +73,7 @@ LISTED_JOB_STATES = (*JOB_STATES, "waiting")
 
 
 class JobRow(TypedDict):
-    """A job that has not ended, with the keys of `rota jobs --json`. Times are RFC 3339 text in UTC."""
+    """A job that has not ended, with the keys of `rota jobs --json` except `waits_for`. Times are RFC 3339 text in UTC."""
 
     id: str
     name: str | None
@@ -101,7 +101,7 @@ class JobRow(TypedDict):
 
 
 class RunRow(TypedDict):
-    """A run, with its `state` and the keys of `rota runs --json`. Times are RFC 3339 text in UTC.
+    """A run, with its `state` and the keys of `rota runs --json` except `waits_for`. Times are RFC 3339 text in UTC.
 
     Only live runs have the keys from `dispatch` to `woken`. Dead runs have `reason` and `died_at`. Other ended runs have `reason`
     and the keys from `outcome` on. A sleeping run is `woken` once its wait has ended, until it resumes.
