@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import asdict
 from itertools import chain
 from typing import TYPE_CHECKING, Any
@@ -12,14 +11,14 @@ from rota.cli.common import command, still_paused
 from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
+from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import RunKey, short
 from rota.sched.client.cancel import total_of
 from rota.sched.client.cancel_order import in_cancel_order
 from rota.sched.client.members import cancelling_families
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.edits import Cancel, PauseResult
-from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
+from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.names import find_handler
 
@@ -70,7 +69,8 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
         "members": flag("--members", "Also cancel the jobs that the named jobs need or have called, at all depths."),
         **OF_LIVE_RUNS,
         "state": text(
-            "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying, sleeping or held.",
+            "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying, sleeping or held. "
+            "With --order-key, waiting also selects the jobs that wait in that line.",
             "STATE",
         ),
         "everything": flag("--all", "Select all jobs and live runs, instead of ids or filters."),
@@ -124,23 +124,10 @@ def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
     lines = [f"{count_text(len(done.targets) - runs, 'job')} and {count_text(runs, 'single run')} {verb}"]
     if done.running > done.asked and not which["running"]:
         lines.append(_STILL_RUNNING.format(done.running - done.asked))
-    if which.get("state") == "waiting" and _has_jobs_in_line(client, which):
-        lines.append(
-            "--state waiting selects only runs, so matching jobs stay in the line of their order key, and the next one starts: "
-            "list them with `rota jobs` and the same filters, and cancel them by their ids"
-        )
     if done.more:
         lines.append("more of them match: repeat the command, or give a higher --limit")
     counts = {"cancelled": len(done.targets), "more": done.more, "dry_run": which["dry_run"]}
-    output.report({**done.to_json(), **counts}, *lines)
-
-
-def _has_jobs_in_line(client: Client, which: dict[str, Any]) -> bool:
-    with suppress(RotaError):
-        return any(
-            client.jobs(state="waiting", limit=1, **{name: which[name] for name in JOB_FILTERS if name in which})
-        )
-    return False
+    output.report({**done.to_json(), **counts, "left_in_line": done.left_in_line}, *lines)
 
 
 def _cancelled(done: Cancelled) -> Iterator[str]:

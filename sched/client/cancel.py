@@ -7,10 +7,12 @@ separate transaction, which keeps no other job locked. If the cancel is interrup
 
 from __future__ import annotations
 
+import logging
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base import deprecation
 from rota.sched.base.arguments import check_callback, check_count, check_flags
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.cancel_order import Dependents, dependents_of
@@ -21,6 +23,7 @@ from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import LISTED_STATES
+from rota.sched.store.optional import OrderKeys, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import JOB_STATES, Filter
 
@@ -32,6 +35,12 @@ if TYPE_CHECKING:
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Steps, Transaction
     from rota.sched.store.views import Page, Row, RowKind
+
+log = logging.getLogger(__name__)
+_LEFT_IN_LINE = (
+    "without an order key, the state waiting selects only runs, so matching jobs stay in their lines, and the next one starts: "
+    "to cancel these jobs, give their order key, too"
+)
 
 
 def cancelling(  # noqa: PLR0913 - the fields of the request
@@ -77,7 +86,8 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         )
     kinds: list[RowKind] = []
     of_runs = [name for name in RUN_FILTERS if name not in JOB_FILTERS and which.get(name) is not None]
-    if state not in LISTED_STATES and not of_runs:
+    in_line = state == "waiting" and not of_runs and not lacks(store, OrderKeys)
+    if (state not in LISTED_STATES and not of_runs) or (in_line and "order_key" in given):
         kinds.append("job")
     if state not in JOB_STATES:
         kinds.append("run")
@@ -85,7 +95,12 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         raise UsageError(f"state {state} selects jobs, but {of_runs[0]} selects runs: leave one of them out")
     chosen = yield from by_task_name(store, Filter(**given, state=state, limit=None, page=PORTION))
     yield from _check_names(store, chosen)
-    return (yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run))
+    # Read this first, because the next job stops waiting when the cancel ends the run ahead of it.
+    left = in_line and "job" not in kinds and bool((yield store.find("job", replace(chosen, limit=1, page=None))).rows)
+    if left:
+        (deprecation.outlet.get() or log.warning)(_LEFT_IN_LINE)  # a command prints it, and a worker logs it once
+    done = yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run)
+    return replace(done, left_in_line=left)
 
 
 def _check_choice(target: str | None, named: Sequence[str], *, members: bool) -> None:

@@ -150,7 +150,8 @@ class WriteMethods(Base):
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
             state: select only jobs or only live runs in this state. A selected schedule still ends with its waiting runs. "waiting"
-                selects only runs, so the jobs behind such a run in its order key go on. To cancel a whole line, give only `order_key`.
+                with `order_key` also selects the jobs that wait for their turn. Without `order_key` it selects only runs, so the jobs
+                behind them go on. If such jobs match, the call logs a warning, and `left_in_line` is true in the result.
             limit: the most jobs and single runs to cancel.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called with the result of each batch. If it raises an exception, the

@@ -3,10 +3,10 @@
 from datetime import datetime
 
 import pytest
-from rota import Context, NoRetry, after, every
+from rota import Context, Limit, NoRetry, after, every
 from rota.cli.render.rows import next_run
 
-from tests.store.monitoring.test_filters_in_interfaces import COMMANDS
+from tests.store.monitoring.test_filters_in_interfaces import COMMANDS, pages, rota, top
 from tests.store.monitoring.test_screens import page, text
 from tests.store.steps.test_steps_interfaces import said, shop
 from tests.store.stores import POSTGRES, on
@@ -30,14 +30,46 @@ def test_a_period_selects_a_sleeping_run_by_its_latest_begin(shop, timeout, rece
     assert (shop.client.cancel(since=now).runs, shop.client.cancel(until=now).runs) == (0, 1)
 
 
-def test_a_cancel_of_waiting_runs_leaves_the_jobs_in_line_and_says_so(shop, said):
-    shop.submit(lambda: None, handler={"name": "apply"}, order_key="k")
+def line_behind_a_run(shop, behind):
+    """The ids of a line whose first job is a waiting run."""
+    first = shop.submit(lambda: None, handler={"name": "apply"}, order_key="k")
     shop.house.bed.wake()
     shop.house.claim(shop.scheduler)
-    second = shop.submit(lambda: None, handler={"name": "next"}, order_key="k")
-    assert "by their ids" not in said("cancel", "--state", "waiting", "--order-key", "other")
-    assert "the next one starts" in said("cancel", "--state", "waiting", "--order-key", "k")
-    assert [row["id"] for row in shop.client.jobs()] == [second.id]
+    return [first.id, *(shop.submit(lambda: None, handler={"name": f"n{n}"}, order_key="k").id for n in range(behind))]
+
+
+def test_a_cancel_of_waiting_runs_leaves_the_jobs_in_line_and_says_so(shop, capsys, caplog):
+    _, second = line_behind_a_run(shop, 1)
+    COMMANDS.main(["cancel", "--state", "waiting", "--queue", "shop", "--dry-run"], standalone_mode=False)
+    assert "".join(capsys.readouterr()).count("the next one starts") == 1
+    assert rota("cancel", "--state", "waiting", "--dry-run")[-1]["left_in_line"] is True
+    assert not shop.client.cancel(state="waiting", handler="apply", dry_run=True).left_in_line
+    assert not shop.client.cancel(state="waiting", error="no").left_in_line
+    assert "the next one starts" not in caplog.text
+    done = shop.client.cancel(state="waiting")
+    assert (done.runs, done.left_in_line, caplog.text.count("the next one starts")) == (1, True, 1)
+    assert [row["id"] for row in shop.client.jobs()] == [second]
+
+
+def test_a_cancel_of_the_waiting_jobs_of_an_order_key_takes_them_all_and_starts_none(shop, monkeypatch):
+    line = line_behind_a_run(shop, 3)
+    other = shop.submit(lambda: None, handler={"name": "other"}, order_key="other")
+    order = spy_on_cancels(shop, monkeypatch)
+    done = shop.client.cancel(order_key="k", state="waiting")
+    assert (sorted(order[:-1]), order[-1].partition("@")[0]) == (sorted(line[1:]), line[0])
+    assert (len(done.targets), done.left_in_line) == (4, False)
+    assert ([row["id"] for row in shop.client.jobs()], [*shop.client.runs()]) == ([other.id], [])
+
+
+def test_a_cancel_of_the_waiting_jobs_of_an_order_key_spares_those_that_the_list_omits(shop):
+    first, waiting, paused = (
+        shop.submit(lambda: None, after("1h"), handler={"name": f"m{n}"}, order_key="k").id for n in range(3)
+    )
+    assert shop.run() == []
+    shop.client.pause(paused)
+    assert [row["id"] for row in shop.client.jobs(order_key="k", state="waiting")] == [waiting]
+    assert shop.client.cancel(order_key="k", state="waiting").targets == (waiting,)
+    assert {row["id"] for row in shop.client.jobs()} == {first, paused}
 
 
 def test_a_cancel_with_members_may_also_name_a_member(shop, said):
@@ -208,3 +240,94 @@ def test_a_cancel_of_several_jobs_with_their_members_reports_each_bad_argument(s
     assert COMMANDS.main(["cancel", "nobody", final, "--members"], standalone_mode=False) == 1
     out, err = capsys.readouterr()
     assert ("nobody" in err, out) == (True, f"{final}: 2 jobs cancelled\n")
+
+
+def redriven_in_line(shop):
+    """The ids of a delayed job, and of a redriven one behind it."""
+
+    def fails():
+        raise NoRetry("no")
+
+    job = shop.submit(fails, order_key="k", release_on_dead=True)
+    assert shop.run() == ["dead"]
+    first = shop.submit(lambda: None, after("1h"), handler={"name": "later"}, order_key="k")
+    shop.client.redrive(job)
+    return first.id, job.id
+
+
+def held_without_a_key(shop, said):
+    """The id of a job that the pause of a limit's empty key holds."""
+    job = shop.submit(lambda k="": None, handler={"name": "gated", "limit": Limit("gate", running=5, key="k")})
+    said("limits", "pause", "gate", "--key", "")
+    assert (shop.run(), shop.client.get(job).state) == ([], "held")
+    return job.id
+
+
+def test_each_screen_shows_the_empty_key_of_a_limit(shop, said):
+    job = held_without_a_key(shop, said)
+    assert "k '': paused" in shop.client.explain(job)[0].text
+    assert said("limits", "list").splitlines()[-1].split()[:2] == ["gate", "''"]
+    for screen in (said("status"), *pages(shop.place.url, "/queues")):
+        assert "paused keys (1): ''" in screen
+    assert rota("limits", "list")[0]["paused_keys"][0]["key"] == ""
+
+
+def test_the_timeline_of_a_held_run_claims_no_message(shop, said):
+    (shown,) = pages(shop.place.url, f"/job?id={held_without_a_key(shop, said)}")
+    assert ("a scheduler took it" in shown, "published" in shown) == (True, False)
+
+
+def test_each_list_of_runs_names_the_limit_that_holds_a_run(shop, said):
+    held_without_a_key(shop, said)
+    for shown in (said("runs"), str(top(shop.client, {}, "3")), page(shop.place.url, "/runs")):
+        assert "limit gate: " in shown
+    assert not {"waits", "label"} & rota("runs")[0].keys()
+
+
+def test_the_console_offers_no_edit_of_a_redriven_job(shop):
+    _, job = redriven_in_line(shop)
+    shop.client.pause(job)
+    shown, form = pages(shop.place.url, f"/job?id={job}", f"/do?do=update&id={job}")
+    assert ("do=resume" in shown, "do=update" in shown) == (True, False)
+    assert "was sent to a worker" in form
+
+
+def test_the_consoles_list_of_a_line_has_its_redriven_jobs(shop):
+    first, job = redriven_in_line(shop)
+    queries = ("", "&state=waiting", "&state=paused", "&handler=later")
+    shown = pages(shop.place.url, *(f"/runs?list=upcoming&order_key=k{each}" for each in queries))
+    assert [f"/job?id={job}" in each for each in shown] == [True, True, False, False]
+    assert (first in shown[0], "No job matches" in shown[1]) == (True, False)
+
+
+def test_show_begins_with_the_wait_for_a_turn(shop, said):
+    first, redriven = redriven_in_line(shop)
+    last, paused = (shop.submit(lambda: None, handler={"name": f"m{n}"}, order_key="k").id for n in range(2))
+    shop.client.pause(paused)
+    assert shop.run() == []
+    states = [said("show", job).splitlines()[0].partition(": ")[2] for job in (first, redriven, last, paused)]
+    assert states == ["scheduled", "waiting for its turn", "waiting for its turn", "paused"]
+    assert rota("show", last)[0]["state"] == shop.client.get(last).state == "scheduled"
+
+
+@pytest.mark.parametrize("of_queue", [False, True])
+def test_a_paused_job_names_its_time_unless_it_is_due(shop, said, of_queue):
+    whens = (after(0), after("1h"), every("1000d"))
+    jobs = [shop.submit(lambda: None, when, handler={"name": f"m{n}"}).id for n, when in enumerate(whens)]
+    times = [shop.client.get(job).job["next_run_at"][:19].replace("T", " ") for job in jobs]
+    said("pause", *(["--queue", "shop"] if of_queue else jobs))
+    due, *later = map(shop.client.explain, jobs)
+    assert "not_due" not in [each.code for each in due]
+    for reasons, at in zip(later, times[1:], strict=True):
+        assert ([each.code for each in reasons], at in reasons[-1].text) == (["paused", "not_due"], True)
+
+
+def test_json_says_what_each_job_and_live_run_waits_for(shop, said):
+    first, redriven = redriven_in_line(shop)
+    held = held_without_a_key(shop, said)
+    behind = shop.submit(lambda: None, handler={"name": "behind"}, order_key="k").id
+    final = shop.submit(lambda: None, handler={"name": "final"}, needs=[first]).id
+    expected = {first: "time", redriven: "turn", held: "limit", behind: "turn", final: "jobs"}
+    views = [rota("show", job)[0] for job in expected]
+    for rows in ([*rota("jobs"), *rota("runs")], [view["job"] or view["runs"][0] for view in views]):
+        assert {row.get("id") or row["job_id"]: row["waits_for"] for row in rows} == expected
