@@ -98,6 +98,15 @@ def test_a_task_is_a_job_with_its_name_its_arguments_and_its_id_as_key(celery, s
     assert (run.result, result.get(), result.state) == (5, 5, "SUCCESS")
 
 
+def test_a_task_of_a_sandbox_never_goes_to_the_former_broker(celery):
+    celery.conf.broker_transport = "memory"
+    with Sandbox(adopt(celery)), pytest.raises(UsageError, match=r"shop.add would go to .* set broker_transport"):
+        celery.add.delay(1, 2)
+    celery.add.delay(3, 4)
+    with celery.connection_for_read() as connection, connection.SimpleQueue("celery") as queue:
+        assert (queue.get_nowait().payload[0], queue.qsize()) == ([3, 4], 0)
+
+
 def test_the_first_task_of_a_sender_has_the_names_of_its_arguments(celery):
     with Sandbox(rota.App("web")) as box:
         assert not celery.finalized

@@ -5,13 +5,13 @@ from __future__ import annotations
 import inspect
 import logging
 import sys
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from celery.app.trace import setup_worker_optimizations
 from celery.utils.time import rate
-from rota.contrib.celery import beat, commits, delivery, ends, messages, running
+from rota.contrib.celery import beat, commits, delivery, ends, messages, refusals, running
 from rota.contrib.celery.routes import is_broadcast, routes_of
 from rota.sched.apps.app import App
 from rota.sched.base import private_parts
@@ -59,10 +59,13 @@ def app_of(celery: Any) -> App:
 
     @app.around_worker
     def in_sandbox() -> Iterator[None]:
-        if default.sandbox_of(app) is not None:
-            setup_worker_optimizations(celery)
-            apply_schedules(celery, everything=True)
-        yield
+        with ExitStack() as stack:
+            if default.sandbox_of(app) is not None:
+                setup_worker_optimizations(celery)
+                apply_schedules(celery, everything=True)
+                refusals.SANDBOXED.append(celery)
+                stack.callback(refusals.SANDBOXED.remove, celery)
+            yield
 
     return app
 

@@ -1,4 +1,4 @@
-"""Makes two of Celery's calls fail at once that would otherwise fail late, or hang. A transport sees neither in time."""
+"""Makes calls of Celery fail at once that would otherwise fail late, hang or go astray. A transport sees none of them in time."""
 
 from __future__ import annotations
 
@@ -8,27 +8,37 @@ from typing import TYPE_CHECKING, Any
 from celery.result import AsyncResult, ResultSet
 from kombu import Producer
 from rota.contrib.celery import sending
+from rota.contrib.celery.routes import TRANSPORT
 from rota.contrib.celery.transport import Transport
+from rota.sched.base.errors import UsageError
 from rota.sched.base.sizes import HIGHEST_LIMIT, refuse_far_too_large
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 _unchecked = Producer.publish
+SANDBOXED: list[Any] = []
+"""The Celery apps of the open sandboxes."""
 
 
 @wraps(_unchecked)
 def _publish_checked(self: Any, body: Any, *args: Any, **options: Any) -> Any:
-    """Refuses a task that is far too large, before kombu serializes it.
+    """Refuses a task that is far too large, or that would leave a test for a real broker.
 
-    The transport sees a message only after that. Only plain JSON is checked, because a pickle or compression can make a
-    large task fit.
+    The transport sees a message only after kombu has serialized it. Only plain JSON is checked, because a pickle or
+    compression can make a large task fit.
     """
     compressed = options.get("compression") or self.compression
     plain = (options.get("serializer") or self.serializer) == "json" and not compressed
     headers, sender = options.get("headers") or {}, sending.SENDER.get()
     new = "task" in headers and not (sender and sender.task_id == headers.get("id"))  # a retry may need no new job
-    if plain and new and isinstance(getattr(self.connection, "transport", None), Transport):
+    if not isinstance(getattr(self.connection, "transport", None), Transport):
+        if any(headers.get("task") in each.tasks for each in SANDBOXED):
+            raise UsageError(
+                f"task {headers['task']} would go to Celery's broker, and not to the open sandbox: "
+                f'set broker_transport to "{TRANSPORT}" before the app sends its first task'
+            )
+    elif plain and new:
         refuse_far_too_large(body, HIGHEST_LIMIT, objects=False)
     return _unchecked(self, body, *args, **options)
 
