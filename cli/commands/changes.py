@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import asdict
 from itertools import chain
 from typing import TYPE_CHECKING, Any
@@ -11,7 +12,7 @@ from rota.cli.common import command, still_paused
 from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
 from rota.sched.base.ids import RunKey, short
 from rota.sched.client.cancel import total_of
 from rota.sched.client.cancel_order import in_cancel_order
@@ -21,6 +22,7 @@ from rota.sched.model.edits import Cancel, PauseResult
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.names import find_handler
+from rota.sched.model.needs import OPEN
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -104,11 +106,20 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
         if done.nothing:
             raise Refused(f"{target}: nothing to cancel, it has already ended: see `rota show`")
         row, words = done.to_json(), ", ".join(_cancelled(done))
+        words += _open_children(client, target) if done.runs and not which["members"] else ""
         if which["dry_run"]:
             return row | {"dry_run": True}, f"{words} (dry run: nothing has changed)"
         return row, words
 
     _each(ids, one)
+
+
+def _open_children(client: Client, target: str) -> str:
+    """Says that the children of a job outlive its cancel."""
+    with suppress(RotaError):  # the store may keep no children
+        for child in (each for each in client.members(target) if each.state in OPEN):
+            return f"; children such as {short(child.job_id)} go on, and nothing is undone"
+    return ""
 
 
 def _cancel_matches(client: Client, which: dict[str, Any]) -> None:

@@ -39,7 +39,7 @@ from rota.sched.client import default
 from rota.sched.client.client import AsyncClient
 from rota.sched.member.lifecycle import end_at_once, stop_on_signals
 from rota.sched.member.settings import Settings
-from rota.sched.model.celery_tasks import call_text, handler_text
+from rota.sched.model.celery_tasks import REPORTS, call_text, handler_text
 from rota.sched.store import open_store
 from rota.sched.store.views import Filter
 
@@ -294,7 +294,7 @@ def _introduction(settings: Settings, app: App, store: Store, place: socket.sock
     console = (
         f"the console is at {address_of(place)}" if place else str(extras.missing("the console in the browser", "web"))
     )
-    handler = next(iter(app.handlers.values()), None)
+    handler = next((each for each in app.handlers.values() if each.name not in REPORTS), None)
     example = "HANDLER" if handler is None else handler.name
     if handler is not None and (names := handler.schema.get("required")):
         example += f" --args '{{{', '.join(f'{json.dumps(name)}: ...' for name in names)}}}'"

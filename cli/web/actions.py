@@ -27,6 +27,7 @@ from rota.sched.model.celery_tasks import handler_text, is_editable
 from rota.sched.model.filters import RUN_FILTERS, one_line
 from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.waits import waits_for
+from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -81,10 +82,17 @@ async def _named(desk: Desk, action: Action, rows: Sequence[Row]) -> dict[str, s
     for job_id, row in zip(ids, rows, strict=True):
         ends = action.command in {"cancel", "discard"} and row.get("order_key")
         if ends and (order := (await desk.client.get(job_id)).order) and not order["ahead"]:
-            line = desk.client.jobs(order_key=order["order_key"], limit=len(ids) + 1)
-            first = await described(desk.client, [job async for job in line if job["id"] not in ids][:1])
+            first = await described(desk.client, await _next_in_line(desk, order["order_key"], ids))
             nexts += [f"Next in order key {job['order_key']!r}, once this job has ended: {_call(job)}" for job in first]
     return {"names": "\n".join(map(_call, rows)), "next": "\n".join(nexts)}
+
+
+async def _next_in_line(desk: Desk, key: str, without: Sequence[str]) -> list[Row]:
+    """The earliest other job of an order key, if there is one. A redriven job waits in its line as a run."""
+    rows: dict[str, Any] = {job["id"]: job async for job in desk.client.jobs(order_key=key, limit=len(without) + 1)}
+    rows |= {run["job_id"]: run async for run in desk.client.runs(order_key=key, state="waiting")}
+    places = await desk.client.run(transaction(reads=True)(desk.client.store.places_of)(sorted(rows.keys() - without)))
+    return [rows[place.job_id] for place in sorted(places, key=lambda place: place.position)[:1]]
 
 
 def _call(row: Row) -> str:

@@ -93,7 +93,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
         text = overdue_text(job["overdue"])
         found.insert(0, Reason("overdue", f"{text[0].upper()}{text[1:]}."))
     explained = view.runs or view.dead or view.needs or stopped
-    return [*(found or [forgotten(status)]), *(() if explained else _key_used(view, target))]
+    return [*(found or [forgotten(status, target)]), *(() if explained else _key_used(view, target))]
 
 
 def _needs_others(run: Row, status: StatusView) -> bool:

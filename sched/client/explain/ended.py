@@ -183,8 +183,12 @@ def _lacked_scheduler(run: Row, status: StatusView) -> bool:
     return started is not None and run["due_at"] < started <= run["claimed_at"] < shifted(started, _CATCHING_UP)
 
 
-def forgotten(status: StatusView) -> Reason:
+def forgotten(status: StatusView, target: str) -> Reason:
     keep = status.history.get("keep_s")
     kept = f"Rota keeps ended runs for {duration_text(keep)}" if keep else "Rota deletes old history"
     text = f"No job or run has this id. {kept}, so it ended earlier, or was never submitted."
+    if target[14:15] == "4":  # a random UUID, as Celery makes them
+        text += (
+            " Celery sends a later task of a chain or chord only once those before it have succeeded: see `rota dead`."
+        )
     return Reason("unknown", text, "rota export --list")

@@ -96,7 +96,8 @@ def test_jobs_without_members_or_handlers(empty, client):
 def test_a_job_that_is_unknown_or_forgotten(client):
     (reason,) = client.explain(new_job_id())
     assert reason.code == "unknown"
-    assert "so it ended earlier, or was never submitted." in reason.text
+    assert reason.text.endswith("so it ended earlier, or was never submitted.")
+    assert "a later task of a chain" in client.explain("5f0c7a52-9d1e-4c3b-8a77-0e2d6b1f4a90")[0].text
     with pytest.raises(NotFound, match="give an id, the beginning of one, a name or a key"):
         client.explain("nightly")
 

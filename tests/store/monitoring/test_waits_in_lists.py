@@ -5,6 +5,7 @@ from datetime import datetime
 import pytest
 from rota import Context, Limit, NoRetry, after, every
 from rota.cli.render.rows import next_run
+from rota.sched.base.ids import short
 
 from tests.store.monitoring.test_filters_in_interfaces import COMMANDS, pages, rota, top
 from tests.store.monitoring.test_screens import page, text
@@ -70,6 +71,18 @@ def test_a_cancel_of_the_waiting_jobs_of_an_order_key_spares_those_that_the_list
     assert [row["id"] for row in shop.client.jobs(order_key="k", state="waiting")] == [waiting]
     assert shop.client.cancel(order_key="k", state="waiting").targets == (waiting,)
     assert {row["id"] for row in shop.client.jobs()} == {first, paused}
+
+
+def test_a_cancel_of_a_parent_says_that_its_children_go_on(shop, said):
+    child = shop.app.handler(name="charge", queue="elsewhere")(lambda: None)
+
+    def order(ctx: Context):
+        ctx.call("charge", child.call())
+
+    parent = shop.submit(order)
+    assert shop.run() == ["sleep"]
+    (member,) = shop.client.members(parent.id)
+    assert f"children such as {short(member.job_id)} go on" in said("cancel", parent.id)
 
 
 def test_a_cancel_with_members_may_also_name_a_member(shop, said):
@@ -298,6 +311,14 @@ def test_the_consoles_list_of_a_line_has_its_redriven_jobs(shop):
     shown = pages(shop.place.url, *(f"/runs?list=upcoming&order_key=k{each}" for each in queries))
     assert [f"/job?id={job}" in each for each in shown] == [True, True, False, False]
     assert (first in shown[0], "No job matches" in shown[1]) == (True, False)
+
+
+@pytest.mark.parametrize("behind", [0, 1])
+def test_a_confirmation_names_a_redriven_job_that_is_next_in_line(shop, behind):
+    first, job = redriven_in_line(shop)
+    for _ in range(behind):
+        shop.submit(lambda: None, handler={"name": "last"}, order_key="k")
+    assert f"once this job has ended: fails {short(job)}" in text(page(shop.place.url, "/do", f"do=cancel&id={first}"))
 
 
 def test_show_begins_with_the_wait_for_a_turn(shop, said):
