@@ -46,6 +46,8 @@ class Begun(NamedTuple):
     returned: the run has failed, was snoozed or handed back, or comes from a backfill. `schedule_lag` and `queue_lag`
         then include that wait, so the metrics do not count them as a late start.
     paced: a rate limit has counted this begin as a start, so the worker has to call the handler at once.
+    rests: if the previous attempt has gone to sleep while all its asyncio tasks were waiting, its highest turn, as text
+        (`workers/steps/replay/holdups.py`).
     """
 
     key: RunKey
@@ -68,6 +70,7 @@ class Begun(NamedTuple):
     returned: bool = False
     paced: bool = False
     order_key: str | None = None
+    rests: str | None = None
 
 
 class Standing(NamedTuple):

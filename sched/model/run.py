@@ -223,6 +223,7 @@ class Run(NamedTuple):
 
     def to_begun(self) -> Begun:
         errors = json.loads(self.errors or "[]")
+        latest = errors[-1] if errors and isinstance(errors[-1], dict) else {}
         return Begun(
             self.key,
             self.fence or 0,
@@ -240,9 +241,10 @@ class Run(NamedTuple):
             self.missed,
             any(error.get("type") == "LoopBlocked" for error in errors if isinstance(error, dict)),
             self.limits is not None,
-            errors[-1].get("unknown_at") if errors and isinstance(errors[-1], dict) else None,
+            latest.get("unknown_at"),
             self.errors is not None or self.backfill is not None,
             order_key=self.order_key,
+            rests=latest.get("rests"),
         )
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:

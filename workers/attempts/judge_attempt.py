@@ -129,12 +129,12 @@ def _members(error: BaseException) -> list[BaseException]:
     return [leaf for each in inner for leaf in _members(each)] if inner else [error]
 
 
-def sleep(attempt: Attempt, waits: Sequence[Step], most: float, progress: str | None) -> End:
+def sleep(attempt: Attempt, waits: Sequence[Step], most: float, **notes: str | None) -> End:
     """The end of an attempt whose run sleeps until one of its waits ends, and at most `most` seconds unless that is 0."""
     signals = " or ".join(map(repr, waits[0].signals or ()))
-    what = f"{'waits for the children of' if waits[0].call_id else 'sleeps in'} step {waits[0].call_of or waits[0].step_name!r}"
+    what = f"{'waits for the children of' if waits[0].call_id else 'sleeps in'} step {waits[0].name!r}"
     what = f"waits for signal {signals}" if signals else what
-    more = {"progress": progress} if progress else {}
+    more = {name: text for name, text in notes.items() if text}
     note = entry(attempt.run.attempt, "Sleep", f"its handler {what}"[:_MESSAGE_LIMIT], **more)
     names = json.dumps([each.step_name for each in waits])
     return attempt.end("snooze", error=note, seconds=most, redispatch=True, sleeps=names)

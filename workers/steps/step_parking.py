@@ -82,7 +82,7 @@ class Parking:
             while self._attempt.halt is None:
                 if tasks and tasks.ended:
                     raise asyncio.CancelledError  # noqa: TRY301 - as if the handler had cancelled it
-                if len(self._parked) < len(self._steps.calls):  # ending now would cut off a step
+                if self._others_run(call):  # ending now would cut off a step
                     needed = call.signals is None and (call.inserted or call.holds_up)  # the replay waits for it
                     if needed or self._steps.failures.unfinished:
                         self._since = self._busy_at = time.monotonic()
@@ -105,6 +105,9 @@ class Parking:
             del self._parked[call], self._due[call]
         raise Suspend
 
+    def _others_run(self, call: Call) -> bool:
+        return len(self._parked) + (call.order.deferred if call.order else 0) < len(self._steps.calls)
+
     def _pause(self, call: Call, left: float, now: float) -> float:
         if call.order and left > 0 and len(self._parked) > _MANY and call is not next(iter(self._parked.copy())):
             return min(left, len(self._parked) / _LOOKS, 2.0)
@@ -124,7 +127,7 @@ class Parking:
                 self._busy_at = time.monotonic()
                 return False
             again = yield tasks.look_from_outside()
-            if self._attempt.halt or changes != self._steps.changes or len(self._parked) < len(self._steps.calls):
+            if self._attempt.halt or changes != self._steps.changes or self._others_run(call):
                 return False
             timing_out = call.order and call.order.timeouts.pending
             if tasks.ended or timing_out or not (stopping or self._for_limit() or again == look):
@@ -138,8 +141,9 @@ class Parking:
             self._looked = 0.0
             return True
         with TURN:
-            if not self._attempt.halt and len(self._parked) == len(self._steps.calls):
-                self._steps.halt(self._halt(most, stopping=stopping))
+            if not (self._attempt.halt or self._others_run(call)):
+                rests = str(self._steps.seen) if look and len(look.tasks) > 1 and not look.locked else None
+                self._steps.halt(self._halt(most, rests, stopping=stopping))
         if tasks and look and self._attempt.halt:
             tasks.suspend(look)
             for task in [each for each in self.tasks if each.done() and not each.cancelled()]:
@@ -210,7 +214,7 @@ class Parking:
                 for each in self._steps.failures.behind(error):
                     each.task = None
 
-    def _halt(self, most: float, *, stopping: bool) -> Halt:
+    def _halt(self, most: float, rests: str | None, *, stopping: bool) -> Halt:
         attempt, reasons = self._attempt, self._parked.values()
         if ends := [each for each in reasons if isinstance(each, Halt)]:
             halt = min(ends, key=lambda each: (each.end.fault is None, each.error is None, each.end.seconds))
@@ -223,7 +227,7 @@ class Parking:
             )
         else:
             waits = sorted((each for each in reasons if isinstance(each, Step)), key=lambda each: bool(each.call_of))
-            halt = Halt(sleep(attempt, waits, most, self._steps.progress))
+            halt = Halt(sleep(attempt, waits, most, progress=self._steps.progress, rests=rests))
         if attempt.acted:  # a concurrent task or thread has done that
             raise NoRetry(f"the run cannot sleep in step {next(iter(self._parked)).name!r}, because {ACTED}")
         return halt

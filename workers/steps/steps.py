@@ -213,6 +213,7 @@ class Steps(StepState):
                 if call.row and call.row.ended_at:
                     if call.row.error is None:  # it waits until the handler cancels it again
                         yield from self.parking.park(call, None, math.inf, self.tasks_of(call))
+                    self._shifts.holdups.note_outcome(call, call.row.seen_at)
                     raise step_outcomes.stored_error(self, call, call.row)
                 value = yield from outcome(call)
                 yield from self._deliver(call)
@@ -450,9 +451,9 @@ class Steps(StepState):
                 raise asyncio.CancelledError
         elif call.settling and not call.task:
             self.threads.deliver(call)
-        if call.signals is not None:
-            self._shifts.holdups.note_end_of_wait(call)
-        self.seen = max(self.seen, call.turn or (call.outcome.seen_at if call.outcome else 0))
+        turn = call.turn or (call.outcome.seen_at if call.outcome else 0)
+        self._shifts.holdups.note_outcome(call, turn)
+        self.seen = max(self.seen, turn)
 
     # Steps with a function.
 

@@ -26,6 +26,7 @@ from rota.workers.simulated import SimulatedWorker, Trusted
 from rota.workers.steps import step_parking
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
+from tests.unit.handlers.test_step_shifts import ADDED, watched_flow
 from tests.waiting import BOUND
 
 INSERT = "insert into charge (id) values (:id)"
@@ -207,6 +208,16 @@ def test_a_timeout_is_decided_once_and_a_later_signal_stays_for_the_next_wait(sh
     shop.house.bed.pass_time(3 * DAY + 1)
     shop.client.signal(job, "go", "now")
     assert (shop.run(), shop.run(61), shop.client.wait(job, 0)) == (["sleep"], ["succeeded"], ["late", "now"])
+
+
+@on_every_store
+def test_a_resume_learns_that_its_tasks_had_come_to_rest_and_runs_an_added_step_first(shop):
+    added, undone = [], []
+    job = shop.submit(watched_flow(added, undone))
+    assert shop.run() == ["sleep"]
+    added.append(ADDED["step"]())
+    shop.client.signal(job, "stop")
+    assert (shop.run(), undone) == (["succeeded"], ["hotel"])
 
 
 @on_every_store

@@ -20,7 +20,7 @@ from rota.workers.steps.tasks.branches import Branches
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import outcomes
-from tests.waiting import until
+from tests.waiting import BOUND, until
 
 start = test_steps.start
 ADDS, REMOVES = (["pack"], ["pack", "label"]), (["pack", "label"], ["pack"])
@@ -350,21 +350,23 @@ def booking(added, undone, *, races=True):
     return flow
 
 
-def failing_once():
+def failing_once(retry=None):
     errors = [KeyError()]
 
-    @step(retry=Retry(base=3600, cap=3600))
     def audit():
         if errors:
             raise errors.pop()
 
-    return lambda ctx: ctx.astep("audit", audit)
+    function = step(retry=retry)(audit) if retry else audit
+    return lambda ctx: ctx.astep("audit", function)
 
 
 ADDED = {
     "step": lambda: lambda ctx: ctx.astep("audit", asyncio.sleep, 0.03),
     "slow step": lambda: lambda ctx: ctx.astep("audit", asyncio.sleep, 0.8),
-    "backoff": failing_once,
+    "error": failing_once,
+    "backoff": lambda: failing_once(Retry(base=3600, cap=3600)),
+    "children": lambda: lambda ctx: asyncio.gather(*(ctx.acall(name, test_steps.other(ctx)) for name in "ab")),
     "sleep": lambda: lambda ctx: ctx.asleep("cool", "2h"),
     "child": lambda: lambda ctx: ctx.acall("audit", test_steps.other(ctx)),
 }
@@ -391,19 +393,76 @@ def saga_flow(added, undone):
     return flow
 
 
-@pytest.mark.parametrize("kind", ["step", "slow step", "backoff", "child"])
-def test_a_saga_misses_no_undo_for_a_call_that_a_deploy_adds_after_the_last_outcome(start, monkeypatch, kind):
-    monkeypatch.setattr(branches, "PATIENCE", 5 if kind == "step" else 0.2)
+def watched_flow(added, undone):
+    """The task that books has no later call, but only awaits the one that undoes."""
+
+    async def flow(ctx: Context):
+        booked = []
+
+        async def watch():
+            await ctx.await_for("stop")
+            await ctx.astep("undo", undone.extend, [*booked])
+
+        task = asyncio.create_task(watch())
+        await ctx.astep("book", int)
+        for each in added:
+            await each(ctx)
+        booked.append("hotel")
+        await task
+
+    return flow
+
+
+@pytest.mark.parametrize("flow", [saga_flow, watched_flow])
+@pytest.mark.parametrize("kind", ["step", "error", "backoff", "slow step", "child", "children"])
+def test_a_saga_misses_no_undo_for_a_call_that_a_deploy_adds_after_the_last_outcome(start, monkeypatch, kind, flow):
+    monkeypatch.setattr(branches, "PATIENCE", 0.2 if kind == "slow step" else BOUND)
     added, undone = [], []
-    box, job = start(saga_flow(added, undone))
+    box, job = start(flow(added, undone))
     added.append(ADDED[kind]())
     box.client.signal(job, "stop")
-    box.run_due()
-    if kind != "step":
+    box.advance("2h")
+    if kind not in {"step", "error", "backoff"}:
         assert (outcomes(box)[-1], undone) == ("dead", [])
         added.clear()
         box.client.redrive(job)
         box.run_due()
+    assert (outcomes(box)[-1], undone) == ("succeeded", ["hotel"])
+
+
+def test_a_handler_that_returns_while_a_task_is_in_an_added_call_is_dead_until_the_rollback(start):
+    added = []
+
+    async def flow(ctx: Context):
+        booked = []
+
+        async def trip():
+            await ctx.astep("book", int)
+            for each in added:
+                await each(ctx)
+            booked.append("hotel")
+            await ctx.asleep("settle", "9h")
+
+        await asyncio.wait(map(asyncio.create_task, (trip(), ctx.await_for("stop"))), return_when="FIRST_COMPLETED")
+        return booked
+
+    box, job = start(flow)
+    added.append(ADDED["child"]())
+    box.client.signal(job, "stop")
+    box.run_due()
+    added.clear()
+    box.client.redrive(job)
+    assert (box.run_due()[-1].result, outcomes(box)) == (["hotel"], ["sleep", "dead", "succeeded"])
+
+
+def test_an_added_step_goes_before_a_signal_even_if_the_run_has_not_slept(start):
+    added, undone = [], []
+    box, job = start(saga_flow(added, undone))
+    with box.transaction() as connection:  # as after a hand-over
+        connection.execute(sa.text("update rota_run set errors = replace(errors, 'rests', 'other')"))
+    added.append(ADDED["step"]())
+    box.client.signal(job, "stop")
+    box.run_due()
     assert (outcomes(box)[-1], undone) == ("succeeded", ["hotel"])
 
 

@@ -11,11 +11,12 @@ from __future__ import annotations
 import json
 import math
 from bisect import bisect_right
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from rota.workers.attempts.judge_attempt import off_path
 from rota.workers.steps import log
-from rota.workers.steps.replay.holdups import Holdups
+from rota.workers.steps.replay.holdups import Holdups, Rest
 from rota.workers.steps.replay.shared_locks import held_locks
 from rota.workers.steps.replay.task_cancels import Cancels
 from rota.workers.steps.tasks.task_ties import collectors_of
@@ -85,20 +86,22 @@ class Shifts:
     def replay(self, rows: Sequence[Step]) -> list[Step]:
         """Reads the notes, and returns the other rows."""
         self._rows = sorted(rows, key=lambda row: row.number)
-        excused: set[str] = set()
+        excused, rest = set[str](), None
         for note in (json.loads(str(row.result)) for row in self._rows if row.is_timer and not row.ended_at):
             self.cancels.stored.update(note.get("cancels", ()))
             self._stopped = () if "excused" in note else note.get("shift", self._stopped)
             excused.update(note.get("excused", ()))
+            rest = Rest(*note["rest"]) if "rest" in note else None if "excused" in note else rest
         excused.update(self._stopped[1:] if "gained" in self._stopped[:1] else ())  # a rollback removes that step
         self._cut_off = bool(rows) and len({row.number for row in rows}) < self._rows[-1].number
         calls = [row for row in self._rows if not (row.after_turn is None or row.is_cancelled or row.is_timer)]
         self._turns = sorted(row.seen_at for row in calls if row.ended_at)
         self._timers = [row for row in self._rows if row.is_timer and row.ended_at]
+        kept = [row for row in calls if row.name not in excused]
+        excused |= self.holdups.replay(kept, self._steps.number, self._steps.attempt.run.rests, rest)
         owed = (row for row in calls if (row.ended_at or row.until) and row.name not in excused)
         self._overlapped = [row for row in owed if self._is_overlapped(row)]
         self.cancels.replay(row for row in rows if row.is_cancelled and row.name not in excused)
-        self.holdups.replay(row for row in calls if row.name not in excused)
         self._last_error = max((row.seen_at for row in calls if row.error and row.ended_at), default=-1)
         self._last_begin = max((row.after_turn or 0 for row in calls), default=-1)
         return [row for row in rows if row.ended_at or not row.is_timer]
@@ -112,6 +115,7 @@ class Shifts:
     def check(self, call: Call, order: Order) -> Work[None]:
         """Refuses a call after a shift."""
         steps = self._steps
+        yield from self._check_holdups(call)
         if steps.failures.pending or not call.outcome:
             self._look_for_abandoned(order)
         if self._cut:  # before it stores that cancel, which a rollback would replay
@@ -139,6 +143,19 @@ class Shifts:
         if self._over and self._stopped:
             yield from self._steps.note(call, excused=self._lost(math.inf))
 
+    def _check_holdups(self, call: Call) -> Work[None]:
+        """Retries an added step whose error has ended its task, before a wait ends. A cancel of that task would hide the error."""
+        if call.holds_up and (rest := self.holdups.unstored):
+            self.holdups.unstored = None
+            yield from self._steps.note(call, rest=rest)
+        for each in () if call.signals is None or call.holds_up else self._steps.failures.pending:
+            task, error = self.holdups.tasks.get(str(each.step.name)), each.error
+            if task and task.done() and isinstance(error, Exception):
+                if not each.step.last:
+                    task.cancelled() or task.exception()  # asyncio must not log it as never retrieved
+                    raise self._steps.refuse(error, each.step)
+                self._warn(_WARNING, "gained", str(each.step.name))
+
     def _stop(self, call: Call, shift: tuple[str, str]) -> Work[None]:
         remedy = _IF_CUT if self._has_moved_a_cancel() else _IF_HARMLESS
         self._warned = True
@@ -160,7 +177,7 @@ class Shifts:
             return None
         if error := order.late.left_out(final=True):
             return error
-        self._look_for_abandoned(order)
+        self._look_for_abandoned(order, returned=True)
         shift = self._stopping(order, math.inf) if self._cut or not self._over else None
         return off_path(shift[1], f"the handler {_SHIFTED % shift}: {_WAY_BACK}") if shift else None
 
@@ -172,14 +189,14 @@ class Shifts:
         passed = (call.inserted or call in order.held_up) and self._is_passed(call)
         ahead = call.number and steps.doubts.owes() and not (self._cut_off or order.timers.has_rivals(call.name))
         if (call.added or passed or ahead) and steps.seen <= self._last_begin:
-            self._note_cut(call.name, sure=call.added or not self.cancels.may_explain(call.branch, call.after_turn))
+            self._note_cut(call, sure=call.added or not self.cancels.may_explain(call.branch, call.after_turn))
         order.held_up.pop(call, None)
 
-    def _note_cut(self, name: str, *, sure: bool) -> None:
+    def _note_cut(self, call: Call, *, sure: bool) -> None:
         if sure:
-            self._gained, self._cut = self._gained or name, True
+            self._gained, self._cut = self._gained or call.name, True
         else:
-            self._warn(_FURTHER, name)
+            self._warn(_FURTHER, call.name)
 
     def _warn(self, text: str, *values: str) -> None:
         if not self._warned:
@@ -190,10 +207,14 @@ class Shifts:
         """Whether a stored call has begun, or a timer has fired, after the place of a call."""
         return call.after_turn < self._last_begin or any(call.after_turn <= row.seen_at for row in self._timers[-1:])
 
-    def _look_for_abandoned(self, order: Order) -> None:
+    def _look_for_abandoned(self, order: Order, *, returned: bool = False) -> None:
         """Finds a new call without which the handler has gone on. The rest of its task has run before."""
-        for name, sure in self.holdups.cut_off():
-            self._note_cut(name, sure=True) if sure else self._warn(_WARNING, "gained", name)
+        for name, harm in self.holdups.harms(returned=returned):
+            if harm == "doubt":
+                self._warn(_WARNING, "gained", name)
+            else:
+                self._cut |= harm == "cut"
+                self._gained, self._over, order.entangled = self._gained or name, False, True
         if self._over or not (order.held_up or order.inserted):
             return
         for call in (each for each in (*order.held_up, *order.inserted) if each.cancelled):
@@ -204,14 +225,14 @@ class Shifts:
             if self._is_passed(call) and not self._cut_off:
                 # Another run may have had its lock. But a saga must not go on in doubt.
                 unsure = call.task and held_locks(call.task) and call.after_turn >= self._last_error
-                self._note_cut(call.name, sure=at_once and not unsure)
+                self._note_cut(call, sure=at_once and not unsure)
 
     def _look_for_gain(self, call: Call, order: Order, *, settled: bool) -> None:
         if not self._places and self._steps.attempt.run.attempt > 1:
             self._thinned = bool(self._lost(max(call.after_turn, 1)))
         call.added = self._is_added(call, order, settled=settled)
         if call.added and call.branch and call.branch.parent and self.cancels.displaces(call.branch, call.after_turn):
-            self._note_cut(call.name, sure=True)  # it may be the step that this cancel has prevented
+            self._note_cut(call, sure=True)  # it may be the step that this cancel has prevented
         if call.added and self._follows_a_shift(call, order):
             self._gained, order.entangled = self._gained or call.name, True
         elif call.added and not self._gained and (call.overtaken or self._may_follow_from_a_loss(call)):
@@ -241,7 +262,8 @@ class Shifts:
         steps, seen = self._steps, math.inf if returned else self._steps.seen
         passed = (row for row in self._rows if row.ended_at and not row.call_of and row.seen_at <= seen)
         lost = (row for row in passed if row.step_name not in steps.occurrences and self._has_rivals(row.paths[:2]))
-        if name := self._odd or next((row.name for row in lost), None):
+        waits = [] if steps.attempt.halt and steps.attempt.halt.error else self.holdups.left_waits()
+        if name := self._odd or next(chain((row.name for row in lost), waits), None):
             self._warn(_WARNING, "gained" if self._odd else "lost", name)
 
     def _follows_a_shift(self, call: Call, order: Order) -> bool:

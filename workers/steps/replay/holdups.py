@@ -3,16 +3,21 @@
 The rest of such a task has run before, but not yet in this resume. A signal or a deadline that ends now would find the task
 too early: a saga would cancel it, and undo only a part of its bookings. So added steps run before open waits end
 (`step_order.py`). If a wait ends earlier all the same, `step_shifts.py` stops the run.
+
+A call is such a *holdup* if its task has stored a later one. If the run has come to *rest*, which means that it has slept
+while all its tasks were waiting, any new call is one until a wait ends.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+import math
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
-from rota.workers.steps.tasks.task_ties import polls
+from rota.workers.steps.tasks.task_ties import ties_of
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Sequence
+    from collections.abc import Collection, Iterator, Sequence
 
     from rota.sched.model.steps import Step
     from rota.workers.steps.tasks.task_tree import Branch, Tree
@@ -25,6 +30,8 @@ class Call(Protocol):
     task: Any
     signals: Sequence[str] | None
     children: bool
+    stored: Step | None
+    row: Step | None
     after_turn: int
     holds_up: bool
 
@@ -35,11 +42,35 @@ class Call(Protocol):
     def outcome(self) -> Step | None: ...
 
 
-class Holdup(NamedTuple):
-    """`last` is the stored call that its task had come to. `polls`: the task asks others for their state on the way there."""
+class Rest(NamedTuple):
+    """The highest number of a row, and the highest turn, when the run went to sleep."""
 
-    last: Step
+    number: int
+    turn: int
+
+    def is_over(self, row: Step) -> bool:
+        """Whether an outcome may lead to new calls without a deploy."""
+        return bool(row.ended_at and row.seen_at > self.turn and (row.until or row.number <= self.number))
+
+
+@dataclass
+class Holdup:
+    """A call that a deploy has added.
+
+    last: the later call that its task has stored.
+    turn: its task had got past it after this turn.
+    polls: its task asks others for their state.
+    outrun: a wait of another task has ended during it.
+    ended: the handler has got its result or its error.
+    left: it has returned in any way.
+    """
+
+    last: Step | None
+    turn: int
     polls: bool
+    outrun: bool = False
+    ended: bool = False
+    left: bool = False
 
 
 class Holdups:
@@ -50,50 +81,91 @@ class Holdups:
         self._last: dict[int, Step] = {}
         """The latest stored call of each task and of the tasks that it has created."""
         self._calls: dict[Call, Holdup] = {}
-        """Those in progress, those that were cancelled, and those that are `_outrun`."""
-        self._outrun: set[Call] = set()
-        """Those during which a wait has ended, although their tasks poll."""
+        """Those in progress, and those that were cancelled or outrun."""
+        self._rest: Rest | None = None
+        self.unstored: Rest | None = None
+        """The rest, until a note keeps it for later attempts. The next end of an attempt makes the store forget it."""
+        self.tasks: dict[str, Any] = {}
+        """The tasks of the steps that were holdups, by the names of the steps."""
+        self._open: list[str] = []
 
-    def replay(self, rows: Iterable[Step]) -> None:
-        """Sorts by turns, because a call that a deploy has added has a high number, but an early turn."""
-        ordered = sorted((row for row in rows if row.tasks), key=lambda row: (-(row.after_turn or 0), row.number))
+    def replay(self, calls: Sequence[Step], number: int, rests: str | None, noted: Rest | None) -> set[str]:
+        """Returns the unfinished holdups of earlier attempts, which a rollback removes.
+
+        `rests` is as in `Begun`, and `noted` is an earlier rest.
+        """
         latest: dict[str | None, Step] = {}
-        for row in ordered:
+        # An added call has a high number, but an early turn.
+        for row in sorted((row for row in calls if row.tasks), key=lambda row: (-(row.after_turn or 0), row.number)):
             latest.setdefault(row.tasks, row)
         self._last = {path: row for row in reversed(latest.values()) for path in row.paths}
+        self._open = [row.name for row in calls if row.signals is not None and not row.ended_at]
+        self._rest, turn = noted, max((row.seen_at for row in calls if row.ended_at), default=0)
+        over = min((row.seen_at for row in calls if noted and noted.is_over(row)), default=math.inf)
+        if rests == str(turn) and (not noted or over < math.inf):
+            self._rest = self.unstored = Rest(number, turn)
+        unfinished = [row for row in calls if row.tasks and not row.ended_at]
+        added = (row for row in unfinished if noted and row.number > noted.number and (row.after_turn or 0) < over)
+        return {row.name for row in (*added, *(row for row in unfinished if latest[row.tasks].number < row.number))}
 
     def note_call(self, call: Call, branch: Branch, tree: Tree) -> None:
-        last = self._last.get(branch.path)
-        if not last or last.name in self._reached or (call.outcome and not _was_overtaken(call.outcome, last)):
+        last, rest, row = self._last.get(branch.path), self._rest, call.stored or call.row
+        if call.outcome and call.outcome.is_cancelled:
             return
-        if last.paths[0] == branch.path or last.paths[0] not in tree.kinds:
-            self._calls[call] = Holdup(last, (last.after_turn or 0) > call.after_turn and polls(branch))
-            call.holds_up = True
+        begun = last and last.paths[0] != branch.path and last.paths[0] in tree.kinds  # that task is on its own way
+        if last and (begun or last.name in self._reached or not _is_added(call.outcome or row, last)):
+            last = None
+        if last or (rest and not (row and row.number <= rest.number)):
+            turn = (last.after_turn or 0) if last else rest.turn if rest else 0
+            self._calls[call], call.holds_up = Holdup(last, turn, ties_of(branch, None, tree).polls), True
+            if call.signals is None and not call.outcome:
+                self.tasks[call.name] = call.task
 
-    def note_end_of_wait(self, wait: Call) -> None:
-        self._outrun.update(call for call, each in self._owing() if each.polls and call.task is not wait.task)
+    def note_outcome(self, call: Call, turn: int) -> None:
+        """Notes that the handler gets the result or the error of a call."""
+        own, waits = self._calls.get(call), call.signals is not None
+        if self._rest and turn > self._rest.turn and (waits or not own):
+            self._rest = None
+        if own:
+            own.ended = True
+        elif waits:
+            for other, each in self._calls.items():
+                each.outrun |= not (each.ended or each.left or other.cancelled) and (
+                    turn > each.turn or bool(each.last)
+                )
 
     def note_return(self, call: Call) -> None:
-        if not (call.cancelled or call in self._outrun):
-            self._calls.pop(call, None)
+        if each := self._calls.get(call):
+            each.left = True
+            if not (each.outrun or call.cancelled):
+                del self._calls[call]
 
-    def _owing(self) -> Iterator[tuple[Call, Holdup]]:
-        return ((call, each) for call, each in self._calls.items() if each.last.name not in self._reached)
+    def has_steps_before(self, outcome: Step) -> bool:
+        """Whether a step is in progress whose task had got past it before an outcome."""
+        running = (each for call, each in self._calls.items() if call.signals is None and not call.outcome)
+        return any(each.turn < outcome.seen_at and not each.left for each in running)
 
-    def steps_before(self, outcome: Step) -> list[Call]:
-        """The steps in progress whose tasks had got past them before an outcome."""
-        owing = (call for call, each in self._owing() if each.last.began_before(outcome))
-        return [call for call in owing if call.signals is None and not (call.cancelled or call in self._outrun)]
+    def left_waits(self) -> list[str]:
+        """The open waits to which the handler has not come back, although added steps have run first."""
+        return [name for name in self._open if name not in self._reached] if self.tasks else []
 
-    def cut_off(self) -> Iterator[tuple[str, bool]]:
-        """The holdups whose tasks the handler has cut short, each with whether a rename cannot explain that as well."""
-        yield from ((call.name, True) for call in self._outrun)
-        for call, each in self._owing():
-            if call.cancelled:
-                passed = bool(each.last.ended_at) or (each.last.after_turn or 0) > call.after_turn
-                yield call.name, passed or call.signals is None or call.children
+    def harms(self, *, returned: bool) -> Iterator[tuple[str, Literal["cut", "shift", "doubt"]]]:
+        """The holdups without which the handler has gone on.
+
+        cut: it has given up on the task, or the task will notice that it is late.
+        shift: another task has gone on, and may read what this one has yet to do.
+        doubt: one of these holds, but the call may only be an open wait with a new name.
+        """
+        for call, each in self._calls.items():
+            owes = each.last and each.last.name not in self._reached
+            passed = bool(each.last and (each.last.ended_at or each.turn > call.after_turn))
+            given_up = not each.ended and (call.cancelled or returned) and (owes or each.outrun)
+            cut = given_up or (each.outrun and each.polls and passed)
+            if cut or each.outrun:
+                sure = passed or call.signals is None or call.children
+                yield call.name, "doubt" if not sure else "cut" if cut else "shift"
 
 
-def _was_overtaken(outcome: Step, last: Step) -> bool:
-    """Whether an earlier resume has added a call, and has stored its outcome behind those that its task still needs."""
-    return outcome.number > last.number and outcome.seen_at > (last.after_turn or 0) and not outcome.is_cancelled
+def _is_added(row: Step | None, last: Step) -> bool:
+    """An outcome counts only if an earlier resume has stored it behind those that its task still needs."""
+    return not row or (row.number > last.number and (not row.ended_at or row.seen_at > (last.after_turn or 0)))

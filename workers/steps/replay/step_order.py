@@ -219,6 +219,8 @@ class Order:
         """Whether the stored steps are more than a plain fan-out, so that their tasks may well watch each other."""
         self.overtaken: str | None = None
         """An `added` call during which the replay has gone on."""
+        self.deferred = 0
+        """The number of open waits that stay in line for added steps. They do not keep the attempt from its backoff."""
         self._hasty: set[Call] = set()
         self._holdup: str | None = None
         """The open waits that have begun before their place, and the latest added call that has come before stored outcomes."""
@@ -298,7 +300,8 @@ class Order:
         self._note_ties(call, call.branch)
         self._holdups.note_call(call, call.branch, self._branches.tree)
         if self._holds_up_replay(call):
-            self._holdup, call.holds_up = call.name, True
+            self._holdup = call.name
+            call.holds_up |= call.signals is None
         self.late.note_call(call.branch, call.name, call.outcome)
         self._replaying.discard(call)
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
@@ -496,7 +499,7 @@ class Order:
 
     async def _admit_new(self) -> None:
         """Lets the calls in line begin. Added steps go before open waits, whose ends would otherwise cut the replay short."""
-        steps = {call for call in self._calls.copy() if call.signals is None and call.holds_up}
+        steps = {call for call in self._calls.copy() if call.signals is None and call.holds_up and not call.cancelled}
         waits = {call for *_, call, _ in self._line if call.signals is not None and (call.stored or call.row)}
         if steps and waits and self._rounds < _MOST_ROUNDS:
             if len(waits) < len(self._line):
@@ -505,7 +508,9 @@ class Order:
                 return
             if any(time.monotonic() - each.began < branches.PATIENCE for each in steps):
                 self.timers.release()
+                self.deferred = len(waits)
                 await asyncio.sleep(LOOK_SECONDS)
+                self.deferred = 0
                 return
         await self._admit(lambda _: True)
 
@@ -578,7 +583,7 @@ class Order:
 
     def _is_behind(self, stored: Step, asked: set[str]) -> bool:
         """Whether a step had begun before an outcome, and has not begun now. Or a new step delays a task's earlier timer."""
-        if self._holdups.steps_before(stored):
+        if self._holdups.has_steps_before(stored):
             return True
         if paths := {each.path for each in self._next_timers() if each.turn < stored.seen_at}:
             added = (call for *_, call, _ in self._line if _is_new_step(call))

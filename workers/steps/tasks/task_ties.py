@@ -115,17 +115,13 @@ def ties_of(branch: Branch, last: Branch | None, tree: Tree) -> Ties:
     if not (branch.parent or branch.has_tasks()):
         return Ties(polls=False, shares=False, place=place)
     line = [*branch.lineage()]
+    own = [*_frames(line), *_callers()]
     live = (each for task, each in tree.branches.items() if each is not branch and not task.done())
     others = [*_frames(islice(live, _MOST_TASKS))]
     in_line = last is None or last in line or (branch in last.lineage() and not branch.has_tasks())
-    common = _objects([*_callers()] or _frames(line)) & _objects(others)
+    common = _objects([*_callers()] or own) & _objects(others)
     shares = not in_line or bool(common) or any(_assigns_outside(each.f_code) for each in others)
-    return Ties(polls(branch), shares, place)
-
-
-def polls(branch: Branch) -> bool:
-    """Whether the code of the current task asks a task, an event or a queue for its state."""
-    return any(_POLLS.intersection(each.f_code.co_names) for each in (*_frames(branch.lineage()), *_callers()))
+    return Ties(any(_POLLS.intersection(each.f_code.co_names) for each in own), shares, place)
 
 
 def _frames(branches: Iterable[Branch]) -> Iterator[FrameType]:
