@@ -107,6 +107,24 @@ def test_a_task_of_a_sandbox_never_goes_to_the_former_broker(celery):
         assert (queue.get_nowait().payload[0], queue.qsize()) == ([3, 4], 0)
 
 
+@pytest.mark.parametrize("protocol", [1, 2])
+@pytest.mark.parametrize("set_too_late", [False, True])
+def test_a_sandbox_keeps_any_task_from_the_former_broker_and_leaves_other_brokers_alone(celery, protocol, set_too_late):
+    celery.conf.update(broker_transport="memory", task_protocol=protocol)
+    if set_too_late:
+        celery.send_task("billing.charge", queue="before")
+        celery.conf.broker_transport = "rota.contrib.celery:Transport"
+    with Sandbox(adopt(celery)), Celery("other", broker="memory://other", set_as_current=False) as other:
+        for name in ("shop.add", "billing.charge"):
+            with pytest.raises(UsageError, match=f"{name} would go to"):
+                celery.send_task(name, (1, 2))
+            other.send_task(name, (1, 2), queue="other")
+        with celery.producer_or_acquire() as producer:
+            producer.publish({"task": "no message of Celery"}, routing_key="other")
+        with other.connection_for_read() as connection, connection.SimpleQueue("other") as queue:
+            assert queue.clear() == 3
+
+
 def test_the_first_task_of_a_sender_has_the_names_of_its_arguments(celery):
     with Sandbox(rota.App("web")) as box:
         assert not celery.finalized

@@ -33,14 +33,20 @@ def _publish_checked(self: Any, body: Any, *args: Any, **options: Any) -> Any:
     headers, sender = options.get("headers") or {}, sending.SENDER.get()
     new = "task" in headers and not (sender and sender.task_id == headers.get("id"))  # a retry may need no new job
     if not isinstance(getattr(self.connection, "transport", None), Transport):
-        if any(headers.get("task") in each.tasks for each in SANDBOXED):
+        fields = body if "task" not in headers and isinstance(body, dict) else headers  # protocol 1 uses the body
+        if SANDBOXED and fields.keys() >= {"task", "id"} and self.connection.as_uri() in _sandboxed_brokers():
             raise UsageError(
-                f"task {headers['task']} would go to Celery's broker, and not to the open sandbox: "
+                f"task {fields['task']} would go to Celery's broker, and not to the open sandbox: "
                 f'set broker_transport to "{TRANSPORT}" before the app sends its first task'
             )
     elif plain and new:
         refuse_far_too_large(body, HIGHEST_LIMIT, objects=False)
     return _unchecked(self, body, *args, **options)
+
+
+def _sandboxed_brokers() -> set[str]:
+    """The URIs to which the sandboxed apps send. An app's pool keeps the settings that it had at the first task."""
+    return {each.as_uri() for app in SANDBOXED for each in (app.connection_for_write(), app.pool.connection)}
 
 
 def _unless_held_back(wait: Callable[..., Any]) -> Callable[..., Any]:
