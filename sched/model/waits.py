@@ -25,6 +25,8 @@ HELD = "9999-12-31T00:00:00.000000Z"
 """The `ready_at` of a run that a limit holds back on Postgres."""
 NEVER = HELD
 """The end of a limit's pause that lasts until a resume."""
+NO_QUEUE = ""
+"""The queue in the `limits` of a run that the pause of its job holds (`limits/held.py`)."""
 
 WaitsFor = Literal["time", "limit", "jobs", "turn", "signal", "nothing"]
 """The kinds of things for which a job or run can wait. A job of any kind can also be paused.
@@ -34,7 +36,7 @@ limit: room in a limit, or the end of an earlier run that it must not overlap.
 jobs: the end of the jobs that it `needs`.
 turn: the end of the earlier jobs of its order key.
 signal: a signal or the end of a child, without a timeout.
-nothing: it is running, or on its way to a worker.
+nothing: it is running, or on its way to a worker, or a due run that the pause of its job holds.
 """
 DUE: dict[WaitsFor, str] = {"jobs": NEEDS, "turn": BEHIND}
 READY: dict[WaitsFor, str] = {"turn": BEHIND, "limit": HELD}
@@ -52,7 +54,7 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
         return "turn"
     if row.get("state") in {SLEEPING, "retrying"}:
         return "signal" if row["retry_at"] == FOREVER else "time"
-    return "limit" if row.get("state") == "held" else "nothing"
+    return "limit" if row.get("state") == "held" and NO_QUEUE not in (row.get("limits") or ())[:1] else "nothing"
 
 
 def with_waits_for(row: Mapping[str, Any]) -> dict[str, Any]:

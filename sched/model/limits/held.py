@@ -10,10 +10,11 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.sched.model.waits import NO_QUEUE as NO_QUEUE  # noqa: PLC0414
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-NO_QUEUE = ""
 PAUSED_PREFIX = f'["{NO_QUEUE}",'
 """The limits of a paused run begin with this text."""
 

@@ -183,7 +183,7 @@ def job_waits_for(what: waits.WaitsFor, of: str = "") -> str:
 
 
 def run_waits_for(what: waits.WaitsFor, of: str = "") -> str:
-    """Like `job_waits_for`, for a live run."""
+    """Like `job_waits_for`, for a live run. But "limit" is true for each held run, also if a pause holds it."""
     return f"{columns(['ready_at'], of)} = timestamptz '{waits.READY[what]}'"
 
 
