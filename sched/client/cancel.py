@@ -41,6 +41,10 @@ _LEFT_IN_LINE = (
     "without an order key, the state waiting selects only runs, so matching jobs stay in their lines, and the next one starts: "
     "to cancel these jobs, give their order key, too"
 )
+_NOT_WAITING = (
+    "matching jobs stay in the line, because the state waiting leaves out jobs that are paused, need other jobs or are first "
+    "in line and not claimed yet: to cancel these, too, leave out the state"
+)
 
 
 def cancelling(  # noqa: PLR0913 - the fields of the request
@@ -97,10 +101,17 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     yield from _check_names(store, chosen)
     # Read this first, because the next job stops waiting when the cancel ends the run ahead of it.
     left = in_line and "job" not in kinds and bool((yield store.find("job", replace(chosen, limit=1, page=None))).rows)
-    if left:
-        (deprecation.outlet.get() or log.warning)(_LEFT_IN_LINE)  # a command prints it, and a worker logs it once
     done = yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run)
-    return replace(done, left_in_line=left)
+    if in_line and "job" in kinds and not done.more:
+        rest = replace(chosen, state=None, limit=len(done.targets) + 1 if dry_run else 1, page=None)
+        left = bool({row["id"] for row in (yield store.find("job", rest)).rows} - {*done.targets})
+    return _warned(replace(done, left_in_line=left), with_jobs="job" in kinds)
+
+
+def _warned(done: Cancelled, *, with_jobs: bool) -> Cancelled:
+    if done.left_in_line and (with_jobs or done.targets):  # a command prints it, and a worker logs it once
+        (deprecation.outlet.get() or log.warning)(_NOT_WAITING if with_jobs else _LEFT_IN_LINE)
+    return done
 
 
 def _check_choice(target: str | None, named: Sequence[str], *, members: bool) -> None:

@@ -110,7 +110,7 @@ class Cancelled:
     running: the number of runs that are still running. They get no further attempt.
     targets: with filters or `members`, the ids of the jobs and the single runs (`JOB@TIME`) that were cancelled or asked to stop.
     more: whether more of them match beyond the limit.
-    left_in_line: whether matching jobs stay in the lines of their order keys, because the state "waiting" came without an `order_key`.
+    left_in_line: whether matching jobs stay in the lines of their order keys, because the state "waiting" did not select them.
     """
 
     job: bool
