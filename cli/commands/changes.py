@@ -106,7 +106,7 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
         if done.nothing:
             raise Refused(f"{target}: nothing to cancel, it has already ended: see `rota show`")
         row, words = done.to_json(), ", ".join(_cancelled(done))
-        words += _open_children(client, target) if done.runs and not which["members"] else ""
+        words += _open_children(client, target) if (done.runs or done.running) and not which["members"] else ""
         if which["dry_run"]:
             return row | {"dry_run": True}, f"{words} (dry run: nothing has changed)"
         return row, words
@@ -115,9 +115,9 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
 
 
 def _open_children(client: Client, target: str) -> str:
-    """Says that the children of a job outlive its cancel."""
+    """Says that the children of a job, or of the job of a run, outlive its cancel."""
     with suppress(RotaError):  # the store may keep no children
-        for child in (each for each in client.members(target) if each.state in OPEN):
+        for child in (each for each in client.members(client.get(target).id) if each.state in OPEN):
             return f"; children such as {short(child.job_id)} go on, and nothing is undone"
     return ""
 

@@ -82,8 +82,9 @@ async def _named(desk: Desk, action: Action, rows: Sequence[Row]) -> dict[str, s
     for job_id, row in zip(ids, rows, strict=True):
         ends = action.command in {"cancel", "discard"} and row.get("order_key")
         if ends and (order := (await desk.client.get(job_id)).order) and not order["ahead"]:
-            first = await described(desk.client, await _next_in_line(desk, order["order_key"], ids))
-            nexts += [f"Next in order key {job['order_key']!r}, once this job has ended: {_call(job)}" for job in first]
+            for job in await described(desk.client, await _next_in_line(desk, order["order_key"], ids)):
+                unless = ", unless it ends too, because it needs a job that ends" if waits_for(job) == "jobs" else ""
+                nexts.append(f"Next in order key {job['order_key']!r}, once this job has ended: {_call(job)}{unless}")
     return {"names": "\n".join(map(_call, rows)), "next": "\n".join(nexts)}
 
 

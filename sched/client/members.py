@@ -13,8 +13,8 @@ from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.arguments import check_flags
-from rota.sched.base.errors import NotFound, Refused
-from rota.sched.base.ids import check_target
+from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.base.ids import check_target, split_run
 from rota.sched.client.cancel_order import Dependents, dependents_of
 from rota.sched.client.lists import Listing, check_state
 from rota.sched.client.plans import Plan, named
@@ -256,7 +256,13 @@ def _with_members(store: waiters.Waiting, jobs: Sequence[str]) -> Steps[list[tup
 
 @transaction(reads=True)
 def _find(store: waiters.Waiting, target: str, sender: Sender | None) -> Steps[str]:
-    return (yield from find_job(store, target, sender))
+    try:
+        return (yield from find_job(store, target, sender))
+    except NotFound:
+        with suppress(UsageError):  # no valid time follows the @
+            if split_run(target)[1]:
+                raise NotFound(f"{target}: members and --members take a job and not a run: leave out @TIME") from None
+        raise
 
 
 @transaction()

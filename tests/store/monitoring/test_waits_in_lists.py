@@ -6,6 +6,7 @@ import pytest
 from rota import Context, Limit, NoRetry, after, every
 from rota.cli.render.rows import next_run
 from rota.sched.base.ids import short
+from rota.sched.model.edits import Cancelled
 
 from tests.store.monitoring.test_filters_in_interfaces import COMMANDS, pages, rota, top
 from tests.store.monitoring.test_screens import page, text
@@ -352,3 +353,65 @@ def test_json_says_what_each_job_and_live_run_waits_for(shop, said):
     views = [rota("show", job)[0] for job in expected]
     for rows in ([*rota("jobs"), *rota("runs")], [view["job"] or view["runs"][0] for view in views]):
         assert {row.get("id") or row["job_id"]: row["waits_for"] for row in rows} == expected
+
+
+def test_a_run_that_only_a_pause_holds_waits_for_no_limit(shop):
+    job = shop.submit(lambda ctx: ctx.wait_for("go"), handler={"name": "waits"}).id
+    assert shop.run() == ["sleep"]
+    shop.client.pause(job)
+    shop.client.signal(job, "go")
+    assert shop.run(1) == []
+    assert [(row["state"], row["waits_for"]) for row in rota("runs")] == [("held", "nothing")]
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+@pytest.mark.parametrize("why", ["needs", "paused"])
+def test_a_cancel_of_the_waiting_jobs_of_an_order_key_warns_of_those_that_stay(shop, caplog, why, dry_run):
+    far = shop.submit(lambda: None, after("1h"), handler={"name": "far"})
+    line_behind_a_run(shop, 2)
+    assert not shop.client.cancel(order_key="k", state="waiting", dry_run=True).left_in_line
+    assert not shop.client.cancel(order_key="k", state="waiting", limit=1).left_in_line
+    stays = shop.submit(lambda: None, handler={"name": "stays"}, order_key="k", needs=[far] if why == "needs" else None)
+    if why == "paused":
+        shop.client.pause(stays)
+    done = shop.client.cancel(order_key="k", state="waiting", dry_run=dry_run)
+    assert (len(done.targets), done.left_in_line, caplog.text.count("stay in the line")) == (2, True, 1)
+
+
+def test_a_cancel_that_selects_no_run_does_not_say_that_the_next_job_starts(shop, caplog):
+    line_behind_a_run(shop, 1)
+    done = shop.client.cancel(state="waiting", handler="n0")
+    assert (done.targets, done.left_in_line, "the next one starts" in caplog.text) == ((), True, False)
+
+
+def parent_of_a_child(shop):
+    """The id of a sleeping parent, and the name of its run."""
+    child = shop.app.handler(name="charge", queue="elsewhere")(lambda: None)
+    parent = shop.submit(lambda ctx: ctx.call("charge", child.call()), handler={"name": "order"}).id
+    assert shop.run() == ["sleep"]
+    return parent, f"{parent}@{shop.client.get(parent).runs[0]['scheduled_for']}"
+
+
+def test_a_cancel_of_a_parents_run_says_that_its_children_go_on(shop, said):
+    assert "children such as" in said("cancel", parent_of_a_child(shop)[1])
+
+
+@pytest.mark.parametrize("asked", [0, 1])
+def test_a_cancel_of_a_running_parent_says_that_its_children_go_on(shop, said, monkeypatch, asked):
+    parent, _ = parent_of_a_child(shop)
+    monkeypatch.setattr(shop.client, "cancel", lambda *_, **__: Cancelled(job=False, runs=0, asked=asked, running=1))
+    assert "children such as" in said("cancel", parent, *["--running"] * asked)
+
+
+@pytest.mark.parametrize("times", [1, 2])
+def test_a_cancel_with_members_says_that_it_takes_no_run(shop, capsys, times):
+    parent, run = parent_of_a_child(shop)
+    assert COMMANDS.main(["cancel", *[run] * times, "--members"], standalone_mode=False) == 1
+    assert capsys.readouterr().err.count("--members take a job and not a run") == times
+    assert shop.client.get(parent).state == "sleeping"
+
+
+def test_a_confirmation_does_not_promise_the_turn_to_a_job_that_may_end_too(shop):
+    first = shop.submit(lambda: None, after("1h"), handler={"name": "first"}, order_key="k")
+    shop.submit(lambda: None, handler={"name": "second"}, order_key="k", needs=[first])
+    assert "unless it ends too" in text(page(shop.place.url, "/do", f"do=cancel&id={first.id}"))
