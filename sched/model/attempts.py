@@ -46,7 +46,7 @@ class Begun(NamedTuple):
     returned: the run has failed, was snoozed or handed back, or comes from a backfill. `schedule_lag` and `queue_lag`
         then include that wait, so the metrics do not count them as a late start.
     paced: a rate limit has counted this begin as a start, so the worker has to call the handler at once.
-    rests: if the previous attempt has gone to sleep while all its asyncio tasks were waiting, its highest turn, as text
+    rests: the run's highest turn, as text, when it last went to sleep while all its asyncio tasks were waiting
         (`workers/steps/replay/holdups.py`).
     """
 

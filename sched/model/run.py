@@ -223,7 +223,6 @@ class Run(NamedTuple):
 
     def to_begun(self) -> Begun:
         errors = json.loads(self.errors or "[]")
-        latest = errors[-1] if errors and isinstance(errors[-1], dict) else {}
         return Begun(
             self.key,
             self.fence or 0,
@@ -241,10 +240,12 @@ class Run(NamedTuple):
             self.missed,
             any(error.get("type") == "LoopBlocked" for error in errors if isinstance(error, dict)),
             self.limits is not None,
-            latest.get("unknown_at"),
+            errors[-1].get("unknown_at") if errors and isinstance(errors[-1], dict) else None,
             self.errors is not None or self.backfill is not None,
             order_key=self.order_key,
-            rests=latest.get("rests"),
+            rests=next(
+                (each["rests"] for each in reversed(errors) if isinstance(each, dict) and "rests" in each), None
+            ),
         )
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:

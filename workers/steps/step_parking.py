@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from contextvars import Context
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
@@ -21,6 +22,7 @@ from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import sleep, verdict_in
 from rota.workers.commits.transaction import TURN
 from rota.workers.steps import log
+from rota.workers.steps.replay.shared_locks import shut_out
 from rota.workers.steps.step_failures import watchers
 from rota.workers.steps.step_outcomes import go_on
 from rota.workers.steps.tasks import branches
@@ -115,7 +117,7 @@ class Parking:
 
     def _end_if_idle(self, call: Call, tasks: Branches | None) -> Work[bool]:
         """Halts the attempt if its tasks only wait. Returns whether it has done so, or has to look again at once."""
-        most, stopping, look = 0.0, tasks is not None and self.stopping, None
+        most, stopping, look, shut = 0.0, tasks is not None and self.stopping, None, False
         if tasks is not None:
             if time.monotonic() < self._looked:
                 return False
@@ -126,6 +128,7 @@ class Parking:
             if not (self._for_limit() or self._is_idle(call, look) or stopping):
                 self._busy_at = time.monotonic()
                 return False
+            shut = look.locked and (yield tasks.loop.create_task(_is_shut_out(tasks, look), context=Context()))
             again = yield tasks.look_from_outside()
             if self._attempt.halt or changes != self._steps.changes or self._others_run(call):
                 return False
@@ -142,7 +145,7 @@ class Parking:
             return True
         with TURN:
             if not (self._attempt.halt or self._others_run(call)):
-                rests = str(self._steps.seen) if look and len(look.tasks) > 1 and not look.locked else None
+                rests = str(self._steps.seen) if tasks and tasks.tree.born > 1 and not shut else None
                 self._steps.halt(self._halt(most, rests, stopping=stopping))
         if tasks and look and self._attempt.halt:
             tasks.suspend(look)
@@ -231,3 +234,8 @@ class Parking:
         if attempt.acted:  # a concurrent task or thread has done that
             raise NoRetry(f"the run cannot sleep in step {next(iter(self._parked)).name!r}, because {ACTED}")
         return halt
+
+
+async def _is_shut_out(tasks: Branches, look: Look) -> bool:
+    """Whether another run may let a task go on by freeing a lock. Only a suspended task shows its locks, so this needs its own."""
+    return bool(shut_out(look.tasks - tasks.calls, look.tasks, look.tasks))

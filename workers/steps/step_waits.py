@@ -82,7 +82,8 @@ def _wait(steps: Steps, handled: BaseException | None, length: Any, what: str, c
     duration = None if length is ... else length_of(length, what)
     yield from steps.detours.go_on(call, handled)
     call.number = call.stored.number if call.stored else steps.new_number(call)
-    wait = Wait(call.name, call.number, list(call.signals or ()), duration, steps.renews, after_turn=steps.seen)
+    began = call.after_turn if call.holds_up else steps.seen  # the next resume has to see that a deploy has added it
+    wait = Wait(call.name, call.number, list(call.signals or ()), duration, steps.renews, after_turn=began)
     attempt, pause, ends = steps.attempt, POLL_SECONDS[0], None
     while True:
         yield from steps.line_up(call)

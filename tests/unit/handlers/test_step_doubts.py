@@ -55,7 +55,9 @@ def test_a_timeout_around_no_step_leads_to_one_path(start, way, around, slow, en
     async def flow(ctx: Context):
         for name in around[:1]:
             await ctx.astep(name, int)
-        then = "ship" if await in_time(stock(slow=next(speeds)), 0.01, way) else "refund"
+        is_slow = next(speeds)
+        seconds = 0.01 if is_slow or slow[0] else BOUND  # on a busy machine, 0.01 s can pass during the quick call, too
+        then = "ship" if await in_time(stock(slow=is_slow), seconds, way) else "refund"
         for name in around[1:]:
             await ctx.astep(name, int)
         await ctx.astep(then, effects.append, then)

@@ -455,12 +455,86 @@ def test_a_handler_that_returns_while_a_task_is_in_an_added_call_is_dead_until_t
     assert (box.run_due()[-1].result, outcomes(box)) == (["hotel"], ["sleep", "dead", "succeeded"])
 
 
-def test_an_added_step_goes_before_a_signal_even_if_the_run_has_not_slept(start):
+def ending_flow(before, after, undone, *, top=()):
+    """`before` and `after` surround a booking's entry in the list. `top` has errors for the handler's first line."""
+
+    async def flow(ctx: Context):
+        if top:
+            raise top.pop()
+        booked, lock = [], asyncio.Lock()
+
+        async def ask(name):
+            async with lock:
+                await ctx.await_for(name)
+
+        async def trip():
+            await ctx.astep("book", int)
+            for each in before:
+                await each(ctx)
+            booked.append("hotel")
+            if after:
+                await ask("confirm")
+
+        tasks = [asyncio.create_task(each) for each in (*([ask("boss")] if after == "lock" else ()), trip())]
+        await ctx.await_for("stop")
+        for task in tasks:
+            task.cancel()
+        await ctx.astep("undo", undone.extend, booked)
+
+    return flow
+
+
+@pytest.mark.parametrize("after", [None, "wait", "lock"])
+@pytest.mark.parametrize("deployed", [False, True])
+def test_a_signal_waits_for_a_task_that_works_outside_the_steps_on_its_way_back(start, after, deployed):
+    before, undone, work = [], [], lambda _: asyncio.to_thread(time.sleep, 0.2)
+    before += [] if deployed else [work]
+    box, job = start(ending_flow(before, after, undone))
+    before += [work, ADDED["step"]()] if deployed else []
+    box.client.signal(job, "stop")
+    box.run_due()
+    assert (outcomes(box), undone) == (["sleep", "succeeded"], ["hotel"])
+
+
+def test_a_retry_still_knows_that_the_tasks_had_come_to_rest(start):
+    before, undone, top = [], [], []
+    box, job = start(ending_flow(before, None, undone, top=top))
+    before.append(ADDED["step"]())
+    top.append(ConnectionError())
+    box.client.signal(job, "stop")
+    box.advance("1h")
+    assert (outcomes(box), undone) == (["sleep", "retry", "succeeded"], ["hotel"])
+
+
+def test_a_cancel_does_not_hide_that_an_added_step_has_failed_for_good(start):
+    added, undone = [], []
+    box, job = start(saga_flow(added, undone))
+    added.append(failing_once(Retry(attempts=1)))
+    box.client.signal(job, "stop")
+    box.advance("1h")
+    assert (outcomes(box), undone, type(box.runs[-1].error)) == (["sleep", "dead"], [], KeyError)
+
+
+def test_a_plain_fan_out_goes_on_if_a_wait_ends_during_an_added_child(start):
+    added = []
+
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.await_for("stop"), ctx.asleep("rest", 60), *(each(ctx) for each in added))
+
+    box, job = start(flow)
+    added.append(ADDED["child"]())
+    box.client.signal(job, "stop")
+    box.advance("1h")
+    assert outcomes(box)[-1] == "succeeded"
+
+
+@pytest.mark.parametrize("works", [False, True])
+def test_a_task_gets_back_to_its_open_wait_before_a_signal_even_if_the_run_has_not_slept(start, works):
     added, undone = [], []
     box, job = start(saga_flow(added, undone))
     with box.transaction() as connection:  # as after a hand-over
         connection.execute(sa.text("update rota_run set errors = replace(errors, 'rests', 'other')"))
-    added.append(ADDED["step"]())
+    added.append((lambda _: asyncio.to_thread(time.sleep, 0.2)) if works else ADDED["step"]())
     box.client.signal(job, "stop")
     box.run_due()
     assert (outcomes(box)[-1], undone) == ("succeeded", ["hotel"])

@@ -91,7 +91,7 @@ class Shifts:
             self.cancels.stored.update(note.get("cancels", ()))
             self._stopped = () if "excused" in note else note.get("shift", self._stopped)
             excused.update(note.get("excused", ()))
-            rest = Rest(*note["rest"]) if "rest" in note else None if "excused" in note else rest
+            rest = Rest(*note["rest"]) if note.get("rest") else None if "excused" in note else rest
         excused.update(self._stopped[1:] if "gained" in self._stopped[:1] else ())  # a rollback removes that step
         self._cut_off = bool(rows) and len({row.number for row in rows}) < self._rows[-1].number
         calls = [row for row in self._rows if not (row.after_turn is None or row.is_cancelled or row.is_timer)]
@@ -114,8 +114,15 @@ class Shifts:
 
     def check(self, call: Call, order: Order) -> Work[None]:
         """Refuses a call after a shift."""
+        if call.signals is not None and not call.holds_up:
+            self._fail_for_holdup()
+        yield from self._check(call, order)
+        if call.holds_up and (rest := self.holdups.unstored):  # only now, because the replay goes on meanwhile
+            self.holdups.unstored = None
+            yield from self._steps.note(call, rest=rest)
+
+    def _check(self, call: Call, order: Order) -> Work[None]:
         steps = self._steps
-        yield from self._check_holdups(call)
         if steps.failures.pending or not call.outcome:
             self._look_for_abandoned(order)
         if self._cut:  # before it stores that cancel, which a rollback would replay
@@ -143,15 +150,12 @@ class Shifts:
         if self._over and self._stopped:
             yield from self._steps.note(call, excused=self._lost(math.inf))
 
-    def _check_holdups(self, call: Call) -> Work[None]:
+    def _fail_for_holdup(self) -> None:
         """Retries an added step whose error has ended its task, before a wait ends. A cancel of that task would hide the error."""
-        if call.holds_up and (rest := self.holdups.unstored):
-            self.holdups.unstored = None
-            yield from self._steps.note(call, rest=rest)
-        for each in () if call.signals is None or call.holds_up else self._steps.failures.pending:
+        for each in self._steps.failures.pending:
             task, error = self.holdups.tasks.get(str(each.step.name)), each.error
             if task and task.done() and isinstance(error, Exception):
-                if not each.step.last:
+                if not each.step.last or getattr(task, "_log_traceback", False):  # nothing has read the error
                     task.cancelled() or task.exception()  # asyncio must not log it as never retrieved
                     raise self._steps.refuse(error, each.step)
                 self._warn(_WARNING, "gained", str(each.step.name))
@@ -160,7 +164,7 @@ class Shifts:
         remedy = _IF_CUT if self._has_moved_a_cancel() else _IF_HARMLESS
         self._warned = True
         error = self._steps.refuse(off_path(shift[1], f"the handler {_SHIFTED % shift}: {remedy}"))
-        yield from self._steps.note(call, shift=shift)
+        yield from self._steps.note(call, shift=shift, rest=self.holdups.unstored or ())
         raise error
 
     def _has_moved_a_cancel(self) -> bool:
@@ -214,7 +218,8 @@ class Shifts:
                 self._warn(_WARNING, "gained", name)
             else:
                 self._cut |= harm == "cut"
-                self._gained, self._over, order.entangled = self._gained or name, False, True
+                order.entangled |= harm != "shift"
+                self._gained, self._over = self._gained or name, False
         if self._over or not (order.held_up or order.inserted):
             return
         for call in (each for each in (*order.held_up, *order.inserted) if each.cancelled):

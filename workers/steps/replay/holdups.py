@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
     from rota.sched.model.steps import Step
+    from rota.workers.steps.tasks.task_ties import Ties
     from rota.workers.steps.tasks.task_tree import Branch, Tree
 
 
@@ -59,7 +60,6 @@ class Holdup:
 
     last: the later call that its task has stored.
     turn: its task had got past it after this turn.
-    polls: its task asks others for their state.
     outrun: a wait of another task has ended during it.
     ended: the handler has got its result or its error.
     left: it has returned in any way.
@@ -67,7 +67,7 @@ class Holdup:
 
     last: Step | None
     turn: int
-    polls: bool
+    ties: Ties
     outrun: bool = False
     ended: bool = False
     left: bool = False
@@ -84,10 +84,10 @@ class Holdups:
         """Those in progress, and those that were cancelled or outrun."""
         self._rest: Rest | None = None
         self.unstored: Rest | None = None
-        """The rest, until a note keeps it for later attempts. The next end of an attempt makes the store forget it."""
+        """The rest, until a note keeps it for later attempts, in which added steps have raised the highest turn."""
         self.tasks: dict[str, Any] = {}
         """The tasks of the steps that were holdups, by the names of the steps."""
-        self._open: list[str] = []
+        self._open: list[Step] = []
 
     def replay(self, calls: Sequence[Step], number: int, rests: str | None, noted: Rest | None) -> set[str]:
         """Returns the unfinished holdups of earlier attempts, which a rollback removes.
@@ -99,7 +99,7 @@ class Holdups:
         for row in sorted((row for row in calls if row.tasks), key=lambda row: (-(row.after_turn or 0), row.number)):
             latest.setdefault(row.tasks, row)
         self._last = {path: row for row in reversed(latest.values()) for path in row.paths}
-        self._open = [row.name for row in calls if row.signals is not None and not row.ended_at]
+        self._open = [row for row in calls if row.signals is not None and not row.ended_at]
         self._rest, turn = noted, max((row.seen_at for row in calls if row.ended_at), default=0)
         over = min((row.seen_at for row in calls if noted and noted.is_over(row)), default=math.inf)
         if rests == str(turn) and (not noted or over < math.inf):
@@ -117,7 +117,7 @@ class Holdups:
             last = None
         if last or (rest and not (row and row.number <= rest.number)):
             turn = (last.after_turn or 0) if last else rest.turn if rest else 0
-            self._calls[call], call.holds_up = Holdup(last, turn, ties_of(branch, None, tree).polls), True
+            self._calls[call], call.holds_up = Holdup(last, turn, ties_of(branch, None, tree)), True
             if call.signals is None and not call.outcome:
                 self.tasks[call.name] = call.task
 
@@ -147,23 +147,40 @@ class Holdups:
 
     def left_waits(self) -> list[str]:
         """The open waits to which the handler has not come back, although added steps have run first."""
-        return [name for name in self._open if name not in self._reached] if self.tasks else []
+        return [row.name for row in self.missing()] if self.tasks else []
 
-    def harms(self, *, returned: bool) -> Iterator[tuple[str, Literal["cut", "shift", "doubt"]]]:
+    def missing(self) -> list[Step]:
+        """The open waits to which the handler has not come back."""
+        self._open = [row for row in self._open if row.name not in self._reached]
+        return self._open
+
+    @property
+    def rests(self) -> bool:
+        """Whether the tasks have to come to rest again before a wait ends."""
+        return self._rest is not None
+
+    @property
+    def may_lag(self) -> bool:
+        """Whether a task may not be back at its place."""
+        while self._open and self._open[-1].name in self._reached:
+            self._open.pop()
+        return bool(self._rest or self._open or self._calls)
+
+    def harms(self, *, returned: bool) -> Iterator[tuple[str, Literal["cut", "tied", "shift", "doubt"]]]:
         """The holdups without which the handler has gone on.
 
         cut: it has given up on the task, or the task will notice that it is late.
-        shift: another task has gone on, and may read what this one has yet to do.
+        shift, tied: another task has gone on. It may read what this one has yet to do, above all if both share an object.
         doubt: one of these holds, but the call may only be an open wait with a new name.
         """
         for call, each in self._calls.items():
             owes = each.last and each.last.name not in self._reached
             passed = bool(each.last and (each.last.ended_at or each.turn > call.after_turn))
             given_up = not each.ended and (call.cancelled or returned) and (owes or each.outrun)
-            cut = given_up or (each.outrun and each.polls and passed)
+            cut = given_up or (each.outrun and each.ties.polls and passed)
             if cut or each.outrun:
                 sure = passed or call.signals is None or call.children
-                yield call.name, "doubt" if not sure else "cut" if cut else "shift"
+                yield call.name, "doubt" if not sure else "cut" if cut else "tied" if each.ties.shares else "shift"
 
 
 def _is_added(row: Step | None, last: Step) -> bool:

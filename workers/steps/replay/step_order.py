@@ -271,6 +271,8 @@ class Order:
     def _is_next(self, call: Call) -> bool:
         if self._overdue and call.outcome:
             return False
+        if _is_open_wait(call) and self._holdups.may_lag:
+            return False
         if self._lock_order.held or self._misses_a_wait() or (call.outcome and self._misses_a_call()):
             return False
         if not self._todo:
@@ -498,10 +500,11 @@ class Order:
             await self._branches.settle()
 
     async def _admit_new(self) -> None:
-        """Lets the calls in line begin. Added steps go before open waits, whose ends would otherwise cut the replay short."""
+        """Lets the calls in line begin. Open waits go last, once the other tasks are back at their places (`holdups.py`)."""
         steps = {call for call in self._calls.copy() if call.signals is None and call.holds_up and not call.cancelled}
-        waits = {call for *_, call, _ in self._line if call.signals is not None and (call.stored or call.row)}
-        if steps and waits and self._rounds < _MOST_ROUNDS:
+        waits = {call for *_, call, _ in self._line if _is_open_wait(call)}
+        works = bool(waits) and self._works_towards_its_place()
+        if waits and (steps or works) and self._rounds < _MOST_ROUNDS:
             if len(waits) < len(self._line):
                 self._rounds += 1
                 await self._admit(lambda call: call not in waits)
@@ -512,7 +515,20 @@ class Order:
                 await asyncio.sleep(LOOK_SECONDS)
                 self.deferred = 0
                 return
+            if works:
+                await self._be_patient(releases=True)
+                return
         await self._admit(lambda _: True)
+
+    def _works_towards_its_place(self) -> bool:
+        """Whether a task is in work outside the steps that it had finished before."""
+        if self._patience <= 0 or self._branches.ended:
+            return False
+        if self._holdups.rests:
+            return self._branches.look().working is not None
+        born, rows = self._branches.tree.kinds, self._holdups.missing()[:_LOOKED]
+        paths = {next((path for path in row.paths if path in born), None) for row in rows}
+        return bool(paths) and any(each.caller.path in paths for each in self.timers.working())
 
     async def _admit(self, chosen: Callable[[Call], bool]) -> None:
         """Lets calls begin that have no stored outcome."""
@@ -831,6 +847,10 @@ def _is_cancelled_wait(call: Call) -> bool:
 def _has_begun_before(row: Step, outcome: Step) -> bool:
     """Compares numbers and times, and not turns, because a call that a deploy has added gets an early turn."""
     return row.number < outcome.number or row.begun_at < str(outcome.ended_at)
+
+
+def _is_open_wait(call: Call) -> bool:
+    return call.signals is not None and not call.outcome and bool(call.stored or call.row)
 
 
 def _is_new_step(call: Call) -> bool:

@@ -109,7 +109,7 @@ took as (
     coalesce(r.checkpoint::text, case when r.lineage is not null or backfill is not null then ({_COMMITTED}) end),
     r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
     r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null or r.backfill is not null, r.order_key,
-    r.errors -> -1 ->> 'rests'
+    jsonb_path_query_array(r.errors, '$[*].rests') ->> -1
 )
 select me.id, took.* from me left join took on true
 """
