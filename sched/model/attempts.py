@@ -46,7 +46,7 @@ class Begun(NamedTuple):
     returned: the run has failed, was snoozed or handed back, or comes from a backfill. `schedule_lag` and `queue_lag`
         then include that wait, so the metrics do not count them as a late start.
     paced: a rate limit has counted this begin as a start, so the worker has to call the handler at once.
-    rests: the run's highest turn, as text, when it last went to sleep while all its asyncio tasks were waiting
+    rests: how far the run had come when it last went to sleep while all its asyncio tasks were waiting
         (`workers/steps/replay/holdups.py`).
     """
 
@@ -71,6 +71,7 @@ class Begun(NamedTuple):
     paced: bool = False
     order_key: str | None = None
     rests: str | None = None
+    redrives: int = 0
 
 
 class Standing(NamedTuple):

@@ -243,6 +243,7 @@ class Run(NamedTuple):
             errors[-1].get("unknown_at") if errors and isinstance(errors[-1], dict) else None,
             self.errors is not None or self.backfill is not None,
             order_key=self.order_key,
+            redrives=len(json.loads(self.lineage or "[]")),
             rests=next(
                 (each["rests"] for each in reversed(errors) if isinstance(each, dict) and "rests" in each), None
             ),

@@ -54,6 +54,8 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
         return "turn"
     if row.get("state") in {SLEEPING, "retrying"}:
         return "signal" if row["retry_at"] == FOREVER else "time"
+    if row.get("state") == "waiting" and row.get("ready_at") and row.get("lineage"):  # a redrive may be paced
+        return "time"
     return "limit" if row.get("state") == "held" and NO_QUEUE not in (row.get("limits") or ())[:1] else "nothing"
 
 

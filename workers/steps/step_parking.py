@@ -22,6 +22,7 @@ from rota.workers.attempts.attempt import Halt
 from rota.workers.attempts.judge_attempt import sleep, verdict_in
 from rota.workers.commits.transaction import TURN
 from rota.workers.steps import log
+from rota.workers.steps.replay.holdups import rest_mark
 from rota.workers.steps.replay.shared_locks import shut_out
 from rota.workers.steps.step_failures import watchers
 from rota.workers.steps.step_outcomes import go_on
@@ -145,7 +146,11 @@ class Parking:
             return True
         with TURN:
             if not (self._attempt.halt or self._others_run(call)):
-                rests = str(self._steps.seen) if tasks and tasks.tree.born > 1 and not shut else None
+                rests = (
+                    rest_mark(self._attempt.run, self._steps.seen)
+                    if tasks and tasks.tree.born > 1 and not shut
+                    else None
+                )
                 self._steps.halt(self._halt(most, rests, stopping=stopping))
         if tasks and look and self._attempt.halt:
             tasks.suspend(look)

@@ -256,6 +256,17 @@ def test_a_cancel_of_several_jobs_with_their_members_reports_each_bad_argument(s
     assert ("nobody" in err, out) == (True, f"{final}: 2 jobs cancelled\n")
 
 
+def test_a_paced_redrive_waits_for_a_time(shop):
+    def fails():
+        raise NoRetry("no")
+
+    for n in range(2):
+        shop.submit(fails, handler={"name": f"fails{n}"})
+    assert shop.run() == ["dead", "dead"]
+    shop.client.redrive(queue="shop", per_second=0.001)
+    assert max(rota("runs"), key=lambda run: run["ready_at"])["waits_for"] == "time"
+
+
 def redriven_in_line(shop):
     """The ids of a delayed job, and of a redriven one behind it."""
 

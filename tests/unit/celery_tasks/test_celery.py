@@ -15,7 +15,7 @@ import pytest
 import rota
 from celery import VERSION, Celery, chain, chord, group, signals
 from celery.exceptions import Ignore, Reject, TaskRevokedError, WorkerLostError
-from kombu import Exchange, Queue
+from kombu import Connection, Exchange, Queue
 from kombu.common import Broadcast
 from kombu.exceptions import EncodeError, OperationalError
 from psycopg.errors import InsufficientPrivilege
@@ -105,6 +105,13 @@ def test_a_task_of_a_sandbox_never_goes_to_the_former_broker(celery):
     celery.add.delay(3, 4)
     with celery.connection_for_read() as connection, connection.SimpleQueue("celery") as queue:
         assert (queue.get_nowait().payload[0], queue.qsize()) == ([3, 4], 0)
+
+
+def test_a_connection_to_the_former_broker_takes_no_task_out_of_a_sandbox(celery, start):
+    celery.conf.broker_url = "memory://shop"
+    start()
+    with Connection("memory://shop") as connection, pytest.raises(UsageError, match="would go to"):
+        celery.add.apply_async((1, 2), connection=connection)
 
 
 @pytest.mark.parametrize("protocol", [1, 2])

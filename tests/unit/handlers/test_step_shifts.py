@@ -496,6 +496,76 @@ def test_a_signal_waits_for_a_task_that_works_outside_the_steps_on_its_way_back(
     assert (outcomes(box), undone) == (["sleep", "succeeded"], ["hotel"])
 
 
+@pytest.mark.parametrize("way", ["retry", "from step"])
+def test_a_signal_that_has_come_still_stops_the_ordinary_steps_of_a_resume(start, way):
+    effects, errors = [], [KeyError()] * (1 if way == "retry" else 2)
+
+    async def pack():
+        await asyncio.sleep(0.3 if errors else 0.05)
+        if errors:
+            raise errors.pop()
+
+    async def flow(ctx: Context):
+        async def ship():
+            await ctx.astep("pack", pack if way == "retry" else step(retry=Retry(attempts=2, base=60, cap=60))(pack))
+            for name in ("label", "charge"):
+                await ctx.astep(name, asyncio.sleep, 0.05)
+            await ctx.astep("ship", effects.append, "ship")
+
+        async def side():
+            if way == "retry" and not errors:
+                await asyncio.to_thread(time.sleep, 0.5)
+            await ctx.await_for("address")
+
+        work, stop, other = map(asyncio.create_task, (ship(), ctx.await_for("stop"), side()))
+        done, _ = await asyncio.wait([work, stop], return_when=asyncio.FIRST_COMPLETED)
+        for task in (work, stop, other):
+            task.cancel()
+        done.pop().result()
+
+    box, job = start(flow)
+    box.advance("1h" if way == "from step" else 0)
+    box.client.signal(job, "stop")
+    if way == "from step":
+        box.client.redrive(job, from_step="pack")
+    box.advance("1h")
+    assert (outcomes(box)[-1], effects) == ("succeeded", [])
+
+
+def test_a_redrive_misses_no_undo_after_a_task_group_has_given_its_signal_back(start):
+    added, undone = [], []
+
+    async def flow(ctx: Context):
+        booked = []
+
+        async def leg(name):
+            await ctx.astep(name, until, lambda: name == "car" or bool(booked))
+            for each in added if name == "car" else ():
+                await each(ctx)
+            booked.append(name)
+
+        async def trip():
+            await asyncio.gather(leg("hotel"), leg("car"))
+            await ctx.await_for("confirm")
+
+        async with asyncio.TaskGroup() as group:
+            task = group.create_task(trip())
+            await ctx.await_for("stop")
+            task.cancel()
+        await ctx.astep("undo", undone.extend, booked)
+
+    box, job = start(flow)
+    added.append(ADDED["child"]())
+    box.client.signal(job, "stop")
+    for deploy in ([*added], []):
+        box.advance("1h")
+        assert (outcomes(box)[-1], undone) == ("dead", [])
+        added[:] = deploy
+        box.client.redrive(job)
+    box.advance("1h")
+    assert (outcomes(box)[-1], undone) == ("succeeded", ["car", "hotel"])
+
+
 def test_a_retry_still_knows_that_the_tasks_had_come_to_rest(start):
     before, undone, top = [], [], []
     box, job = start(ending_flow(before, None, undone, top=top))

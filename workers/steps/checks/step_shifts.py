@@ -98,7 +98,7 @@ class Shifts:
         self._turns = sorted(row.seen_at for row in calls if row.ended_at)
         self._timers = [row for row in self._rows if row.is_timer and row.ended_at]
         kept = [row for row in calls if row.name not in excused]
-        excused |= self.holdups.replay(kept, self._steps.number, self._steps.attempt.run.rests, rest)
+        excused |= self.holdups.replay(kept, self._steps.number, self._steps.attempt.run, rest)
         owed = (row for row in calls if (row.ended_at or row.until) and row.name not in excused)
         self._overlapped = [row for row in owed if self._is_overlapped(row)]
         self.cancels.replay(row for row in rows if row.is_cancelled and row.name not in excused)

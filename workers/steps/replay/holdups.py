@@ -19,6 +19,7 @@ from rota.workers.steps.tasks.task_ties import ties_of
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
+    from rota.sched.model.attempts import Begun
     from rota.sched.model.steps import Step
     from rota.workers.steps.tasks.task_ties import Ties
     from rota.workers.steps.tasks.task_tree import Branch, Tree
@@ -52,6 +53,11 @@ class Rest(NamedTuple):
     def is_over(self, row: Step) -> bool:
         """Whether an outcome may lead to new calls without a deploy."""
         return bool(row.ended_at and row.seen_at > self.turn and (row.until or row.number <= self.number))
+
+
+def rest_mark(run: Begun, turn: int) -> str:
+    """Names a rest in the entry of a sleep. A new outcome ends the rest, and so does a redrive, which may delete steps."""
+    return f"{turn} {run.redrives}"
 
 
 @dataclass
@@ -89,11 +95,8 @@ class Holdups:
         """The tasks of the steps that were holdups, by the names of the steps."""
         self._open: list[Step] = []
 
-    def replay(self, calls: Sequence[Step], number: int, rests: str | None, noted: Rest | None) -> set[str]:
-        """Returns the unfinished holdups of earlier attempts, which a rollback removes.
-
-        `rests` is as in `Begun`, and `noted` is an earlier rest.
-        """
+    def replay(self, calls: Sequence[Step], number: int, run: Begun, noted: Rest | None) -> set[str]:
+        """Returns the unfinished holdups of earlier attempts, which a rollback removes. `noted` is an earlier rest."""
         latest: dict[str | None, Step] = {}
         # An added call has a high number, but an early turn.
         for row in sorted((row for row in calls if row.tasks), key=lambda row: (-(row.after_turn or 0), row.number)):
@@ -102,7 +105,7 @@ class Holdups:
         self._open = [row for row in calls if row.signals is not None and not row.ended_at]
         self._rest, turn = noted, max((row.seen_at for row in calls if row.ended_at), default=0)
         over = min((row.seen_at for row in calls if noted and noted.is_over(row)), default=math.inf)
-        if rests == str(turn) and (not noted or over < math.inf):
+        if run.rests == rest_mark(run, turn) and (not noted or over < math.inf):
             self._rest = self.unstored = Rest(number, turn)
         unfinished = [row for row in calls if row.tasks and not row.ended_at]
         added = (row for row in unfinished if noted and row.number > noted.number and (row.after_turn or 0) < over)
@@ -128,7 +131,7 @@ class Holdups:
             self._rest = None
         if own:
             own.ended = True
-        elif waits:
+        if waits and (call.signals or not own):  # a wait that has given its signal back has no row, and so looks added
             for other, each in self._calls.items():
                 each.outrun |= not (each.ended or each.left or other.cancelled) and (
                     turn > each.turn or bool(each.last)

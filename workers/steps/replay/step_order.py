@@ -220,7 +220,7 @@ class Order:
         self.overtaken: str | None = None
         """An `added` call during which the replay has gone on."""
         self.deferred = 0
-        """The number of open waits that stay in line for added steps. They do not keep the attempt from its backoff."""
+        """The number of calls that stay in line for added steps. They do not keep the attempt from its backoff."""
         self._hasty: set[Call] = set()
         self._holdup: str | None = None
         """The open waits that have begun before their place, and the latest added call that has come before stored outcomes."""
@@ -505,13 +505,14 @@ class Order:
         waits = {call for *_, call, _ in self._line if _is_open_wait(call)}
         works = bool(waits) and self._works_towards_its_place()
         if waits and (steps or works) and self._rounds < _MOST_ROUNDS:
-            if len(waits) < len(self._line):
+            # Any other step stays in line, too, because it has to race with these waits.
+            if added := {call for *_, call, _ in self._line if call.holds_up and call not in waits}:
                 self._rounds += 1
-                await self._admit(lambda call: call not in waits)
+                await self._admit(added.__contains__)
                 return
             if any(time.monotonic() - each.began < branches.PATIENCE for each in steps):
                 self.timers.release()
-                self.deferred = len(waits)
+                self.deferred = len(self._line)
                 await asyncio.sleep(LOOK_SECONDS)
                 self.deferred = 0
                 return

@@ -6,7 +6,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 from celery.result import AsyncResult, ResultSet
-from kombu import Producer
+from kombu import Connection, Producer
 from rota.contrib.celery import sending
 from rota.contrib.celery.routes import TRANSPORT
 from rota.contrib.celery.transport import Transport
@@ -46,7 +46,9 @@ def _publish_checked(self: Any, body: Any, *args: Any, **options: Any) -> Any:
 
 def _sandboxed_brokers() -> set[str]:
     """The URIs to which the sandboxed apps send. An app's pool keeps the settings that it had at the first task."""
-    return {each.as_uri() for app in SANDBOXED for each in (app.connection_for_write(), app.pool.connection)}
+    former = {Connection(url) for app in SANDBOXED if not str(url := app.conf.broker_write_url).startswith("rota:")}
+    used = (each for app in SANDBOXED for each in (app.connection_for_write(), app.pool.connection))
+    return {each.as_uri() for each in (*former, *used)}
 
 
 def _unless_held_back(wait: Callable[..., Any]) -> Callable[..., Any]:

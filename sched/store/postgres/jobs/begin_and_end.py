@@ -109,7 +109,8 @@ took as (
     coalesce(r.checkpoint::text, case when r.lineage is not null or backfill is not null then ({_COMMITTED}) end),
     r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
     r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null or r.backfill is not null, r.order_key,
-    jsonb_path_query_array(r.errors, '$[*].rests') ->> -1
+    jsonb_path_query_array(r.errors, '$[*].rests') ->> -1,
+    case jsonb_typeof(r.lineage) when 'array' then jsonb_array_length(r.lineage) else 0 end
 )
 select me.id, took.* from me left join took on true
 """
@@ -392,7 +393,7 @@ def _begin(refs: Sequence[tuple[RunKey, int]], params: dict[str, Any], *, counte
     rows = yield Query(BEGIN, {**params, **_refs(refs), "counted": counted})
     if not rows:
         raise Superseded(f"worker {params['member']} was declared dead and cannot begin runs")
-    return [Begun._make((refs[row[1] - 1][0], *row[2:-2], counted, *row[-2:])) for row in rows if row[1] is not None]
+    return [Begun._make((refs[row[1] - 1][0], *row[2:-3], counted, *row[-3:])) for row in rows if row[1] is not None]
 
 
 def _without(refs: Iterable[tuple[RunKey, int]], keys: Collection[RunKey]) -> list[tuple[RunKey, int]]:
