@@ -186,7 +186,7 @@ class Steps(StepState):
                 yield from self._find(call, rename)
                 self.threads.begin(call)
                 if call.order and call.left_its_task:
-                    yield from begin_retry(self, call, call.order)
+                    yield from begin_retry(self, call, call.order, added=self._shifts.holdups.follows_rest(call))
                 elif call.order:
                     yield call.order.begin(call)
                 self.refuse_if_late(call)

@@ -566,6 +566,34 @@ def test_a_redrive_misses_no_undo_after_a_task_group_has_given_its_signal_back(s
     assert (outcomes(box)[-1], undone) == ("succeeded", ["car", "hotel"])
 
 
+@pytest.mark.parametrize("first", [["hotel"], ["flight", "hotel"]])
+def test_the_passing_error_of_an_added_step_frees_no_semaphore_for_another_booking(start, first):
+    added, undone = [], []
+
+    async def flow(ctx: Context):
+        booked, places = [], asyncio.Semaphore(len(first))
+
+        async def book(name):
+            async with places:
+                await ctx.astep(name, int)
+                for each in added if name == "hotel" else ():
+                    await each(ctx)
+                booked.append(name)
+                await ctx.await_for(f"confirm {name}")
+
+        tasks = [asyncio.create_task(book(name)) for name in (*first, "car")]
+        await ctx.await_for("stop")
+        for task in tasks:
+            task.cancel()
+        await ctx.astep("undo", undone.extend, booked)
+
+    box, job = start(flow)
+    added.append(ADDED["error"]())
+    box.client.signal(job, "stop")
+    box.advance("1h")
+    assert (outcomes(box), sorted(undone)) == (["sleep", "retry", "succeeded"], first)
+
+
 def test_a_retry_still_knows_that_the_tasks_had_come_to_rest(start):
     before, undone, top = [], [], []
     box, job = start(ending_flow(before, None, undone, top=top))

@@ -112,17 +112,18 @@ def is_only_holder(tasks: Branches, held: list[Any]) -> bool:
     return bool(full)
 
 
-def begin_retry(steps: StepState, call: Call, order: Order) -> Work[None]:
+def begin_retry(steps: StepState, call: Call, order: Order, *, added: bool) -> Work[None]:
     """Waits for the place of a step that has failed before. Frees the task's semaphores meanwhile, as that error has done.
 
     Otherwise the stored steps that need these semaphores could return only after this one, and so in another order.
-    A stored outcome must not wait for them again, so it takes the next place that becomes free.
+    A stored outcome must not wait for them again, so it takes the next place that becomes free. No step has gone on
+    after the error of one that a deploy has `added`.
     """
     tasks = steps.branches
     assert tasks is not None
     order.expect(call)
     held = yield tasks.held_by_caller()
-    lent = [] if is_only_holder(tasks, held) else list(_semaphores(held))
+    lent = [] if added or is_only_holder(tasks, held) else list(_semaphores(held))
     for each in lent:
         each.release()
     try:

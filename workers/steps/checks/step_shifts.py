@@ -8,17 +8,21 @@ the handler comes to a new step at another place in its code.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import math
+import time
 from bisect import bisect_right
 from itertools import chain
 from typing import TYPE_CHECKING
 
+from rota.sched.handlers.exceptions import Suspend
 from rota.workers.attempts.judge_attempt import off_path
 from rota.workers.steps import log
 from rota.workers.steps.replay.holdups import Holdups, Rest
 from rota.workers.steps.replay.shared_locks import held_locks
 from rota.workers.steps.replay.task_cancels import Cancels
+from rota.workers.steps.tasks import branches
 from rota.workers.steps.tasks.task_ties import collectors_of
 
 if TYPE_CHECKING:
@@ -114,8 +118,7 @@ class Shifts:
 
     def check(self, call: Call, order: Order) -> Work[None]:
         """Refuses a call after a shift."""
-        if call.signals is not None and not call.holds_up:
-            self._fail_for_holdup()
+        yield from self._fail_for_holdup(call)
         yield from self._check(call, order)
         if call.holds_up and (rest := self.holdups.unstored):  # only now, because the replay goes on meanwhile
             self.holdups.unstored = None
@@ -150,15 +153,24 @@ class Shifts:
         if self._over and self._stopped:
             yield from self._steps.note(call, excused=self._lost(math.inf))
 
-    def _fail_for_holdup(self) -> None:
-        """Retries an added step whose error has ended its task, before a wait ends. A cancel of that task would hide the error."""
-        for each in self._steps.failures.pending:
-            task, error = self.holdups.tasks.get(str(each.step.name)), each.error
-            if task and task.done() and isinstance(error, Exception):
-                if not each.step.last or getattr(task, "_log_traceback", False):  # nothing has read the error
-                    task.cancelled() or task.exception()  # asyncio must not log it as never retrieved
-                    raise self._steps.refuse(error, each.step)
+    def _fail_for_holdup(self, call: Call) -> Work[None]:
+        """Retries an added step whose error has ended its task, before a wait ends or a task gets the lock that it has freed."""
+        steps, limit = self._steps, time.monotonic() + branches.PATIENCE
+        for each in [*steps.failures.pending] if call.holds_up or call.signals is not None else ():
+            (branch, task), error = self.holdups.tasks.get(str(each.step.name), (None, None)), each.error
+            if not (branch and isinstance(error, Exception) and task):
+                continue
+            reacts = call.holds_up and any(own is call.branch for own in branch.lineage())  # a creator has caught it
+            if reacts or not task.done():
+                continue
+            if each.step.last and not getattr(task, "_log_traceback", False):  # something has read the error
                 self._warn(_WARNING, "gained", str(each.step.name))
+                continue
+            while steps.failures.unfinished and time.monotonic() < limit:  # the halt would cut these steps off
+                yield asyncio.sleep(branches.LOOK_SECONDS)
+            task.cancelled() or task.exception()  # asyncio must not log it as never retrieved
+            steps.refuse(error, each.step)
+            raise Suspend
 
     def _stop(self, call: Call, shift: tuple[str, str]) -> Work[None]:
         remedy = _IF_CUT if self._has_moved_a_cancel() else _IF_HARMLESS

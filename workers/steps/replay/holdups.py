@@ -91,7 +91,7 @@ class Holdups:
         self._rest: Rest | None = None
         self.unstored: Rest | None = None
         """The rest, until a note keeps it for later attempts, in which added steps have raised the highest turn."""
-        self.tasks: dict[str, Any] = {}
+        self.tasks: dict[str, tuple[Branch, Any]] = {}
         """The tasks of the steps that were holdups, by the names of the steps."""
         self._open: list[Step] = []
 
@@ -111,6 +111,11 @@ class Holdups:
         added = (row for row in unfinished if noted and row.number > noted.number and (row.after_turn or 0) < over)
         return {row.name for row in (*added, *(row for row in unfinished if latest[row.tasks].number < row.number))}
 
+    def follows_rest(self, call: Call) -> bool:
+        """Whether a call did not exist at a rest that is not over."""
+        row = call.stored or call.row
+        return bool(self._rest and not (row and row.number <= self._rest.number))
+
     def note_call(self, call: Call, branch: Branch, tree: Tree) -> None:
         last, rest, row = self._last.get(branch.path), self._rest, call.stored or call.row
         if call.outcome and call.outcome.is_cancelled:
@@ -118,11 +123,11 @@ class Holdups:
         begun = last and last.paths[0] != branch.path and last.paths[0] in tree.kinds  # that task is on its own way
         if last and (begun or last.name in self._reached or not _is_added(call.outcome or row, last)):
             last = None
-        if last or (rest and not (row and row.number <= rest.number)):
+        if last or self.follows_rest(call):
             turn = (last.after_turn or 0) if last else rest.turn if rest else 0
             self._calls[call], call.holds_up = Holdup(last, turn, ties_of(branch, None, tree)), True
             if call.signals is None and not call.outcome:
-                self.tasks[call.name] = call.task
+                self.tasks[call.name] = branch, call.task
 
     def note_outcome(self, call: Call, turn: int) -> None:
         """Notes that the handler gets the result or the error of a call."""
