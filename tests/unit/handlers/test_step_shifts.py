@@ -594,6 +594,30 @@ def test_the_passing_error_of_an_added_step_frees_no_semaphore_for_another_booki
     assert (outcomes(box), sorted(undone)) == (["sleep", "retry", "succeeded"], first)
 
 
+@pytest.mark.parametrize("kind", ["step", "error"])
+def test_the_worker_warns_that_new_steps_have_run_before_an_open_wait(start, caplog, kind):
+    added, undone = [], []
+    box, job = start(saga_flow(added, undone))
+    added.append(ADDED[kind]())  # a flag that is read outside the steps has the same effect
+    box.client.signal(job, "stop")
+    box.advance("1h")
+    assert "has run its new step 'audit' before its open waits" in caplog.text
+    assert "has lost step" not in caplog.text
+
+
+def test_a_gather_still_collects_the_error_of_an_added_step(start):
+    added = []
+
+    async def flow(ctx: Context):
+        ends = await asyncio.gather(ctx.await_for("stop"), *(each(ctx) for each in added), return_exceptions=True)
+        return [type(each).__name__ for each in ends]
+
+    box, job = start(flow)
+    added.append(failing_once(Retry(attempts=1)))
+    box.client.signal(job, "stop")
+    assert box.advance("1h")[-1].result == ["NoneType", "KeyError"]
+
+
 def test_a_retry_still_knows_that_the_tasks_had_come_to_rest(start):
     before, undone, top = [], [], []
     box, job = start(ending_flow(before, None, undone, top=top))

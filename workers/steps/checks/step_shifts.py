@@ -13,7 +13,6 @@ import json
 import math
 import time
 from bisect import bisect_right
-from itertools import chain
 from typing import TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import Suspend
@@ -46,6 +45,10 @@ _FURTHER = (
 _LATE = (
     "run %s has come back to its stored step %r later than the first time, because of a lock, other work outside the steps "
     "or a deploy: if the order of its tasks matters, check the run's steps and its result"
+)
+_LED = (
+    "run %s has run its new step %r before its open waits, because its code or data from outside its steps has changed: if a "
+    "signal or a deadline should have prevented that step or the next ones, check the run's steps and its result"
 )
 _WAY_BACK = "take the deploy back, redrive the run, and make the change in a new handler"
 _IF_HARMLESS = (
@@ -163,7 +166,8 @@ class Shifts:
             reacts = call.holds_up and any(own is call.branch for own in branch.lineage())  # a creator has caught it
             if reacts or not task.done():
                 continue
-            if each.step.last and not getattr(task, "_log_traceback", False):  # something has read the error
+            unread = getattr(task, "_log_traceback", False) and not any(way.watchers for way in each.ways[:1])
+            if each.step.last and not unread:
                 self._warn(_WARNING, "gained", str(each.step.name))
                 continue
             while steps.failures.unfinished and time.monotonic() < limit:  # the halt would cut these steps off
@@ -279,8 +283,9 @@ class Shifts:
         steps, seen = self._steps, math.inf if returned else self._steps.seen
         passed = (row for row in self._rows if row.ended_at and not row.call_of and row.seen_at <= seen)
         lost = (row for row in passed if row.step_name not in steps.occurrences and self._has_rivals(row.paths[:2]))
-        waits = [] if steps.attempt.halt and steps.attempt.halt.error else self.holdups.left_waits()
-        if name := self._odd or next(chain((row.name for row in lost), waits), None):
+        if self.holdups.leader:
+            self._warn(_LED, self.holdups.leader)
+        if name := self._odd or next((row.name for row in lost), None):
             self._warn(_WARNING, "gained" if self._odd else "lost", name)
 
     def _follows_a_shift(self, call: Call, order: Order) -> bool:

@@ -93,6 +93,8 @@ class Holdups:
         """The rest, until a note keeps it for later attempts, in which added steps have raised the highest turn."""
         self.tasks: dict[str, tuple[Branch, Any]] = {}
         """The tasks of the steps that were holdups, by the names of the steps."""
+        self.leader: str | None = None
+        """The first step for which an open wait of another task has stayed in line."""
         self._open: list[Step] = []
 
     def replay(self, calls: Sequence[Step], number: int, run: Begun, noted: Rest | None) -> set[str]:
@@ -152,10 +154,6 @@ class Holdups:
         """Whether a step is in progress whose task had got past it before an outcome."""
         running = (each for call, each in self._calls.items() if call.signals is None and not call.outcome)
         return any(each.turn < outcome.seen_at and not each.left for each in running)
-
-    def left_waits(self) -> list[str]:
-        """The open waits to which the handler has not come back, although added steps have run first."""
-        return [row.name for row in self.missing()] if self.tasks else []
 
     def missing(self) -> list[Step]:
         """The open waits to which the handler has not come back."""

@@ -505,6 +505,7 @@ class Order:
         waits = {call for *_, call, _ in self._line if _is_open_wait(call)}
         works = bool(waits) and self._works_towards_its_place()
         if waits and (steps or works) and self._rounds < _MOST_ROUNDS:
+            self._holdups.leader = self._holdups.leader or min((call.name for call in steps), default=None)
             # Any other step stays in line, too, because it has to race with these waits.
             if added := {call for *_, call, _ in self._line if call.holds_up and call not in waits}:
                 self._rounds += 1
