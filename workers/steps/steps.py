@@ -244,6 +244,7 @@ class Steps(StepState):
 
     def _check_doubts(self, call: Call) -> Work[None]:
         """Refuses a new call after a doubt, unless the handler's other tasks come back to their stored calls."""
+        self._retry_added_step(call)
         tasks, limit = self.tasks_of(call), time.monotonic() + branches.PATIENCE
         if tasks and call.inserted and self.doubts.has_cancels:
             look = yield tasks.look_from_outside()
@@ -258,6 +259,14 @@ class Steps(StepState):
                 raise error
             yield asyncio.sleep(branches.LOOK_SECONDS)
             self.refuse_if_late(call)
+
+    def _retry_added_step(self, call: Call) -> None:
+        """Keeps a handler from acting on a passing error before it is back at its stored steps, which a saga would not undo."""
+        for each in self.failures.known_to(call.task) if self.failures.pending and not self.failures.unfinished else ():
+            early = each.row and self.doubts.is_replaying(each.row.after_turn)
+            if early and isinstance(each.error, Exception) and not each.step.last:
+                self.refuse(each.error, each.step)
+                raise Suspend
 
     def _own_loop(self) -> Branches | None:
         """Returns the branches of an event loop that a sync handler runs. None while another of its loops is running."""

@@ -150,12 +150,13 @@ class Doubts:
             self._owed.pop()
         return bool(self._owed) and self._owed[-1][0] > turn
 
-    def is_replaying(self) -> bool:
-        """Whether the handler has not come back to a later stored outcome yet."""
-        if not self.owes():  # it shortens the list, so it has to come before `reversed`
+    def is_replaying(self, turn: int | None = None) -> bool:
+        """Whether the handler has not come back to a stored outcome after a turn, by default its latest."""
+        turn = self._seen() if turn is None else turn
+        if not self._owes(turn):  # it shortens the list, so it has to come before `reversed`
             return False
         ended = (at for at, name in reversed(self._owed) if at < math.inf and name not in self._reached)
-        return next(ended, 0) > self._seen()
+        return next(ended, 0) > turn
 
     def _matters(self, firing: Firing) -> bool:
         """A library's timer may be for something else, such as an idle connection."""
