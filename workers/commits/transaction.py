@@ -167,7 +167,7 @@ class HandlerTransaction:
         if attempt.step is None:
             attempt.had_block = True
             if attempt.steps:
-                attempt.steps.detours.before_block()
+                attempt.steps.before_effect(opens_block=True)
         if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
             attempt.steps.note_effect(stores=True)
         with TURN:
@@ -249,7 +249,7 @@ class HandlerTransaction:
         self._takes_calls = False
         yield from self._write_pending()
         if attempt.step is None and attempt.steps:
-            attempt.steps.detours.before_effect()
+            attempt.steps.before_effect()
         if attempt.step is not None and self._checkpoint is None:
             settle = store.settle([end := attempt.step_end])
         elif attempt.step is not None:

@@ -359,7 +359,7 @@ class RunContext:
         """Comes before an effect that no step can follow, so a resume has to be past its detours (`step_detours.py`)."""
         self._read_notes()
         if self._own_steps and self._attempt.step is None:
-            self._own_steps.detours.before_effect()
+            self._own_steps.before_effect()
 
     def _read_notes(self) -> None:
         if self._own_steps is None and self._whole.policy.outcomes and not self._whole.over:

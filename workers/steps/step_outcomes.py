@@ -128,7 +128,6 @@ def stored_error(steps: StepState, call: Call, row: Step) -> BaseException:
     steps.failures.add(failure := _stored_failure(error, row))
     if is_stand_in(error):
         steps.expected[str(failure.step.then)] = call.name
-    steps.seen = max(steps.seen, row.seen_at)
     return error
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import threading
 import time
 from collections import Counter
 from contextvars import ContextVar
@@ -90,13 +91,14 @@ class StepState:
         """Halts the attempt as if its handler had raised `error`, and returns that error."""
         attempt, own = self.attempt, IN_STEP.get()
         own = own if own is not None and own.whole is attempt else None
-        step = step or FailedStep(own.step if own else None)
-        self.halt(
-            Halt(judge(attempt, None, error, CHANCE.random(), time.monotonic() - attempt.began, step=step), error)
-        )
+        self.halt(self.halt_for(error, step or FailedStep(own.step if own else None)))
         if own:
             own.halt = attempt.halt
         return error
+
+    def halt_for(self, error: BaseException, step: FailedStep) -> Halt:
+        elapsed = time.monotonic() - self.attempt.began
+        return Halt(judge(self.attempt, None, error, CHANCE.random(), elapsed, step=step), error)
 
     def overtaken(self, handled: BaseException | None = None) -> NoRetry | None:
         """The error for a replay that has cancelled a step, although the handler had got its result and gone on.
@@ -204,6 +206,14 @@ class StepState:
     def tasks_of(self, call: Call) -> Branches | None:
         return self.branches if call.order else None
 
+    def in_thread(self, call: Call) -> bool:
+        """Whether another thread than the handler's own makes a call."""
+        tasks = self.tasks_of(call)
+        return threading.get_ident() != self.thread and not (tasks and tasks.main)
+
+    def runs_a_function(self) -> bool:
+        return any(call.name in self.failures.unfinished for call in self.calls.copy())
+
     def keeping(self, rows: Sequence[Step] = (), **how: Any) -> Transaction[tuple[str, list[Step]] | None]:
         return keep_calls(self.store, self.attempt.run.key, self.attempt.run.fence, rows, renews=self.renews, **how)
 
@@ -216,7 +226,7 @@ class StepState:
         return self.to_the_end(call, self.ask(call, request))
 
     def note(self, call: Call, after_turn: int | None = None, **fields: Sequence[object]) -> Work[None]:
-        """Stores facts about the handler's tasks. A redrive from a step that has ended after `after_turn` keeps them."""
+        """Stores facts for later attempts. A redrive from a step that has ended after `after_turn` keeps them."""
         with TURN:
             self.number += 1
             note = Step(timer_name(self.number), self.number, "", None, json.dumps(fields), after_turn=after_turn)

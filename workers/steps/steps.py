@@ -22,7 +22,7 @@ from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
-from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend
+from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, Suspend
 from rota.sched.handlers.steps import retry_of
 from rota.sched.model.steps import Step, call_name, check_name, deal, in_turns
 from rota.sched.store.common.children import ends_of_calls
@@ -32,6 +32,7 @@ from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
 from rota.workers.attempts.judge_attempt import describe, judge, summary_of, unsure, verdict_in
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.steps import log, step_outcomes
+from rota.workers.steps.checks.added_errors import AddedErrors
 from rota.workers.steps.checks.step_detours import Detours
 from rota.workers.steps.checks.step_gaps import Gaps
 from rota.workers.steps.checks.step_retries import Unsettled, begin_retry, fingerprint, is_only_holder
@@ -81,6 +82,7 @@ class Steps(StepState):
         """True until the first call without a stored outcome."""
         self._order: Order | None = None
         self.threads, self.detours, self._shifts = Threads(self), Detours(self), Shifts(self)
+        self.added_errors = AddedErrors(self)
         self._stored_turn = 0
         self._used: set[str] = set()
         self._unsettled: Unsettled | None = None
@@ -117,6 +119,8 @@ class Steps(StepState):
 
     def end(self, error: BaseException | None) -> FailedStep | None:
         """Says what the handler's error has to do with its steps. Frees the results, which a cycle would keep alive."""
+        if error is None or isinstance(verdict_in(error), Cancel):
+            self.attempt.halt = self.attempt.halt or self.added_errors.halt()
         returned = self.attempt.halt is None and error is None
         if returned and (
             strayed := self.threads.left_out()
@@ -148,11 +152,17 @@ class Steps(StepState):
         step = self.failures.blame(sys.exception())
         return step.last if step and step.attempts else None
 
+    def before_effect(self, *, opens_block: bool = False) -> None:
+        """Refuses an effect outside the steps if the resume has left its stored path."""
+        self.added_errors.before_effect()
+        self.detours.before_effect(opens_block=opens_block)
+
     def note_effect(self, *, stores: bool) -> None:
         """Notes that the handler changes the store outside the steps. It thereby acts on errors, as it does with a step.
 
         stores: the errors can be stored first.
         """
+        self.added_errors.before_effect()
         call = Call(OUTSIDE, _current_task())
         self.expected.pop(OUTSIDE, None)
         self.failures.note_step(OUTSIDE)
@@ -194,6 +204,8 @@ class Steps(StepState):
                 if not call.outcome and (strayed := self.strayed() or (self._replays and self.overtaken(handled))):
                     raise strayed
                 self._replays &= bool(call.outcome)
+                if self.stored:
+                    yield from self.added_errors.check(call)
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
                 yield from self.detours.check(call, handled)
@@ -213,8 +225,10 @@ class Steps(StepState):
                 if call.row and call.row.ended_at:
                     if call.row.error is None:  # it waits until the handler cancels it again
                         yield from self.parking.park(call, None, math.inf, self.tasks_of(call))
-                    self._shifts.holdups.note_outcome(call, call.row.seen_at)
-                    raise step_outcomes.stored_error(self, call, call.row)
+                    stored = step_outcomes.stored_error(self, call, call.row)
+                    yield from self.added_errors.note_error(call, stored)
+                    yield from self._deliver(call)
+                    raise stored
                 value = yield from outcome(call)
                 yield from self._deliver(call)
             except asyncio.CancelledError as error:
@@ -244,7 +258,6 @@ class Steps(StepState):
 
     def _check_doubts(self, call: Call) -> Work[None]:
         """Refuses a new call after a doubt, unless the handler's other tasks come back to their stored calls."""
-        self._retry_added_step(call)
         tasks, limit = self.tasks_of(call), time.monotonic() + branches.PATIENCE
         if tasks and call.inserted and self.doubts.has_cancels:
             look = yield tasks.look_from_outside()
@@ -259,14 +272,6 @@ class Steps(StepState):
                 raise error
             yield asyncio.sleep(branches.LOOK_SECONDS)
             self.refuse_if_late(call)
-
-    def _retry_added_step(self, call: Call) -> None:
-        """Keeps a handler from acting on a passing error before it is back at its stored steps, which a saga would not undo."""
-        for each in self.failures.known_to(call.task) if self.failures.pending and not self.failures.unfinished else ():
-            early = each.row and self.doubts.is_replaying(each.row.after_turn)
-            if early and isinstance(each.error, Exception) and not each.step.last:
-                self.refuse(each.error, each.step)
-                raise Suspend
 
     def _own_loop(self) -> Branches | None:
         """Returns the branches of an event loop that a sync handler runs. None while another of its loops is running."""
@@ -365,6 +370,7 @@ class Steps(StepState):
         call.occurrence, call.after_turn = self.occurrences[call.name], self.seen
         if not stored:
             return
+        call.place = self.seen if call.order else self.added_errors.place
         call.read(stored.get(call.name), stored.get(call_name(call.name, call.occurrence)))
         if call.stored and (call.signals is None) != (call.stored.until is None):
             kind = "a wait or a call" if call.signals is None else "the result of a function"
@@ -407,6 +413,7 @@ class Steps(StepState):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
             self._gaps.replay(rows)
+            self.added_errors.replay(rows)
             self._lock_order.replay(rows)
             rows = self._shifts.replay(rows)
             self.threads.replay(rows)
@@ -462,6 +469,7 @@ class Steps(StepState):
             self.threads.deliver(call)
         turn = call.turn or (call.outcome.seen_at if call.outcome else 0)
         self._shifts.holdups.note_outcome(call, turn)
+        self.added_errors.note_outcome(call, turn)
         self.seen = max(self.seen, turn)
 
     # Steps with a function.
@@ -551,6 +559,7 @@ class Steps(StepState):
 
     def raise_in_turn(self, call: Call, error: BaseException, step: FailedStep, row: Step) -> Work[NoReturn]:
         """Raises the error of a call once it is the handler's turn to see it. `row` stores it if the handler acts on it."""
+        yield from self.added_errors.note_error(call, error)
         held = (yield tasks.held_by_caller()) if (tasks := self.tasks_of(call)) else []
         seen = tasks and (any(map(reads_errors, held)) or is_only_holder(tasks, held))
         with TURN:

@@ -390,32 +390,3 @@ def test_the_worker_warns_of_a_child_whose_call_a_failed_task_group_has_cancelle
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box)[-1], caplog.text.count("has cancelled its call 'book'")) == ("succeeded", fails)
-
-
-@pytest.mark.parametrize("falls_back", [False, True])
-def test_the_passing_error_of_an_added_step_starts_no_undoing_that_misses_later_steps(start, falls_back):
-    effects, errors = [], []
-
-    def audit():
-        if errors:
-            raise errors.pop()
-
-    def flow(ctx: Context):
-        try:
-            ctx.step("car", effects.append, "car")
-            if effects != ["car"] and falls_back:
-                try:
-                    ctx.step("audit", audit)
-                except ConnectionError:
-                    ctx.step("note", effects.append, "note")
-            elif effects != ["car"]:
-                ctx.step("audit", audit)
-            ctx.step("hotel", effects.append, "hotel")
-            ctx.sleep("rest", 60)
-        except ConnectionError:
-            ctx.step("undo", effects.append, "undo car")
-
-    box, _ = start(flow)
-    errors += [ConnectionError() for _ in range(9 if falls_back else 1)]
-    box.advance("1h")
-    assert (outcomes(box)[-1], effects) == ("succeeded", ["car", "hotel", *["note"] * falls_back])

@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-import threading
 import time
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
@@ -95,7 +94,7 @@ class Detours:
     def _refuse_if_passed(self, call: Call, error: Exception) -> Work[None]:
         """Fails the attempt before a new detour from a place that an earlier attempt has passed without the error."""
         steps, summary = self._steps, summary_of(error)
-        if call.stored or call.row or self._in_thread(call) or any(n.error == summary for n in self._owed.values()):
+        if call.stored or call.row or steps.in_thread(call) or any(n.error == summary for n in self._owed.values()):
             return
         rows = (row for row in (steps.stored or {}).values() if row.after_turn == steps.seen and not row.is_timer)
         later = {row.name for row in rows} - self._owed.keys() - steps.occurrences.keys()
@@ -119,7 +118,7 @@ class Detours:
             seen.add(id(error))
             error = error.__context__
         if begun := self._begun.get(id(error)):
-            place = call.occurrence, steps.seen, self._in_thread(call), steps.attempt.had_block
+            place = call.occurrence, steps.seen, steps.in_thread(call), steps.attempt.had_block
             note = _Note(begun[0], summary_of(begun[1]), *place)
             row = Step(name, steps.new_number(call), "", None, json.dumps(note), call_of=call.name)
             yield from steps.keep(call, steps.keeping([row._replace(after_turn=steps.seen)]))
@@ -136,7 +135,7 @@ class Detours:
         turn = steps.seen - steps.doubts.awaits_timeout()  # the detour may follow that timeout
         left_out = partial(self.left_out, turn, None if handled is None else summary_of(handled))
         while left_out():
-            busy = self._in_thread(call) or any(note.in_thread for note in self._owed.values())
+            busy = steps.in_thread(call) or any(note.in_thread for note in self._owed.values())
             if tasks := steps.tasks_of(call):
                 look = yield tasks.look_from_outside()
                 if look.locked and row:  # this call, which is not new, may have to end first
@@ -147,18 +146,12 @@ class Detours:
             yield (asyncio.sleep if call.awaited else time.sleep)(branches.LOOK_SECONDS)
             steps.refuse_if_late(call)
 
-    def before_block(self) -> None:
+    def before_effect(self, *, opens_block: bool) -> None:
         """A block whose own error may have begun a detour has to run again, so only its commit is checked."""
-        if not any(note.after_block for note in self._owed.values()):
-            self.before_effect()
-
-    def before_effect(self) -> None:
+        if opens_block and any(note.after_block for note in self._owed.values()):
+            return
         if error := self.left_out() or self._steps.doubts.left_out():
             raise self._steps.refuse(error)
-
-    def _in_thread(self, call: Call) -> bool:
-        tasks = self._steps.tasks_of(call)
-        return threading.get_ident() != self._steps.thread and not (tasks and tasks.main)
 
     def left_out(self, turn: float = math.inf, handling: str | None = None) -> NoRetry | None:
         """The error for a resume that has skipped a detour. A deploy may add steps before its `turn`, or while `handling` its error."""

@@ -170,7 +170,7 @@ class Shifts:
             if each.step.last and not unread:
                 self._warn(_WARNING, "gained", str(each.step.name))
                 continue
-            while steps.failures.unfinished and time.monotonic() < limit:  # the halt would cut these steps off
+            while steps.runs_a_function() and time.monotonic() < limit:  # the halt would cut these steps off
                 yield asyncio.sleep(branches.LOOK_SECONDS)
             task.cancelled() or task.exception()  # asyncio must not log it as never retrieved
             steps.refuse(error, each.step)

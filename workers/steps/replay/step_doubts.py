@@ -150,9 +150,9 @@ class Doubts:
             self._owed.pop()
         return bool(self._owed) and self._owed[-1][0] > turn
 
-    def is_replaying(self, turn: int | None = None) -> bool:
-        """Whether the handler has not come back to a stored outcome after a turn, by default its latest."""
-        turn = self._seen() if turn is None else turn
+    def is_replaying(self) -> bool:
+        """Whether the handler has not come back to a stored outcome after its latest turn."""
+        turn = self._seen()
         if not self._owes(turn):  # it shortens the list, so it has to come before `reversed`
             return False
         ended = (at for at, name in reversed(self._owed) if at < math.inf and name not in self._reached)

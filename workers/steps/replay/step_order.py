@@ -68,6 +68,7 @@ class Call:
     stored: its result or wait in the store.
     row: the stored row of this call, which has its checkpoint and its error (`sched/model/steps.py`).
     occurrence: how often the handler has called a step of this name in this attempt.
+    place: in a resume, the turn after which it comes among the stored calls.
     attempts: how often its function has failed.
     failed_at: when it has first failed, on the monotonic clock.
     absorbs: the number of cancels that did not end the call, and that its replay therefore ignores, too.
@@ -96,6 +97,7 @@ class Call:
     occurrence: int = 0
     number: int = 0
     after_turn: int = 0
+    place: int = 0
     attempts: int = 0
     failed_at: float = math.inf
     turn: int = 0

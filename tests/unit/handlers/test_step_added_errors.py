@@ -1,0 +1,189 @@
+"""The error of a step that a deploy has added starts no undoing that misses the stored steps below it."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+from rota import Cancel, Context, NoRetry, Retry, after, step
+
+from tests.unit.handlers import test_steps
+from tests.unit.handlers.test_steps import other, outcomes, reason
+
+start = test_steps.start
+
+
+def down():
+    raise ConnectionError
+
+
+def refuse():
+    raise NoRetry("no")
+
+
+ADDED = {
+    "step": lambda ctx: ctx.step("audit", down),
+    "final": lambda ctx: ctx.step("audit", refuse),
+    "own retries": lambda ctx: ctx.step("audit", step(retry=Retry(attempts=2))(lambda: 1 / 0)),
+    "second step": lambda ctx: (ctx.step("log", int), ctx.step("audit", down)),
+    "after a sleep": lambda ctx: (ctx.sleep("cool", 60), ctx.step("audit", down)),
+    "wait": lambda ctx: ctx.wait_for("audit", timeout=60),
+    "child": lambda ctx: ctx.call("audit", other(ctx), after("1d"), timeout=60),
+}
+
+
+def saga(added, undone, react=None):
+    def flow(ctx: Context):
+        booked = []
+        try:
+            for name in ("car", "hotel"):
+                added.get(name, id)(ctx)
+                booked.append(ctx.step(name, str, name))
+            ctx.sleep("rest", 60)
+            added.get("later", id)(ctx)
+            ctx.step("pay", refuse)
+        except Exception:  # noqa: BLE001
+            react(ctx) if react and added else ctx.step("undo", undone.extend, booked)
+
+    return flow
+
+
+def redrive(box, job, **options):
+    box.client.redrive(job, **options)
+    box.advance("1h")
+    return outcomes(box)[-1]
+
+
+@pytest.mark.parametrize("kind", ADDED)
+@pytest.mark.parametrize("above", ["car", "hotel"])
+def test_a_saga_undoes_nothing_until_it_is_back_at_its_stored_steps(start, kind, above):
+    added, undone = {}, []
+    box, job = start(saga(added, undone))
+    added[above] = ADDED[kind]
+    box.advance("1h")
+    assert (outcomes(box)[-1], undone) == ("dead", [])
+    assert f"'audit' has failed before the handler has come back to its stored step '{above}'" in reason(box, job)
+    assert (redrive(box, job), undone) == ("dead", [])
+    added.clear()
+    assert (redrive(box, job), undone) == ("succeeded", ["car", "hotel"])
+
+
+def commit(ctx):
+    with ctx.transaction():
+        pass
+
+
+def cancel(_):
+    raise Cancel
+
+
+@pytest.mark.parametrize(
+    "react", [id, commit, cancel, lambda ctx: ctx.submit(other(ctx)), lambda c: c.sleep("rest", 60)]
+)
+def test_a_handler_cannot_act_on_the_error_without_a_step_either(start, react):
+    added = {}
+    box, _ = start(saga(added, [], react))
+    added["hotel"] = ADDED["step"]
+    box.advance("1h")
+    assert [run.outcome for run in box.runs] == ["sleep", "retry", "retry", "dead"]
+
+
+def test_a_passing_error_is_retried(start):
+    added, undone, divisors = {}, [], [1, 0]
+    box, _ = start(saga(added, undone))
+    added["hotel"] = lambda ctx: ctx.step("audit", lambda: 1 / divisors.pop())
+    box.advance("1h")
+    assert (outcomes(box), undone) == (["sleep", "retry", "succeeded"], ["car", "hotel"])
+
+
+@pytest.mark.parametrize("kind", ADDED)
+def test_a_redrive_from_the_added_step_allows_its_fallback(start, kind):
+    added, undone = {}, []
+
+    def fall_back(ctx):
+        try:
+            ADDED[kind](ctx)
+        except Exception:  # noqa: BLE001
+            ctx.step("note", undone.append, "note")
+
+    box, job = start(saga(added, undone))
+    added["hotel"] = fall_back
+    box.advance("1h")
+    assert (redrive(box, job, from_step="audit"), undone) == ("succeeded", ["note", "car", "hotel"])
+
+
+@pytest.mark.parametrize("kind", ADDED)
+def test_a_handler_may_ignore_the_error_and_gain_another_step_later(start, kind):
+    added, undone = {"later": lambda ctx: ctx.sleep("more", "1d")}, []
+
+    def ignore(ctx):
+        with suppress(Exception):
+            ADDED[kind](ctx)
+
+    box, _ = start(saga(added, undone))
+    added["hotel"] = ignore
+    box.advance("1h")
+    added["hotel"] = lambda ctx: (ignore(ctx), ctx.step("mail", int))
+    box.advance("1d")
+    assert (outcomes(box)[-1], undone) == ("succeeded", ["car", "hotel"])
+
+
+@pytest.mark.parametrize(
+    "new", [["car"], ["hotel"], ["car", "room"], ["hotel", "car"], ["log", "car", "mail", "hotel"]]
+)
+def test_an_ordinary_error_starts_the_undoing_after_any_other_deploy(start, new):
+    names = ["car", "hotel"]
+
+    def flow(ctx: Context):
+        try:
+            for name in names:
+                ctx.step(name, int)
+            ctx.step("pay", step(retry=Retry(attempts=4, base=60))(lambda: 1 / 0))
+        except ZeroDivisionError:
+            return ctx.step("undo", str, "undone")
+
+    box, _ = start(flow)
+    names[:] = new
+    assert box.advance("1d")[-1].result == "undone"
+
+
+@pytest.mark.parametrize("way", ["in turn", "gather", "collect", "group", "ignored"])
+def test_an_async_saga_does_not_undo_a_part_of_its_tasks(start, way):
+    added, undone = [], []
+
+    async def flow(ctx: Context):
+        booked = []
+
+        async def leg(name):
+            with suppress(*[NoRetry] * (way == "ignored")):
+                for each in added if name == "hotel" else ():
+                    await ctx.astep("audit", each)
+            booked.append(await ctx.astep(name, str, name))
+
+        with suppress(Exception):
+            if way == "group":
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(leg("car")), group.create_task(leg("hotel"))
+            elif way in {"in turn", "ignored"}:
+                await leg("car"), await leg("hotel")
+            else:
+                await asyncio.gather(leg("car"), leg("hotel"), return_exceptions=way == "collect")
+            await ctx.asleep("rest", 60)
+        await ctx.astep("undo", undone.extend, sorted(booked))
+
+    box, job = start(flow)
+    added.append(refuse)
+    box.advance("1h")
+    if way != "ignored":
+        assert (outcomes(box)[-1], redrive(box, job), undone) == ("dead", "dead", [])
+        added.clear()
+        redrive(box, job)
+    assert (outcomes(box)[-1], undone) == ("succeeded", ["car", "hotel"])
+
+
+def test_the_worker_warns_of_a_step_that_is_added_to_an_undone_saga(start, caplog):
+    added = {"later": id}
+    box, _ = start(saga(added, [], lambda ctx: (ctx.step("undo", int), ctx.sleep("cool", "1d"))))
+    box.advance("1h")
+    added["hotel"] = lambda ctx: ctx.step("trial", int)
+    box.advance("1d")
+    assert "new step 'trial', although it has already acted on the error of the later step 'pay'" in caplog.text
