@@ -414,7 +414,7 @@ def watched_flow(added, undone):
 
 
 @pytest.mark.parametrize("flow", [saga_flow, watched_flow])
-@pytest.mark.parametrize("kind", ["step", "error", "backoff", "slow step", "child", "children"])
+@pytest.mark.parametrize("kind", ["step", "error", "backoff", "slow step", "child", "children", "sleep"])
 def test_a_saga_misses_no_undo_for_a_call_that_a_deploy_adds_after_the_last_outcome(start, monkeypatch, kind, flow):
     monkeypatch.setattr(branches, "PATIENCE", 0.2 if kind == "slow step" else BOUND)
     added, undone = [], []
@@ -662,14 +662,21 @@ def test_a_task_gets_back_to_its_open_wait_before_a_signal_even_if_the_run_has_n
     assert (outcomes(box)[-1], undone) == ("succeeded", ["hotel"])
 
 
-def test_a_cancel_in_a_wait_that_has_taken_the_place_of_another_only_warns(start, caplog):
-    added, undone = [], []
-    box, job = start(saga_flow(added, undone))
-    added.append(ADDED["sleep"]())  # it may just be "settle" under a new name
+def test_a_deploy_may_add_a_reminder_that_a_signal_cancels(start):
+    added = []
+
+    async def flow(ctx: Context):
+        reminders = [asyncio.create_task(each(ctx)) for each in added]
+        await asyncio.gather(ctx.await_for("stop"))
+        for task in reminders:
+            task.cancel()
+        await ctx.astep("pay", int)
+
+    box, job = start(flow)
+    added.append(ADDED["sleep"]())
     box.client.signal(job, "stop")
     box.run_due()
-    assert outcomes(box)[-1] == "succeeded"
-    assert "has gained step 'cool'" in caplog.text
+    assert outcomes(box) == ["sleep", "succeeded"]
 
 
 @pytest.mark.parametrize("races", [False, True])

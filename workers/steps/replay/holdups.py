@@ -66,6 +66,7 @@ class Holdup:
 
     last: the later call that its task has stored.
     turn: its task had got past it after this turn.
+    replays: its task has replayed an outcome, so the deploy has not added that whole task.
     outrun: a wait of another task has ended during it.
     ended: the handler has got its result or its error.
     left: it has returned in any way.
@@ -74,6 +75,7 @@ class Holdup:
     last: Step | None
     turn: int
     ties: Ties
+    replays: bool
     outrun: bool = False
     ended: bool = False
     left: bool = False
@@ -86,6 +88,8 @@ class Holdups:
         self._reached = reached
         self._last: dict[int, Step] = {}
         """The latest stored call of each task and of the tasks that it has created."""
+        self._replaying: set[int] = set()
+        """The tasks that have come to a stored outcome which is no holdup, and their creators."""
         self._calls: dict[Call, Holdup] = {}
         """Those in progress, and those that were cancelled or outrun."""
         self._rest: Rest | None = None
@@ -127,9 +131,12 @@ class Holdups:
             last = None
         if last or self.follows_rest(call):
             turn = (last.after_turn or 0) if last else rest.turn if rest else 0
-            self._calls[call], call.holds_up = Holdup(last, turn, ties_of(branch, None, tree)), True
+            self._calls[call] = Holdup(last, turn, ties_of(branch, None, tree), branch.path in self._replaying)
+            call.holds_up = True
             if call.signals is None and not call.outcome:
                 self.tasks[call.name] = branch, call.task
+        elif call.outcome:
+            self._replaying.update(each.path for each in branch.lineage())
 
     def note_outcome(self, call: Call, turn: int) -> None:
         """Notes that the handler gets the result or the error of a call."""
@@ -177,7 +184,7 @@ class Holdups:
 
         cut: it has given up on the task, or the task will notice that it is late.
         shift, tied: another task has gone on. It may read what this one has yet to do, above all if both share an object.
-        doubt: one of these holds, but the call may only be an open wait with a new name.
+        doubt: one of these holds, but the call is a wait in a new task, such as a reminder.
         """
         for call, each in self._calls.items():
             owes = each.last and each.last.name not in self._reached
@@ -185,7 +192,7 @@ class Holdups:
             given_up = not each.ended and (call.cancelled or returned) and (owes or each.outrun)
             cut = given_up or (each.outrun and each.ties.polls and passed)
             if cut or each.outrun:
-                sure = passed or call.signals is None or call.children
+                sure = passed or each.replays or call.signals is None or call.children
                 yield call.name, "doubt" if not sure else "cut" if cut else "tied" if each.ties.shares else "shift"
 
 
