@@ -35,7 +35,7 @@ from rota.sched.store.common.needs.graph import left_of
 from rota.sched.store.common.older_members import OlderMembers
 from rota.sched.store.transaction import transaction
 from rota.workers.attempts.attempt import FailedStep, Halt
-from rota.workers.attempts.judge_attempt import DETAILS, call_again, summary_of
+from rota.workers.attempts.judge_attempt import DETAILS, call_again, off_path, summary_of
 from rota.workers.steps.step_waits import POLL_SECONDS, deadline, length_of
 
 if TYPE_CHECKING:
@@ -215,9 +215,11 @@ def _wait(  # noqa: PLR0913, PLR0917 - the call
 def _places(name: str, row: Step, prints: Sequence[int], children: int) -> Sequence[int]:
     stored = json.loads(str(row.fingerprints))
     if (found := places(stored, prints)) is None or children != len(stored):
-        raise NoRetry(
+        raise off_path(
+            name,
             f"step {name!r} has called {len(stored)} children, but has other calls in this resume, so Rota cannot match their "
-            "results: compute the list of calls in a step. To call new children, redrive the run with --from-step and this step"
+            "results: if a deploy has changed the list, take it back, and redrive the run. Otherwise compute the list in a step. "
+            "A redrive from this step calls all children again, including those that have succeeded",
         )
     return found
 

@@ -382,6 +382,7 @@ def test_results_follow_their_calls_if_the_list_has_changed_by_the_resume(shop, 
 
     job = shop.submit(flow)
     settle(shop)
+    assert result or shop.client.explain(job)[0].remedy.startswith("rota show ")  # a redrive would die again
     assert shop.client.wait(job, 0) == result if result else "has other calls in this resume" in death(shop, job)
 
 
