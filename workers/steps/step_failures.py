@@ -124,6 +124,13 @@ def _and_parents(task: Any) -> Iterator[Any]:
                 return
 
 
+def is_left_behind(task: Any) -> bool:
+    """Whether a task is part of a `gather` that has already raised the error of another."""
+    callbacks = (each for parent in _and_parents(task) for each in watchers(parent))
+    gathers = (each for each in callbacks if getattr(each, "__qualname__", "").startswith("gather."))
+    return any((outer := getclosurevars(each).nonlocals.get("outer")) and outer.done() for each in gathers)
+
+
 def handled_around(future: Any, depth: int = 20) -> BaseException | None:
     """The error that another task is handling while it awaits this one, in any of asyncio's ways."""
     for watcher in watchers(future) if future is not None and depth else ():

@@ -390,3 +390,25 @@ def test_the_worker_warns_of_a_child_whose_call_a_failed_task_group_has_cancelle
     box, _ = start(flow)
     box.advance("1h")
     assert (outcomes(box)[-1], caplog.text.count("has cancelled its call 'book'")) == ("succeeded", fails)
+
+
+@pytest.mark.parametrize("way", ["raises", "collects", "catches"])
+def test_the_worker_warns_if_a_saga_undoes_while_a_child_of_its_failed_gather_runs_on(start, caplog, way):
+    async def flow(ctx: Context):
+        async def pay():
+            try:
+                await ctx.astep("pay", int, "declined")
+            except ValueError:
+                if way != "catches":
+                    raise
+                await ctx.astep("invoice", int)
+
+        try:
+            await asyncio.gather(ctx.acall("book", other(ctx)), pay(), return_exceptions=way == "collects")
+        except ValueError:
+            await ctx.astep("undo", int)
+            await ctx.astep("tell", int)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box)[-1], caplog.text.count("while its step 'book'")) == ("succeeded", way == "raises")

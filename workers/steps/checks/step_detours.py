@@ -13,6 +13,7 @@ import json
 import math
 import time
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.errors import Refused
@@ -21,7 +22,8 @@ from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
 from rota.sched.model.steps import Step, call_name
 from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import UNDONE, off_path, summary_of, verdict_in
-from rota.workers.steps.step_failures import Failure, handled_around
+from rota.workers.steps import log
+from rota.workers.steps.step_failures import Failure, handled_around, is_left_behind
 from rota.workers.steps.step_outcomes import is_passing
 from rota.workers.steps.tasks import branches
 
@@ -31,6 +33,13 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Work
     from rota.workers.steps.replay.step_order import Call
     from rota.workers.steps.step_state import StepState
+
+_LOOKED = 20
+"""A new step in an `except` block checks this many other calls, so that the failures of a large fan-out stay cheap."""
+_RUNS_ON = (
+    "run %s begins step %r for the error of a gather, while its step %r from that gather is still running. An undoing can "
+    "therefore come before the work: give the gather return_exceptions=True, or use ctx.acall_all"
+)
 
 
 class _Note(NamedTuple):
@@ -61,6 +70,7 @@ class Detours:
         """The calls to which this attempt has to come back."""
         self._ends: dict[str, float] = {}
         """The number of each stored detour's last step. Infinite if one of its calls has not ended."""
+        self._warned_of: BaseException | None = None
         self._reached = 0
         """The highest number of a stored step to which this attempt has come back."""
 
@@ -89,7 +99,17 @@ class Detours:
             if not (follows_step or failures.of(error)):
                 failures.add(Failure(error, FailedStep(then=call.name)))
         if error is not None:
+            self._warn_of_gather(call, error)
             yield from self.go_on(call, error)
+
+    def _warn_of_gather(self, call: Call, error: BaseException) -> None:
+        if not call.order or call.stored or call.row or error is self._warned_of:
+            return
+        self._warned_of = error
+        effects = (each for each in self._steps.calls.copy() if each.signals is None or each.children)
+        running = (each for each in islice(effects, _LOOKED) if not each.cancelled and is_left_behind(each.task))
+        if not is_left_behind(call.task) and (other := next(running, None)):
+            log.warning(_RUNS_ON, self._steps.attempt.run.key, call.name, other.name)
 
     def _refuse_if_passed(self, call: Call, error: Exception) -> Work[None]:
         """Fails the attempt before a new detour from a place that an earlier attempt has passed without the error."""
