@@ -190,7 +190,8 @@ class Settings:
         """Returns these settings. Raises UsageError unless all settings in `names` have a value."""
         for name in names:
             if not getattr(self, name):
-                raise UsageError(f"no {name}: set {_variable(name)} or give --{name}, for example {_EXAMPLES[name]}")
+                option = "it as an argument" if name == "app" else f"--{name}"
+                raise UsageError(f"no {name}: set {_variable(name)} or give {option}, for example {_EXAMPLES[name]}")
         return self
 
     def to_json(self) -> dict[str, Any]:

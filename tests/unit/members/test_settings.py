@@ -67,6 +67,8 @@ def test_a_missing_setting_is_reported_with_an_example():
         Settings(store="postgresql://h/d").need("store", "broker")
     complete = Settings(store="postgresql://h/d")
     assert complete.need("store") is complete
+    with pytest.raises(UsageError, match="set ROTA_APP or give it as an argument"):
+        Settings().need("app")
 
 
 def test_passwords_are_masked_in_printed_settings():
