@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.commits.connection_pools import Pools
+    from rota.workers.steps.replay.call_state import CallState
     from rota.workers.steps.replay.step_order import Call
-    from rota.workers.steps.replay.step_turns import Racer
     from rota.workers.steps.tasks.branches import Branches
 
 IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
@@ -151,7 +151,7 @@ class StepState:
         if time.monotonic() > self._deadline:
             raise self.refuse(attempt.timed_out(), self.failures.blame(TimeoutError()))
 
-    def await_cancelled(self, me: Call, calls: Callable[[], Iterable[Racer]]) -> Work[None]:
+    def await_cancelled(self, me: Call, calls: Callable[[], Iterable[CallState]]) -> Work[None]:
         """Waits until those of `calls` have returned that the handler has just cancelled."""
         while not me.cancelled and any(call.cancelled for call in list(calls())):
             yield asyncio.sleep(LOOK_SECONDS / 5)
@@ -164,7 +164,7 @@ class StepState:
 
     def line_up(self, wait: Call) -> Work[None]:
         """Gives a wait its turn, after those that `Order` has put ahead of it. A request to the store may have delayed them."""
-        while wait.ahead in self.calls and not wait.ahead.has_asked:
+        while wait.ahead and wait.ahead in self.calls and not wait.ahead.has_asked:
             yield asyncio.sleep(LOOK_SECONDS / 5)
         with TURN:
             self.take_turn(wait)

@@ -163,7 +163,7 @@ class AddedErrors:
         if self._accepted > self._stored_accepted:
             self._stored_accepted = self._accepted
             yield from self._steps.note(call, _KEPT, accepted=[self._accepted])
-        is_retried = call.signals is None and not (call.outcome or call.name in self._noted)
+        is_retried = call.is_new_step and call.name not in self._noted
         if is_retried and call.name not in self._followed and (turn := self._removed_before(call)):
             self._followed[call.name] = turn
             yield from self._steps.note(call, _KEPT, followed=[(call.name, turn)])
@@ -194,7 +194,7 @@ class AddedErrors:
         if not (failed and call.branch and call.order is early.call.order):
             return not self._steps.in_thread(call)  # other threads may yet come to the stored calls
         origin = next((each for each in call.branch.lineage() if each.born <= early.born), None)
-        return call.branch is failed or (not call.outcome and origin in failed.lineage())
+        return call.branch is failed or (not call.outcome and origin in {*failed.lineage()})
 
     def _halt(self, early: _Early) -> Halt:
         steps, name = self._steps, early.call.name

@@ -1,6 +1,6 @@
 """Finds the calls that keep a task from the place at which the run had left it. A deploy has added them.
 
-The rest of such a task has run before, but not yet in this resume. A signal or a deadline that ends now would find the task
+The later code of such a task has run before, but not yet in this resume. A signal or a deadline that ends now would find the task
 too early: a saga would cancel it, and undo only a part of its bookings. So added steps run before open waits end
 (`step_order.py`). If a wait ends earlier all the same, `step_shifts.py` stops the run.
 
@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from rota.workers.steps.tasks.task_ties import ties_of
 
@@ -21,27 +21,9 @@ if TYPE_CHECKING:
 
     from rota.sched.model.attempts import Begun
     from rota.sched.model.steps import Step
+    from rota.workers.steps.replay.call_state import CallState
     from rota.workers.steps.tasks.task_ties import Ties
     from rota.workers.steps.tasks.task_tree import Branch, Tree
-
-
-class Call(Protocol):
-    """The fields of a `Call` (`step_order.py`) that this module needs."""
-
-    name: str
-    task: Any
-    signals: Sequence[str] | None
-    children: bool
-    stored: Step | None
-    row: Step | None
-    after_turn: int
-    holds_up: bool
-
-    @property
-    def cancelled(self) -> int: ...
-
-    @property
-    def outcome(self) -> Step | None: ...
 
 
 class Rest(NamedTuple):
@@ -90,7 +72,7 @@ class Holdups:
         """The latest stored call of each task and of the tasks that it has created."""
         self._replaying: set[int] = set()
         """The tasks that have come to a stored outcome which is no holdup, and their creators."""
-        self._calls: dict[Call, Holdup] = {}
+        self._calls: dict[CallState, Holdup] = {}
         """Those in progress, and those that were cancelled or outrun."""
         self._rest: Rest | None = None
         self.unstored: Rest | None = None
@@ -117,12 +99,12 @@ class Holdups:
         added = (row for row in unfinished if noted and row.number > noted.number and (row.after_turn or 0) < over)
         return {row.name for row in (*added, *(row for row in unfinished if latest[row.tasks].number < row.number))}
 
-    def follows_rest(self, call: Call) -> bool:
+    def follows_rest(self, call: CallState) -> bool:
         """Whether a call did not exist at a rest that is not over."""
         row = call.stored or call.row
         return bool(self._rest and not (row and row.number <= self._rest.number))
 
-    def note_call(self, call: Call, branch: Branch, tree: Tree) -> None:
+    def note_call(self, call: CallState, branch: Branch, tree: Tree) -> None:
         last, rest, row = self._last.get(branch.path), self._rest, call.stored or call.row
         if call.outcome and call.outcome.is_cancelled:
             return
@@ -133,12 +115,12 @@ class Holdups:
             turn = (last.after_turn or 0) if last else rest.turn if rest else 0
             self._calls[call] = Holdup(last, turn, ties_of(branch, None, tree), branch.path in self._replaying)
             call.holds_up = True
-            if call.signals is None and not call.outcome:
+            if call.is_new_step:
                 self.tasks[call.name] = branch, call.task
         elif call.outcome:
             self._replaying.update(each.path for each in branch.lineage())
 
-    def note_outcome(self, call: Call, turn: int) -> None:
+    def note_outcome(self, call: CallState, turn: int) -> None:
         """Notes that the handler gets the result or the error of a call."""
         own, waits = self._calls.get(call), call.signals is not None
         if self._rest and turn > self._rest.turn and (waits or not own):
@@ -151,7 +133,7 @@ class Holdups:
                     turn > each.turn or bool(each.last)
                 )
 
-    def note_return(self, call: Call) -> None:
+    def note_return(self, call: CallState) -> None:
         if each := self._calls.get(call):
             each.left = True
             if not (each.outrun or call.cancelled):
@@ -159,7 +141,7 @@ class Holdups:
 
     def has_steps_before(self, outcome: Step) -> bool:
         """Whether a step is in progress whose task had got past it before an outcome."""
-        running = (each for call, each in self._calls.items() if call.signals is None and not call.outcome)
+        running = (each for call, each in self._calls.items() if call.is_new_step)
         return any(each.turn < outcome.seen_at and not each.left for each in running)
 
     def missing(self) -> list[Step]:

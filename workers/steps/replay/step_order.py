@@ -15,7 +15,6 @@ import math
 import time
 from collections import OrderedDict
 from contextvars import Context
-from dataclasses import dataclass
 from functools import partial
 from itertools import count, islice, pairwise, starmap, takewhile
 from typing import TYPE_CHECKING, Any
@@ -23,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import seconds_between
 from rota.sched.handlers.context import CURRENT
 from rota.workers.steps import log
+from rota.workers.steps.replay.call_state import CallState
 from rota.workers.steps.replay.late_tasks import LateTasks
 from rota.workers.steps.replay.shared_locks import SharedLocks, shut_out
 from rota.workers.steps.replay.step_timeouts import Timeouts
@@ -30,12 +30,11 @@ from rota.workers.steps.replay.step_timers import Timers
 from rota.workers.steps.replay.step_turns import Turns
 from rota.workers.steps.tasks import branches
 from rota.workers.steps.tasks.branches import LOOK_SECONDS
-from rota.workers.steps.tasks.task_ties import FanOut, Ties, ties_of
+from rota.workers.steps.tasks.task_ties import FanOut, ties_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
-    from rota.sched.model.policy import Retry
     from rota.sched.model.steps import Step
     from rota.workers.steps.replay.holdups import Holdups
     from rota.workers.steps.replay.lock_order import LockOrder
@@ -53,100 +52,14 @@ _REMOVED_AFTER = 1.0
 """The seconds that a task gets which waits for an event or a queue, because a thread may feed those."""
 _MOST_ROUNDS = 10
 """A stored outcome waits for at most this many new steps in a row, because a loop of them may be waiting for it."""
-_MOST_TASKS = 20
-"""A row names at most this many tasks, each the creator of the one before."""
 _LOOKED = 100
 """A replay checks its tasks before each outcome only while at most this many calls are in line."""
 
 
-@dataclass(eq=False)
-class Call:
-    """A call of a step or wait, from its begin until it returns to the handler.
+class Call(CallState):
+    """A call, with the `Order` of its event loop. That is None unless the call is one of an async handler's tasks."""
 
-    signals: None for a step that calls a function.
-    children: it is a `ctx.call`, which is otherwise like a sleep.
-    stored: its result or wait in the store.
-    row: the stored row of this call, which has its checkpoint and its error (`sched/model/steps.py`).
-    occurrence: how often the handler has called a step of this name in this attempt.
-    place: in a resume, the turn after which it comes among the stored calls.
-    attempts: how often its function has failed.
-    failed_at: when it has first failed, on the monotonic clock.
-    absorbs: the number of cancels that did not end the call, and that its replay therefore ignores, too.
-    left_its_task: an earlier attempt has raised an error here that did not become the outcome.
-    inserted: it is new, but stored steps are still to be replayed. Its outcome then shares the turn of the one before.
-    added, overtaken: only a deploy can explain it, and the replay has gone on while it was in line (`step_shifts.py`).
-    holds_up: its task had got past its place before (`holdups.py`).
-    ties: for a new call in a replay, how other tasks may have led to it.
-    has_asked: it is a wait, and has taken a turn at least once.
-    settling: it has taken a turn, and has not returned.
-    writes: it has begun to commit writes or jobs with its result.
-    turn_at: when it has last joined the end of the line of turns, on the monotonic clock.
-    free: the unused turns before its own (`step_turns.py`).
-    ahead: a wait that has begun together with this one, and has to take its turn first.
-    first: set once the calls with earlier turns have returned.
-    order, branch: None unless the call is one of an async handler's tasks.
-    """
-
-    name: str
-    task: asyncio.Task[Any] | None
-    signals: Sequence[str] | None = None
-    retry: Retry | None = None
-    children: bool = False
-    stored: Step | None = None
-    row: Step | None = None
-    occurrence: int = 0
-    number: int = 0
-    after_turn: int = 0
-    place: int = 0
-    attempts: int = 0
-    failed_at: float = math.inf
-    turn: int = 0
-    has_asked: bool = False
-    settling: bool = False
-    writes: bool = False
-    free: range = range(0)
-    absorbs: int = 0
-    left_its_task: bool = False
-    inserted: bool = False
-    added: bool = False
-    overtaken: bool = False
-    holds_up: bool = False
-    ties: Ties | None = None
-    ahead: Call | None = None
-    first: asyncio.Event | None = None
-    awaited: bool = False
     order: Order | None = None
-    branch: Branch | None = None
-
-    def __post_init__(self) -> None:
-        self._cancels = self.task.cancelling() if self.task else 0
-        self.began = self.turn_at = time.monotonic()
-
-    @property
-    def cancelled(self) -> int:
-        """The number of cancels that the task has received during the call."""
-        return max(0, self.task.cancelling() - self._cancels) if self.task else 0
-
-    def read(self, stored: Step | None, row: Step | None) -> None:
-        notes = json.loads(row.result) if row and row.result else {}
-        self.stored, self.row, self.absorbs = stored, row, notes.get("absorbs", 0)
-        failed = bool(row and not self.retry and (row.attempts or 0) > bool(row.ended_at))
-        self.left_its_task = failed or "left" in notes
-
-    @property
-    def notes(self) -> dict[str, Any]:
-        """The facts that its row keeps for `read`. A cancel or a redrive resets the row's attempts."""
-        return {"left": True} if self.left_its_task else {}
-
-    @property
-    def tasks(self) -> str | None:
-        return str([each.path for each in islice(self.branch.lineage(), _MOST_TASKS)]) if self.branch else None
-
-    @property
-    def outcome(self) -> Step | None:
-        """The stored row that the call replays."""
-        row = self.row if self.row and self.row.ended_at else self.stored
-        return row if row and row.ended_at else None
 
 
 class Order:
@@ -273,7 +186,7 @@ class Order:
     def _is_next(self, call: Call) -> bool:
         if self._overdue and call.outcome:
             return False
-        if _is_open_wait(call) and self._holdups.may_lag:
+        if call.is_open_wait and self._holdups.may_lag:
             return False
         if self._lock_order.held or self._misses_a_wait() or (call.outcome and self._misses_a_call()):
             return False
@@ -311,9 +224,7 @@ class Order:
         if self._todo and call.row and call.row.ended_at and call.stored and call.stored.number == call.row.number:
             self._todo.pop(call.name, None)  # a cancel came during the commit, so the handler has not seen this result
         try:
-            while not call.outcome and (
-                (due := self.timeouts.pending) or (self.turns.overtaken and _is_new_step(call))
-            ):
+            while not call.outcome and ((due := self.timeouts.pending) or (self.turns.overtaken and call.is_new_step)):
                 await (asyncio.wait([due]) if due else asyncio.sleep(LOOK_SECONDS / 5))
             self._alone = call if not self._line and self.is_quiet() and self._is_next(call) else None
             if not self._alone:
@@ -504,7 +415,7 @@ class Order:
     async def _admit_new(self) -> None:
         """Lets the calls in line begin. Open waits go last, once the other tasks are back at their places (`holdups.py`)."""
         steps = {call for call in self._calls.copy() if call.signals is None and call.holds_up and not call.cancelled}
-        waits = {call for *_, call, _ in self._line if _is_open_wait(call)}
+        waits = {call for *_, call, _ in self._line if call.is_open_wait}
         works = bool(waits) and self._works_towards_its_place()
         if waits and (steps or works) and self._rounds < _MOST_ROUNDS:
             self._holdups.leader = self._holdups.leader or min((call.name for call in steps), default=None)
@@ -584,9 +495,9 @@ class Order:
         if stored is None or not behind or self._rounds >= _MOST_ROUNDS:
             return False
         took = 0 if stored.until else seconds_between(stored.begun_at, str(stored.ended_at))
-        if any(map(_is_new_step, (call for *_, call, _ in self._line))):  # a deploy has added it
+        if any(call.is_new_step for *_, call, _ in self._line):  # a deploy has added it
             self._rounds += 1
-            await self._admit(_is_new_step)
+            await self._admit(lambda call: call.is_new_step)
         elif self.inserted:
             self.timers.release()
             await asyncio.sleep(LOOK_SECONDS)
@@ -598,7 +509,7 @@ class Order:
 
     def _needs_new_step(self, waited: float) -> bool:
         """Whether the other tasks have only been waiting for events and queues, which a task in a new step may feed."""
-        new = waited > _REMOVED_AFTER and any(_is_new_step(call) and not call.row for *_, call, _ in self._line)
+        new = waited > _REMOVED_AFTER and any(call.is_new_step and not call.row for *_, call, _ in self._line)
         return new and not self.timers.pending and self.timers.stands_still(surely=False)
 
     def _is_behind(self, stored: Step, asked: set[str]) -> bool:
@@ -606,7 +517,7 @@ class Order:
         if self._holdups.has_steps_before(stored):
             return True
         if paths := {each.path for each in self._next_timers() if each.turn < stored.seen_at}:
-            added = (call for *_, call, _ in self._line if _is_new_step(call))
+            added = (call for *_, call, _ in self._line if call.is_new_step)
             if any(call.branch and call.branch.path in paths for call in (*self.inserted, *added)):
                 return True
         return any(
@@ -776,7 +687,7 @@ class Order:
         """Fires a timeout before earlier outcomes that no task asks for. Its step may hold a lock which their tasks need."""
         if not (self._doubts.firings and self._todo) or self._places[next(iter(self._todo))] >= place:
             return False
-        if (self.inserted or any(_is_new_step(each[2]) for each in self._line)) and not self._branches.look().locked:
+        if (self.inserted or any(each[2].is_new_step for each in self._line)) and not self._branches.look().locked:
             return False
         rows = takewhile(lambda name: self._places[name] < place, self._todo)
         return self._fire_certain(filter(None, map(self._doubts.firings.get, rows)))
@@ -806,7 +717,7 @@ class Order:
             await self.turns.until_first(call)
             before = self.timers.firings
             await self._branches.settle()
-            delayed = any(each is not call and _is_cancelled_wait(each) for each in self._calls.copy())
+            delayed = any(each is not call and each.is_cancelled_wait for each in self._calls.copy())
             if delayed and not any(each.writes for each in line):
                 await asyncio.sleep(LOOK_SECONDS / 5)
                 before = -1
@@ -830,7 +741,7 @@ def _after(row: Step) -> list[int] | None:
 
 def _running_steps(calls: set[Call]) -> list[bool]:
     """A cancelled wait that the store delays counts as a commit, because a replay cancels it before any timeout."""
-    delayed = [True for call in calls if call.order and _is_cancelled_wait(call)]
+    delayed = [True for call in calls if call.order and call.is_cancelled_wait]
     return [call.settling for call in calls if call.order and call.signals is None and call.number] + delayed
 
 
@@ -844,21 +755,9 @@ def _punctual(calls: set[Call], outcome: Step) -> set[Branch]:
     return found[True] - found[False]
 
 
-def _is_cancelled_wait(call: Call) -> bool:
-    return call.signals is not None and bool(call.cancelled)
-
-
 def _has_begun_before(row: Step, outcome: Step) -> bool:
     """Compares numbers and times, and not turns, because a call that a deploy has added gets an early turn."""
     return row.number < outcome.number or row.begun_at < str(outcome.ended_at)
-
-
-def _is_open_wait(call: Call) -> bool:
-    return call.signals is not None and not call.outcome and bool(call.stored or call.row)
-
-
-def _is_new_step(call: Call) -> bool:
-    return call.signals is None and call.outcome is None
 
 
 def _between(earlier: Step | None, later: Step | None) -> float:

@@ -10,14 +10,15 @@ from __future__ import annotations
 import asyncio
 import time
 from contextvars import Context
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from rota.workers.commits.transaction import TURN
 from rota.workers.steps.tasks.branches import LOOK_SECONDS
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection
 
+    from rota.workers.steps.replay.call_state import CallState
     from rota.workers.steps.tasks.branches import Branches
 
 _SPARE, _HIGHEST = 8, 2**30
@@ -28,33 +29,19 @@ _HELD, _HELD_WITH_LOCKS = 5.0, 1.0
 """The seconds after which a commit begins although a cancel may be on its way."""
 
 
-class Racer(Protocol):
-    """The fields of a `Call` (`step_order.py`) that decide its place in line."""
-
-    signals: Sequence[str] | None
-    writes: bool
-    inserted: bool
-    free: range
-    turn_at: float
-    first: asyncio.Event | None
-
-    @property
-    def cancelled(self) -> int: ...
-
-
 class Turns:
     """The calls of one attempt that have taken a turn and have not returned. `calls` are all those in progress."""
 
-    def __init__(self, tasks: Branches, calls: Collection[Racer]) -> None:
+    def __init__(self, tasks: Branches, calls: Collection[CallState]) -> None:
         self._tasks, self._calls = tasks, calls
-        self.line: list[Racer] = []
+        self.line: list[CallState] = []
         """Sorted by turn. Threads change it, too, under TURN."""
-        self.overtaken: set[Racer] = set()
+        self.overtaken: set[CallState] = set()
         """No new step begins before these have returned. Otherwise a loop of steps could keep overtaking a signal."""
         self._reaction: asyncio.Task[None] | None = None
         self._returned = False
 
-    def take(self, call: Racer, highest: int, seen: int) -> int:
+    def take(self, call: CallState, highest: int, seen: int) -> int:
         """Puts a call in line, and returns its turn. The caller holds TURN."""
         if call.writes and not call.inserted and (rival := self._rival()) and rival.free and rival.free[0] > seen:
             turn, rival.free = rival.free[0], rival.free[1:]
@@ -66,14 +53,14 @@ class Turns:
         self.line.append(call)
         return seen if call.inserted else call.free.stop
 
-    def leave(self, call: Racer) -> None:
+    def leave(self, call: CallState) -> None:
         """Gives up a call's turn. The caller holds TURN."""
         self.line.remove(call)
         self.overtaken.discard(call)
         if self.line and (first := self.line[0].first):
             first.set()
 
-    def _rival(self) -> Racer | None:
+    def _rival(self) -> CallState | None:
         return next((call for call in self.line if not call.writes), None)
 
     def _awaits_cancel(self) -> bool:
@@ -88,12 +75,12 @@ class Turns:
         asking = any(call.signals is not None and call.turn_at < since for call in self.line)
         return asking and waited < (_HEAD_START_WITH_LOCKS if locks else _HEAD_START)
 
-    async def until_first(self, call: Racer) -> None:
+    async def until_first(self, call: CallState) -> None:
         while self.line[0] is not call:
             call.first = asyncio.Event()
             await call.first.wait()
 
-    def let_return(self, call: Racer) -> bool:
+    def let_return(self, call: CallState) -> bool:
         """Holds back commits until the handler has reacted to a call. Returns False if one has just overtaken it."""
         with TURN:
             if self.line[0] is not call:
