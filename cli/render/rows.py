@@ -20,7 +20,7 @@ from rota.sched.model.edits import change_text
 from rota.sched.model.limits.held import is_paused, waits_for_resume
 from rota.sched.model.order import COUNTED
 from rota.sched.model.policy import stored_field
-from rota.sched.model.waits import AWAITED, waits_for
+from rota.sched.model.waits import AWAITED, is_waiting, waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -210,8 +210,8 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
     """
     from rich.text import Text  # noqa: PLC0415 - keeps `rota --help` fast
 
-    in_line = view.state != "paused" and "turn" in map(waits_for, (view.job or {}, *view.runs))
-    yield f"job {view.id}: {'waiting for its turn' if in_line else view.state}"
+    waiting = view.state != "paused" and next(filter(is_waiting, (view.job or {}, *view.runs)), None)
+    yield f"job {view.id}: {'waiting for ' + awaited_text(waiting) if waiting else view.state}"
     yield from (f"  {line}" for line in task_lines(view))
     for each in reasons:
         line = f"  {each.title}. {each.text}" + (f" -> {each.remedy}" if each.remedy else "")

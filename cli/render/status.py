@@ -90,11 +90,18 @@ def _head(view: StatusView) -> Text:
     return Text.assemble(f"{when(view.now)} UTC   ", state, f"   {owned}")
 
 
+def scheduled(view: StatusView) -> int:
+    """The scheduled jobs without the waiting ones, which the screens count separately. Both numbers can be estimates."""
+    return max(view.jobs["scheduled"] - view.jobs_waiting, 0)
+
+
 def _totals(view: StatusView, rates: Rates | None) -> Iterable[Text]:
     def about(name: str, n: int) -> str:
         return f"~{n}" if name in view.estimated else str(n)
 
-    yield _line("jobs", {name: about(f"jobs.{name}", view.jobs[name]) for name in ("scheduled", "due", "paused")})
+    jobs = {"scheduled": scheduled(view), "due": view.jobs["due"], "paused": view.jobs["paused"]}
+    waiting = {"waiting": about("jobs_waiting", view.jobs_waiting)} if view.jobs_waiting else {}
+    yield _line("jobs", {name: about(f"jobs.{name}", n) for name, n in jobs.items()} | waiting)
     parked = {"parked": view.parked} if view.parked else {}
     runs = {state: about(f"runs.{state}", n) for state, n in view.runs.items()}
     yield _line("runs", {**runs, "dead": about("dead", view.dead), **parked})

@@ -23,6 +23,7 @@ from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.order import behind_text, stuck_text
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.steps import SHOWN_BYTES
+from rota.sched.model.waits import is_waiting
 from rota.sched.store.views import JOB_STATES, Filter
 from rota.sched.timing.zones import zone
 
@@ -215,7 +216,8 @@ _ALL: dict[str, Callable[..., Any]] = {
     "task": task_of,
     "took": took,
     "untouched": is_untouched,
-    "waiting": rows.awaited_text,
+    "awaited": rows.awaited_text,
+    "is_waiting": is_waiting,
     "behind": behind_text,
     "order": rows.order_text,
     "wakes_at": steps.wakes_at,

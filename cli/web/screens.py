@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.actions import runs_of
 from rota.cli.render.load import forecast
+from rota.cli.render.status import scheduled
 from rota.cli.web.batches import members
 from rota.cli.web.charts import STRIP, Bar, bars, strip
 from rota.cli.web.connections import FORECAST
@@ -19,6 +20,7 @@ from rota.cli.web.trends import handlers, queues
 from rota.sched.base.durations import count_text, seconds
 from rota.sched.model.dead import PORTION, has_cause
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
+from rota.sched.model.waits import WAITING
 from rota.sched.store.views import RECENT
 
 if TYPE_CHECKING:
@@ -48,6 +50,8 @@ async def now(desk: Desk, _: Query) -> Context:
         late.append(Bar(each["late_s"], f"{at}: {duration(each['late_s'])}"))
     return {
         "command": "rota status",
+        "scheduled": scheduled(status),
+        "waiting": [*WAITING.values()],
         "troubles": [(word, *status.problem(word)) for word in status.degraded],
         "deaths": deaths,
         "ended": ended,

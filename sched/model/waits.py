@@ -43,6 +43,8 @@ READY: dict[WaitsFor, str] = {"turn": BEHIND, "limit": HELD}
 """The due time of a job that waits for each of these, and the `ready_at` of such a run."""
 AWAITED: dict[WaitsFor, str] = {"jobs": "other jobs", "turn": "its turn"}
 """The words for each kind in DUE, as in `waits for its turn`."""
+WAITING: dict[WaitsFor, str] = {"turn": "behind a key"}
+"""The kinds in DUE that the status, the filters and the screens count as `waiting`, with the words of the console's count."""
 
 
 def waits_for(row: Mapping[str, Any]) -> WaitsFor:
@@ -57,6 +59,10 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
     if row.get("state") == "waiting" and row.get("ready_at") and row.get("lineage"):  # a redrive may be paced
         return "time"
     return "limit" if row.get("state") == "held" and NO_QUEUE not in (row.get("limits") or ())[:1] else "nothing"
+
+
+def is_waiting(row: Mapping[str, Any]) -> bool:
+    return waits_for(row) in WAITING
 
 
 def with_waits_for(row: Mapping[str, Any]) -> dict[str, Any]:

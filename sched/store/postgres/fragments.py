@@ -182,6 +182,11 @@ def job_waits_for(what: waits.WaitsFor, of: str = "") -> str:
     return f"{columns(['next_run_at'], of)} = timestamptz '{waits.DUE[what]}'"
 
 
+def job_is_waiting(of: str = "") -> str:
+    times = ", ".join(f"timestamptz '{waits.DUE[what]}'" for what in waits.WAITING)
+    return f"{columns(['next_run_at'], of)} in ({times})"
+
+
 def run_waits_for(what: waits.WaitsFor, of: str = "") -> str:
     """Like `job_waits_for`, for a live run. But "limit" is true for each held run, also if a pause holds it."""
     return f"{columns(['ready_at'], of)} = timestamptz '{waits.READY[what]}'"

@@ -145,7 +145,7 @@ def _listed(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     if not jobs:
         where.append(_ended(c) if kind == "history" else c.state.in_(_STATES[kind]))
     if jobs and which.state == "waiting":
-        where += [t.job_waits_for("turn", c), ~c.paused]
+        where.append(t.job_is_waiting(c))
     elif which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
         where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
@@ -258,7 +258,7 @@ def status(store: Base) -> Steps[StatusView]:
     waiting = sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(states_that(is_idle))).distinct()
     due = sa.case((sa.and_(~j.paused, ~j.held, j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
-    counted = counted.add_columns(sa.func.sum(sa.case((~j.paused & t.job_waits_for("turn", j), 1), else_=0)))
+    counted = counted.add_columns(sa.func.sum(sa.case((t.job_is_waiting(j), 1), else_=0)))
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
     oldest = sa.select(j.queue, sa.func.min(j.next_run_at)).where(~j.paused, j.next_run_at <= now)
     due_s = {queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))}

@@ -322,9 +322,13 @@ def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:
 BEHIND, FOREVER = waits.BEHIND, waits.FOREVER
 
 
-def job_waits_for(what: waits.WaitsFor, columns: Any = job.c) -> sa.ColumnElement[bool]:
+def job_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:
     """The condition that a job waits for this, as `waits.waits_for` says."""
-    return sa.and_(columns.next_run_at == waits.DUE[what])
+    return sa.and_(job.c.next_run_at == waits.DUE[what])
+
+
+def job_is_waiting(columns: Any) -> sa.ColumnElement[bool]:
+    return sa.and_(columns.next_run_at.in_([waits.DUE[what] for what in waits.WAITING]), ~columns.paused)
 
 
 def run_waits_for(what: waits.WaitsFor) -> sa.ColumnElement[bool]:

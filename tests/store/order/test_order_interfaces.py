@@ -9,9 +9,12 @@ from urllib.parse import urlencode
 import pytest
 from rota import after
 from rota.cli import common
+from rota.cli.render.rows import job_lines
+from rota.cli.render.status import picture
 from rota.cli.web.metrics import exposition
 from rota.sched.base.ids import short
 from rota.sched.model.names import HandlerRow
+from rota.sched.model.waits import AWAITED
 
 from tests.store.monitoring.test_filters_in_interfaces import COMMANDS, rota
 from tests.store.monitoring.test_screens import page, text
@@ -96,6 +99,17 @@ def test_the_console_counts_jobs_behind_a_key_as_waiting(blocked):
     assert "Waiting behind a key 2 Scheduled 1" in text(page(blocked.place.url, "/"))
     assert page(blocked.place.url, "/runs", "list=upcoming&state=waiting").count('name="row:') == 2
     assert '"state waiting">waiting' in page(blocked.place.url, "/job", f"id={blocked.jobs[2]}")
+
+
+def test_the_status_prints_the_same_counts_as_the_console(blocked):
+    blocked.submit(4, order_key=None, when=after("1h"))
+    assert "jobs    scheduled 1   due 0   paused 0   waiting 2" in map(str, picture(blocked.client.status()))
+
+
+def test_the_state_of_a_job_does_not_depend_on_the_words_for_its_wait(blocked, monkeypatch):
+    monkeypatch.setitem(AWAITED, "turn", "its place")
+    assert '"state waiting">waiting' in page(blocked.place.url, "/job", f"id={blocked.jobs[2]}")
+    assert next(job_lines(blocked.client.get(blocked.jobs[2]), {}, [])).endswith("waiting for its place")
 
 
 def test_the_search_finds_an_order_key(line):

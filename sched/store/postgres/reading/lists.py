@@ -33,7 +33,7 @@ from rota.sched.store.postgres.fragments import (
     SHOWN_STATE,
     array,
     brief,
-    job_waits_for,
+    job_is_waiting,
     quoted,
     run_waits_for,
     tick,
@@ -194,7 +194,7 @@ select lane.queue, round(extract(epoch from clock_timestamp() - min(due.next_run
 from {_jobs(f"{_DUE} limit 1")} group by lane.queue
 """
 STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
-_WAITING = f"and {job_waits_for('turn', 'j')} limit %(each)s"
+_WAITING = f"and {job_is_waiting('j')} limit %(each)s"
 STATUS_WAITING = f"select count(*)::int from (select from {_jobs(_WAITING)} limit %(each)s) x"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
 STATUS_RUNS = f"""
@@ -413,7 +413,7 @@ def _tests(of: _List, which: Filter) -> str:
     """The conditions of a filter."""
     own = {"state": f"{of.state} = %(state)s", "tick": "scheduled_for = %(tick)s"}
     if of.key == "id" and which.state == "waiting":
-        own["state"] = f"{job_waits_for('turn')} and not paused"
+        own["state"] = f"{job_is_waiting()} and not paused"
     tests = [test for name, test in own.items() if getattr(which, name) is not None]
     return " and ".join([*conditions(which, of.at, of.key, of.errors), *tests]) or "true"
 
