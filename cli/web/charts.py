@@ -22,13 +22,11 @@ _PLOT = Markup(
 
 
 class Bar(NamedTuple):
-    """A bar: its height, the text that appears under the pointer, and the part of it that is bad.
-
-    The axis shows the beginning of the title: `09:30` for `09:30 UTC: 7 runs`.
-    """
+    """A bar: its height, its time in UTC for the axis, the text that appears under the pointer, and the part of it that is bad."""
 
     value: float
-    title: str
+    at: str
+    text: str
     bad: float = 0.0
 
 
@@ -45,7 +43,7 @@ def bars(values: Sequence[Bar], label: str, unit: Callable[[float], str] = _numb
     top = _ceiling(max((bar.value for bar in values), default=0))
     drawn = []
     for n, bar in enumerate(values):
-        drawn.append(_rect("full", n * STEP, STEP, 0, HEIGHT, bar.title))  # a target for the pointer
+        drawn.append(_rect("full", n * STEP, STEP, 0, HEIGHT, f"{bar.at} UTC: {bar.text}"))  # a target for the pointer
         for kind, value in (("bar", bar.value), ("bad", bar.bad)):
             if value > 0:
                 height = max(value / top * HEIGHT, 0.6)  # one death among thousands of runs stays visible
@@ -57,7 +55,7 @@ def bars(values: Sequence[Bar], label: str, unit: Callable[[float], str] = _numb
         label=label,
         up=_spans([unit(top), unit(top / 2), "0"]),
         chart=_svg("chart", max(len(values), 1) * STEP, HEIGHT, drawn, label),
-        along=_spans(bar.title.partition(": ")[0].removesuffix(" UTC") for bar in named),
+        along=_spans(bar.at for bar in named),
     )
 
 

@@ -78,7 +78,8 @@ async def runs(desk: Desk, query: Query) -> Context:
     found = _search(desk, of, query, limit_of(query))
     rows, since = [row async for row in found], found.searched_since
     rows = await described(client, rows)
-    covered = f"the runs that ended since {plain(since)}" if since else f"the latest {RECENT:,}"
+    noun = "jobs" if of.kind == "job" else "runs"
+    covered = f"the runs that ended since {plain(since)}" if since else f"the latest {RECENT:,} {noun}"
     shown: Context = {"rows": rows, "list": name, "lists": list(LISTS), "states": of.states, "covered": covered}
     offered = [each for each in of.actions if each != "retry" or query.get("state") != "sleeping"]
     shown |= {"kind": of.kind, "offered": offered, "matching": filled(query, ["state", *of.filters])}

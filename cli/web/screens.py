@@ -45,9 +45,9 @@ async def now(desk: Desk, _: Query) -> Context:
     ended, slowest = sum(each["ended"] for each in status.hour), max(each["late_s"] for each in status.hour)
     runs, late = [], []
     for each in status.hour:
-        at, counted = f"{each['minute'][11:16]} UTC", count_text(each["ended"], "run")
-        runs.append(Bar(each["ended"], f"{at}: {counted}, {each['dead']} dead", each["dead"]))
-        late.append(Bar(each["late_s"], f"{at}: {duration(each['late_s'])}"))
+        at, counted = each["minute"][11:16], count_text(each["ended"], "run")
+        runs.append(Bar(each["ended"], at, f"{counted}, {each['dead']} dead", each["dead"]))
+        late.append(Bar(each["late_s"], at, duration(each["late_s"])))
     return {
         "command": "rota status",
         "scheduled": scheduled(status),
@@ -117,7 +117,7 @@ async def load(desk: Desk, query: Query) -> Context:
         minutes = value[name]
         tens = [max(minutes[n : n + 10]) for n in range(0, len(minutes), 10)]
         times = (start + timedelta(minutes=10 * n) for n in range(len(tens)))
-        spots = [Bar(most, f"{at:%H:%M} UTC: up to {most} a minute") for most, at in zip(tens, times, strict=True)]
+        spots = [Bar(most, f"{at:%H:%M}", f"up to {most} a minute") for most, at in zip(tens, times, strict=True)]
         return bars(spots, f"runs that start in the next 24 hours, at most {max(minutes)} in a minute")
 
     return {

@@ -66,13 +66,13 @@ def _shown(row: HandlerFigures) -> dict[str, Any]:
 
 def _hours(row: HandlerFigures, minute: float) -> list[tuple[str, Markup]]:
     """The charts of one handler, with their captions."""
-    times = [f"{datetime.fromtimestamp(3600 * (minute // HOUR - age), UTC):%H:%M} UTC" for age in range(23, -1, -1)]
+    times = [f"{datetime.fromtimestamp(3600 * (minute // HOUR - age), UTC):%H:%M}" for age in range(23, -1, -1)]
     attempts, medians, slowest = [], [], []
     for at, each in zip(times, row["hours"], strict=True):
         counted = count_text(each["attempts"], "attempt")
-        attempts.append(Bar(each["attempts"], f"{at}: {counted}, {each['failed']:,} failed", each["failed"]))
-        medians.append(Bar(each["p50_s"] or 0.0, f"{at}: {output.duration(each['p50_s'])}"))
-        slowest.append(Bar(each["p95_s"] or 0.0, f"{at}: {output.duration(each['p95_s'])}"))
+        attempts.append(Bar(each["attempts"], at, f"{counted}, {each['failed']:,} failed", each["failed"]))
+        medians.append(Bar(each["p50_s"] or 0.0, at, output.duration(each["p50_s"])))
+        slowest.append(Bar(each["p95_s"] or 0.0, at, output.duration(each["p95_s"])))
     return [
         ("Attempts in each hour, failed ones in red", bars(attempts, "the attempts, hour by hour")),
         ("Median duration", bars(medians, "the median duration, hour by hour", duration)),
@@ -108,7 +108,7 @@ async def queues(desk: Desk, _query: Mapping[str, str]) -> dict[str, Any]:
 def _delays(queue: str, hour: Sequence[float | None], minute: int) -> Markup:
     times = [f"{datetime.fromtimestamp(60 * at, UTC):%H:%M}" for at in range(minute - HOUR + 1, minute + 1)]
     late = [
-        Bar(each or 0.0, f"{at} UTC: {'no run started' if each is None else duration(each)}")
+        Bar(each or 0.0, at, "no run started" if each is None else duration(each))
         for at, each in zip(times, hour, strict=True)
     ]
     return bars(late, f"the delay of queue {queue} in the last hour, minute by minute", duration)

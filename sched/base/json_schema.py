@@ -256,22 +256,25 @@ class Fault(NamedTuple):
 
     def text(self, root: str) -> str:
         """Describes the fault with its value and the remedy. `root` is the name of the whole value."""
+        return ": ".join(self.problem_and_remedy(root))
+
+    def problem_and_remedy(self, root: str) -> tuple[str, str]:
         path = root
         for step in self.steps:
             path += f"[{step}]" if isinstance(step, int) else f".{step}"
         path = path.removeprefix(".")[:200]
         if self.keyword == "required":
-            return f"{path} lacks {self.name!r}: add it"
+            return f"{path} lacks {self.name!r}", "add it"
         if self.keyword == "rounded":
             whole = "write a whole number of this size without a point or an exponent"
             remedy = (
                 whole if isinstance(self.value, float) else "give a number that fits a float, or annotate it as int"
             )
-            return f"{path} is {quoted(self.value)}, which would be rounded: {remedy}"
+            return f"{path} is {quoted(self.value)}, which would be rounded", remedy
         if self.keyword == "additionalProperties":
             known = ", ".join(self.schema.get("properties", ())) or "none"
-            return f"{path} has an unknown member {self.name!r}: use only {known}"
-        return f"{path} is {quoted(self.value)}: give {_wanted(self.schema)}"
+            return f"{path} has an unknown member {self.name!r}", f"use only {known}"
+        return f"{path} is {quoted(self.value)}", f"give {_wanted(self.schema)}"
 
 
 def fault(schema: Mapping[str, Any], value: Any) -> Fault | None:

@@ -29,6 +29,16 @@ def through_chain(member: str, its_reason: str) -> str | None:
     return f"{NEEDS_JOB}{member}{_THROUGH}{root}" if its_reason.startswith(NEEDS_JOB) else None
 
 
+def with_outcome(outcome: str, reason: str | None) -> str:
+    """A stored reason with its outcome in front. Some have it already, as `cancelled by ops` has."""
+    reason = reason or outcome
+    return reason if reason.startswith(outcome) else f"{outcome}: {reason}"
+
+
+def without_outcome(outcome: str, reason: str | None) -> str:
+    return (reason or outcome).removeprefix(f"{outcome}: ")
+
+
 class Skip(NamedTuple):
     """The parts of a stored reason of skipped ticks (`Skipped.text`).
 

@@ -125,7 +125,7 @@ class Converter:
         ):
             _part(whole, found.steps[:-1])[found.steps[-1]] = str(found.value)
         if found and found.keyword in _OWN_JSON and hasattr(_part(value, found.steps[1:]), "model_fields_set"):
-            wrong = found._replace(steps=found.steps[1:]).text(path).rpartition(": ")[0]
+            wrong, _ = found._replace(steps=found.steps[1:]).problem_and_remedy(path)
             raise UsageError(f"{wrong} in its JSON: {_OWN_JSON[found.keyword]}")
         return whole[0]
 

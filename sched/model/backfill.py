@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import rfc3339, shifted, utc
 from rota.sched.base.errors import UsageError
-from rota.sched.base.stored_words import Skip
+from rota.sched.base.stored_words import Skip, without_outcome
 from rota.sched.model.states import STATES
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.edit import RULES
@@ -242,7 +242,7 @@ def _series_with(series: Sequence[Recorded], tick: str) -> Recorded | None:
 
 def _gap(tick: str, row: Recorded, changes: Sequence[Mapping[str, Any]]) -> Gap:
     if row.state != "skipped":
-        return Gap(tick, row.state, (row.reason or row.state).removeprefix(f"{row.state}: "))
+        return Gap(tick, row.state, without_outcome(row.state, row.reason))
     skip = Skip.of(row.reason)
     if skip.policy == "misfire" and (pause := pause_at(changes, tick)):
         return Gap(tick, "pause", f"{pause['by']} had paused the job at {pause['at']}")

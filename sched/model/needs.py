@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import loads
-from rota.sched.base.stored_words import NEEDS_JOB, through_chain
+from rota.sched.base.stored_words import NEEDS_JOB, through_chain, with_outcome
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT, result_of
 from rota.sched.model.states import SLEEPING, STATES
 
@@ -99,10 +99,9 @@ class Failure(NamedTuple):
         """The reason that history records for the waiter."""
         if self.outcome == UNKNOWN:
             return f"{NEEDS_JOB}{self.member}, whose outcome is unknown: its history was deleted"
-        reason = self.reason or self.outcome
-        if chain := through_chain(self.member, reason):
+        if chain := through_chain(self.member, self.reason or ""):
             return chain
-        reason = reason if reason.startswith(self.outcome) else f"{self.outcome}: {reason}"
+        reason = with_outcome(self.outcome, self.reason)
         return f"{NEEDS_JOB}{self.member}, which {'has' if self.outcome == 'expired' else 'was'} {reason}"
 
 

@@ -4,8 +4,10 @@ import ast
 import re
 from pathlib import Path
 
+import jinja2
 import pytest
 from rota import App, Each, Limit, NoRetry
+from rota.cli.web.charts import Bar, bars
 from rota.sched.base import stored_words
 from rota.sched.base.stored_words import Skip
 from rota.sched.client.explain import reasons
@@ -55,6 +57,24 @@ def test_no_code_compares_a_text_with_several_words():
     assert sorted(each for each in found if each[0] not in OF_OTHERS and each[1] not in NAMES) == []
 
 
+def test_no_template_compares_or_edits_words():
+    kinds, found = jinja2.nodes, []
+    for path in sorted((ROOT / "cli/web/templates").glob("*.html")):
+        for node in jinja2.Environment(autoescape=True).parse(path.read_text()).find_all(kinds.Expr):
+            name = getattr(node.node, "attr", None) if isinstance(node, kinds.Call) else getattr(node, "name", None)
+            args = getattr(node, "args", [])
+            given = args[:1] if name in READS else args if name in {"eq", "in", "selectattr", "rejectattr"} else []
+            for each in [node] if isinstance(node, kinds.Compare) else given:
+                constants = [each] if isinstance(each, kinds.Const) else each.find_all(kinds.Const)
+                found += [(path.name, one.value) for one in constants if " " in str(one.value)]
+    assert found == []
+
+
+def test_the_axis_of_a_chart_does_not_depend_on_the_words_of_its_bars():
+    chart = bars([Bar(7, "09:30", "runs: 7")], "runs")
+    assert ("<span>09:30</span>" in chart, "09:30 UTC: runs: 7" in chart) == (True, True)
+
+
 def test_one_module_of_the_model_and_one_of_each_store_know_the_times_that_stand_for_waiting():
     times, found = {"FOREVER", "BEHIND", "NEEDS", "HELD"}, set()
     for path, node in nodes("sched", "workers", "cli"):
@@ -77,6 +97,9 @@ def test_the_stored_words_are_those_of_earlier_releases():
     assert Skip.of("overlap: this tick was skipped (it ran)")[:3] == ("overlap", "this tick was skipped (it ran)", None)
     root = "it needs job a, which was cancelled"
     assert stored_words.through_chain("c", f"it needs job b, which cannot run, because {root}").endswith(f"se {root}")
+    stored = (None, "late", "expired: late")
+    assert [stored_words.with_outcome("expired", each) for each in stored] == ["expired", *["expired: late"] * 2]
+    assert [stored_words.without_outcome("expired", each) for each in stored] == ["expired", "late", "late"]
     assert stored_words.WORKS_ON == "its handler works on after its timeout or cancel"
     assert stored_words.AMBIGUOUS == "is in more than one app"
     assert stored_words.KNOWN_TO_CELERY == (
