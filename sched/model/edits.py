@@ -330,6 +330,7 @@ def revised(job_id: str, old: Definition, update: Update, now: datetime) -> Defi
     )
     requests.check_expect(new.policy, new.when)
     if new.when != old.when:
+        requests.check_when(new.when)
         warn_of_exclusions(short(job_id), new.when, now)
     return new
 

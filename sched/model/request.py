@@ -34,6 +34,7 @@ from rota.sched.model.steps import new_signal
 from rota.sched.model.submission import Submission as Submission  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import check_known
+from rota.sched.model.waits import check_unreserved
 from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -98,6 +99,7 @@ def new_job(
     """
     plain = type(call) is Call and type(when) is Once and not options and scope == "" and app is None
     if plain and _named(call) and not _carries(call):
+        check_when(when)
         own = replace(NO_POLICY, trace=trace) if (trace := current()) else NO_POLICY
         return _plain_job(call, when, own, submitter)
     check_known(options)
@@ -343,9 +345,13 @@ def _check_kinds(call: object, when: object) -> None:
 
 
 def check_when(when: object) -> None:
-    """Raises UsageError unless a value is a time or schedule."""
+    """Raises UsageError unless a value is a time or schedule that a user may give."""
     if not isinstance(when, (Once, Schedule)):
         raise UsageError(f"when is {quoted(when)}: give at(...), after(...), cron(...) or every(...)")
+    if isinstance(when, Once):
+        check_unreserved(when.at, "at")
+    else:
+        check_unreserved(when.start, "start")
 
 
 def check_expect(own: Policy, when: When | None) -> None:

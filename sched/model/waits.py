@@ -9,11 +9,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Literal
 
-from rota.sched.base.durations import shifted
+from rota.sched.base.durations import rfc3339, shifted
+from rota.sched.base.errors import UsageError
 from rota.sched.model.states import SLEEPING
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from datetime import datetime
 
 FOREVER = "9999-12-01T00:00:00.000000Z"
 """The end of a wait without a timeout. A run that sleeps in such a wait has it as its `retry_at`."""
@@ -51,7 +53,8 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
     """Says what a job or a live run waits for. `row` is its row in a list."""
     if "next_run_at" in row:
         needs = isinstance(row["policy"], dict) and "needs" in row["policy"]
-        return "jobs" if needs else "limit" if row["held"] else due_waits_for(row["next_run_at"])
+        due = None if row["next_run_at"] == NEEDS else row["next_run_at"]  # without needs, it is the job's own time
+        return "jobs" if needs else "limit" if row["held"] else due_waits_for(due)
     if row.get("ready_at") == BEHIND:
         return "turn"
     if row.get("state") in {SLEEPING, "retrying"}:
@@ -73,6 +76,12 @@ def with_waits_for(row: Mapping[str, Any]) -> dict[str, Any]:
 def due_waits_for(due: str | None) -> WaitsFor:
     """Says what a job waits for, given its stored due time."""
     return next((what for what, its in DUE.items() if its == due), "time")
+
+
+def check_unreserved(time: datetime | None, what: str) -> None:
+    """Raises UsageError if a job with this due time would seem to wait for something else."""
+    if time and time.year == 9999 and (awaited := AWAITED.get(due_waits_for(due := rfc3339(time)))):
+        raise UsageError(f"{what} is {due}, which Rota reserves for a job that waits for {awaited}: give another time")
 
 
 def waiting_due(*, needs: object, order_key: str | None) -> str | None:
