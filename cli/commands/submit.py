@@ -249,7 +249,7 @@ def _described(ref: JobRef) -> dict[str, Any]:
         "arg": NEW_ARG,
         "queue": text("A new queue, from the next run on.", "QUEUE"),
         "version": count("Reject the change unless the job has this version. `rota show` prints it."),
-        "run_now": flag("--run-now", "Also start an extra run now."),
+        "run_now": flag("--run-now", "Also start an extra run of a schedule now."),
         **REASON,
     },
 )

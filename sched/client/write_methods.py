@@ -84,7 +84,8 @@ class WriteMethods(Base):
             name: a unique name for a schedule. It works like a key, but for as long as the schedule exists.
             queue: the queue of the job. Default: the handler's.
             tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.
-            retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. Each number that is set overrides the handler's.
+            retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. A dict overrides only the numbers in it.
+                A `Retry` always overrides the handler's `attempts`, `base` and `cap`, even with its defaults.
             timeout: the time limit of each attempt. Overrides the handler's.
             expires: the time after the run's due time within which each attempt has to start. Otherwise the run expires. The limit
                 no longer applies once the run has stored a step or waited.
@@ -94,7 +95,8 @@ class WriteMethods(Base):
         Raises:
             UsageError: an argument is invalid.
             Conflict: the key or name belongs to another request.
-            Refused: a member is a schedule, or would close a cycle. It is NotFound if the member does not exist. Nothing is stored.
+            Refused: a stored member is a schedule, or a member would close a cycle. It is NotFound if the member does not
+                exist. Nothing is stored.
             Unreachable: the store did not answer in time, or could not be reached. If `unknown` is true, the job may have been
                 stored. With a name, or a key without "keep" or "replace", you can safely submit it again.
         """
@@ -205,16 +207,17 @@ class WriteMethods(Base):
             arg: new values for some arguments, by name. The others stay.
             version: the version that you based your change on, from `get`. If someone has changed the job since, the update
                 fails.
-            run_now: also start an extra run now.
+            run_now: also start an extra run of a schedule now, as `trigger` does.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
             connection: changes the job in a transaction of yours, as for `submit`. The change takes effect when you commit.
             parts: new values for single fields: the parameters of `cron` and `every`, and `retry`, `timeout`, `expires`,
-                `expect` and `queue`. None restores the default, except for `queue`. A `retry` given as a dict changes only the
-                numbers in it.
+                `expect` and `queue`. None restores the default, if the field has one: `queue`, `cron` and `every` do not. A
+                `retry` given as a dict changes only the numbers in it.
 
         Raises:
-            UsageError: the change is invalid or impossible.
+            UsageError: the change is invalid.
+            Refused: you change the time of a job that waits for its `needs`, or give `run_now` where `trigger` is refused.
             NotFound: the job does not exist or has ended, or its last run is already in the broker or has begun.
             Conflict: the job has another version. The message says who changed it.
         """
@@ -291,7 +294,7 @@ class WriteMethods(Base):
     def retry(self, target: str | JobRef | RunKey) -> Plan[list[RunKey]]:
         """Ends the wait of a retrying or snoozed run, as `rota retry` does. Returns the runs whose wait has ended.
 
-        The run spends no extra attempt. It still waits for its limits, and for its queue if that is paused.
+        The run spends no extra attempt. It still waits for its limits, and for the end of a pause of its job or queue.
 
         Args:
             target: a run, as `JOB@TIME` or a `RunKey`. A job, in the forms of `get`, stands for all its retrying runs.
@@ -453,7 +456,8 @@ class WriteMethods(Base):
             runs: the runs to redrive, as `JOB@TIME`. A job stands for all its dead runs, and is refused with more than 500.
             everything: select all dead runs, without a filter.
             members_of: select the dead members of this job at all depths, instead of runs or filters.
-            args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument.
+            args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument. A run that has
+                died in `ctx.call` takes new arguments only with `from_step`.
             set_arg: new values for some arguments, by name. The others stay. (`arg` is a filter here.)
             from_step: repeat this step, and those that began after the handler had got its outcome. Default:
                 continue after the last step.

@@ -74,7 +74,8 @@ class Context(Protocol):
     def attempt(self) -> int:
         """The number of this attempt, starting at 1.
 
-        Snoozes, lost workers and errors that a breaker covers do not count. A stored step, a wait or a redrive restarts the count.
+        Snoozes, lost workers, `Unreachable` and errors that a breaker covers do not count. A stored step, a wait or a
+        redrive restarts the count.
         """
 
     @property

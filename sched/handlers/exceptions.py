@@ -63,6 +63,8 @@ class UnknownArgument(NoRetry):
 class Cancel(Exception):  # noqa: N818
     """Raise this in a handler if the work is no longer needed. The run ends as cancelled, which does not count as a failure.
 
+    If `ctx.transaction()` has already completed the run, the run stays succeeded.
+
     Args:
         reason: the reason, as `rota runs --history` shows it.
     """

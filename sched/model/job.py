@@ -258,7 +258,8 @@ class JobRef(_Typed):
 
     id: the job's id.
     duplicate: the submit has returned an existing job with the same key or name, without changing its arguments.
-    cancelled: if the existing job was cancelled, a text that says who cancelled it, when and why. That job will not run.
+    cancelled: if the existing job was cancelled before it began, a text that says who cancelled it, when and why. That
+        job will not run.
     """
 
     id: str

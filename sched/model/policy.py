@@ -58,7 +58,8 @@ class Retry:
         never: the exceptions that make the run dead at once, even if `on` includes them.
 
     A job can override the numbers with its own `retry`. `on` and `never` always come from the handler. They do not apply to
-    `RetryAfter` or `Unreachable`. A `Breaker` retries its errors even if `on` leaves them out.
+    `RetryAfter` or `Unreachable`, and `Unreachable` uses up no attempt. A `Breaker` retries its errors even if `on`
+    leaves them out.
     """
 
     attempts: int = 5

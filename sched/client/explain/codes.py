@@ -8,7 +8,7 @@ CODES = {
     "no_scheduler": "no scheduler is running",
     "no_worker": "no worker serves the queue",
     "no_handler": "a worker has received the run, but lacks its handler",
-    "unknown_argument": "a worker's code cannot read the run's arguments or steps",
+    "unknown_argument": "a worker's code cannot read the run's arguments or steps, or a child's handler is unknown",
     "not_due": "the time of the next run has not come",
     "due": "a scheduler takes it next",
     "queue_full": "its queue has reached its cap",
