@@ -217,6 +217,23 @@ def _in_order(
     return done
 
 
+def forbidden_below(store: Any, target: str, sender: Sender | None) -> Plan[int]:
+    """Counts the unfinished members at all depths that an AMQP user may not change, such as the children of its own job."""
+
+    @transaction(reads=True)
+    def count(jobs: Sequence[str]) -> Steps[int]:
+        found = 0
+        for job in jobs:
+            found += not (yield from store.permitted(sender, job))
+        return found
+
+    pairs = yield from _below(store, (yield _find(keeping_needs(store), target, sender)))
+    jobs, total = sorted({member.job_id for _, member in pairs if member.state in OPEN}), 0
+    for n in range(0, len(jobs), TOGETHER):
+        total += yield count(jobs[n : n + TOGETHER])
+    return total
+
+
 def dead_below(store: Store, target: str) -> Plan[list[str]]:
     """Returns the dead members of a job, at all depths.
 

@@ -26,7 +26,7 @@ from rota.sched.broker.messages import DIRECT_REPLY, Outgoing
 from rota.sched.broker.parked import USER_HEADER, sender
 from rota.sched.broker.topology import OWN
 from rota.sched.client.cancel import cancelling
-from rota.sched.client.members import pausing
+from rota.sched.client.members import forbidden_below, pausing
 from rota.sched.client.redrive import check_supported, dead_filter, how_to_redrive, redriving
 from rota.sched.gateway import schemas
 from rota.sched.gateway.schemas import BODY_LIMIT
@@ -265,11 +265,18 @@ def _change(target: str, change: Change[Any], store: Store) -> Plan[dict[str, An
 
 
 def _pause(target: str, change: Any, store: Store) -> Plan[dict[str, Any]]:
-    return changed((yield from pausing(store, target, change)))
+    left = (yield from _forbidden(target, change, store)) if change.members else {}
+    return changed((yield from pausing(store, target, change))) | left
 
 
 def _cancel_with_members(target: str, change: Cancel, store: Store) -> Plan[dict[str, Any]]:
-    return changed((yield from cancelling(store, target, change, {}, members=True)))
+    left = yield from _forbidden(target, change, store)
+    return changed((yield from cancelling(store, target, change, {}, members=True))) | left
+
+
+def _forbidden(target: str, change: Change[Any], store: Store) -> Plan[dict[str, int]]:
+    count = yield from forbidden_below(store, target, change.sender)
+    return {"forbidden": count} if count else {}
 
 
 def _by(delivery: Delivery, user: str) -> str:

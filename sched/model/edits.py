@@ -111,6 +111,7 @@ class Cancelled:
     targets: with filters or `members`, the ids of the jobs and the single runs (`JOB@TIME`) that were cancelled or asked to stop.
     more: whether more of them match beyond the limit.
     left_in_line: whether matching jobs stay in the lines of their order keys, because the state "waiting" did not select them.
+    forbidden: with `members`, the number of unfinished members that go on, because the user of a `BrokerClient` may not change them.
     """
 
     job: bool
@@ -120,6 +121,7 @@ class Cancelled:
     targets: tuple[str, ...] = ()
     more: bool = False
     left_in_line: bool = False
+    forbidden: int = 0
 
     def to_json(self) -> dict[str, Any]:
         """The keys are job, runs, asked and running."""

@@ -12,6 +12,7 @@ from rota.sched.base.errors import Conflict, NotFound, Refused, ResultLost, RunF
 from rota.sched.base.ids import new_job_id, short
 from rota.sched.client.client import Client
 from rota.sched.client.members import dead_below, pausing
+from rota.sched.gateway import commands
 from rota.sched.model.access import Right, Sender
 from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.edits import Pause, Resume
@@ -610,6 +611,20 @@ def test_a_sender_resumes_the_added_members_that_its_pause_has_stopped(batches: 
     batches.add("a", "b")
     assert batches.start() == []
     batches.client._do(pausing(batches.store, last, Resume("bob", sender=bob)))
+    assert batches.start() == ["b"]
+
+
+@pytest.mark.parametrize("cancels", [False, True])
+def test_the_answer_counts_the_members_that_a_sender_may_not_change(batches: Batches, *, cancels: bool) -> None:
+    batches.client.submit(_call("z"), after(60))  # creates the queue
+    batches.house.run(batches.store.access(allow=[Right("bob", "submit")]))
+    last = batches.keep(new_job(_call("last"), Once(), submitter="bob", scope="bob/", needs=[_call("a")])).id
+    batches.start()
+    batches.add("a", "b")
+    bob = Sender("bob", ["change"])
+    cancel = commands._cancel_with_members(last, commands.Cancel("bob", sender=bob), batches.store)
+    pause = commands._pause(last, Pause("bob", sender=bob, members=True), batches.store)
+    assert batches.client._do(cancel if cancels else pause)["forbidden"] == 1
     assert batches.start() == ["b"]
 
 

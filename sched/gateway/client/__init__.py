@@ -157,7 +157,9 @@ class BrokerClient:
             Unreachable: RabbitMQ or the schedulers did not answer. If `unknown` is true, the job may be cancelled, now or later.
         """
         answer = await self._send(requests.cancel(target, reason, running=running, members=members))
-        return Cancelled(answer["job"], answer["runs"], answer["asked"], answer["running"])
+        return Cancelled(
+            answer["job"], answer["runs"], answer["asked"], answer["running"], forbidden=answer.get("forbidden", 0)
+        )
 
     async def signal(self, target: str | JobRef, name: str, value: Any = None, *, key: str | None = None) -> Signalled:
         """Sends a signal to a job, which receives it with `ctx.wait_for`. Once this returns, a scheduler has stored the signal.
