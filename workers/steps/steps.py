@@ -205,7 +205,7 @@ class Steps(StepState):
                     raise strayed
                 self._replays &= bool(call.outcome)
                 if self.stored:
-                    yield from self.added_errors.check(call)
+                    yield from self.added_errors.check(call, handled)
                 if self._unsettled:
                     yield from self._unsettled.check(self, call)
                 yield from self.detours.check(call, handled)

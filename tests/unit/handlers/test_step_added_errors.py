@@ -1,10 +1,12 @@
 """The error of a step that a deploy has added starts no undoing that misses the stored steps below it."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
 from rota import Cancel, Context, NoRetry, Retry, after, step
+from rota.workers.steps.tasks import branches
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import other, outcomes, reason
@@ -187,3 +189,71 @@ def test_the_worker_warns_of_a_step_that_is_added_to_an_undone_saga(start, caplo
     added["hotel"] = lambda ctx: ctx.step("trial", int)
     box.advance("1d")
     assert "new step 'trial', although it has already acted on the error of the later step 'pay'" in caplog.text
+
+
+@pytest.mark.parametrize("failures", [1, 3])
+@pytest.mark.parametrize("way", ["in a thread", "undone in a thread", "finally"])
+def test_a_shipped_order_is_not_refunded(start, monkeypatch, way, failures):
+    monkeypatch.setattr(branches, "PATIENCE", 0.1)
+    effects, divisors = [], [1, *[0] * failures]
+
+    def flow(ctx: Context):
+        def run(where, function, *args):
+            with ThreadPoolExecutor() as pool:
+                return pool.submit(function, *args).result() if way == where else function(*args)
+
+        def order():
+            try:
+                try:
+                    if effects:
+                        ctx.step("audit", lambda: 1 / divisors.pop())
+                finally:
+                    if way == "finally":
+                        ctx.step("unlock", int)
+                ctx.step("ship", effects.append, "ship")
+            except ZeroDivisionError:
+                run("undone in a thread", ctx.step, "refund", effects.append, "refund")
+
+        run("in a thread", order)
+        ctx.sleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert (outcomes(box)[-1], effects) == ("succeeded" if failures == 1 else "dead", ["ship"])
+
+
+def test_a_step_that_awaits_its_retry_counts_as_stored(start):
+    added = []
+
+    def flow(ctx: Context):
+        with suppress(NoRetry):
+            for each in added:
+                each(ctx)
+            ctx.step("hotel", down)
+
+    box, _ = start(flow)
+    added.append(ADDED["final"])
+    box.advance("1h")
+    assert outcomes(box) == ["retry", "dead"]
+
+
+def test_the_passing_error_of_an_allowed_fallback_is_still_retried(start):
+    added, undone, divisors = {}, [], [1, 0]
+
+    def fall_back(ctx):
+        with suppress(NoRetry):
+            ctx.step("audit", refuse)
+        ctx.step("backup", lambda: 1 / divisors.pop())
+
+    box, job = start(saga(added, undone))
+    added["hotel"] = fall_back
+    box.advance("1h")
+    assert (redrive(box, job, from_step="audit"), undone) == ("succeeded", ["car", "hotel"])
+
+
+def test_a_saga_undoes_its_steps_after_a_deploy_has_removed_a_failing_one(start):
+    added, undone = {"hotel": ADDED["own retries"]}, []
+    box, _ = start(saga(added, undone))
+    added.clear()
+    box.advance("1h")
+    assert (outcomes(box)[-1], undone) == ("succeeded", ["car", "hotel"])

@@ -16,19 +16,21 @@ from __future__ import annotations
 
 import asyncio
 import json
+import threading
 import time
 from collections import defaultdict
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.shell import word
 from rota.sched.handlers.exceptions import Suspend
 from rota.workers.attempts.attempt import FailedStep, Halt
-from rota.workers.attempts.judge_attempt import off_path, summary_of
+from rota.workers.attempts.judge_attempt import DETAILS, off_path, summary_of
 from rota.workers.steps import log
 from rota.workers.steps.tasks import branches
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Work
@@ -48,12 +50,14 @@ class _Early(NamedTuple):
 
     ahead: the stored calls that come after it, the next one first.
     born: the number of the handler's asyncio tasks at the time.
+    thread: the thread of the call. None for the handler's own.
     """
 
     call: Call
     error: BaseException
     ahead: list[Step]
     born: int
+    thread: int | None
 
 
 class AddedErrors:
@@ -64,7 +68,7 @@ class AddedErrors:
         self._rows: list[Step] = []
         self._errors: list[Step] = []
         self._following = defaultdict[int, list["Step"]](list)
-        """The stored calls, those that have failed, and all of them by the turn after which they have begun."""
+        """The stored calls, those that have failed, and the calls by the turn after which they have begun."""
         self._turns = {0}
         self._passed: Step | None = None
         """The turns of the outcomes so far, and the stored call in whose place the latest ones have run."""
@@ -87,10 +91,12 @@ class AddedErrors:
                 self._stored_accepted = max([self._stored_accepted, *note.get("accepted", ())])
             elif not (row.is_timer or row.is_note):
                 self._rows.append(row)
-                self._following[_place_of(row)].append(row)
+                if row.ended_at or not row.error:  # deploys often remove a failing step, and no later one is added then
+                    self._following[_place_of(row)].append(row)
         self._errors = [row for row in self._rows if row.error and row.ended_at]
         redriven = self._noted.keys() - {row.name for row in self._rows}
         self._accepted = max([self._stored_accepted, *(self._noted[name] for name in redriven)])
+        self._rows = [row for row in self._rows if row.call_of not in self._noted]  # a rollback removes those steps
 
     # The handler's place among its stored calls.
 
@@ -134,29 +140,37 @@ class AddedErrors:
             return
         self._rows = [row for row in self._rows if row.name not in steps.occurrences]
         ahead, tasks = self._ahead(call, self._rows), steps.tasks_of(call)
-        if any(_has_effect(row) and row.number > self._accepted for row in ahead):
-            self._early.append(_Early(call, error, ahead, tasks.tree.born if tasks else 0))
-            if self._noted.get(call.name, 0) <= self._accepted:
+        if any(map(_has_effect, ahead)):
+            self._early.append(early := _Early(call, error, ahead, tasks.tree.born if tasks else 0, self._thread(call)))
+            if not self._is_accepted(early) and self._noted.get(call.name, 0) <= self._accepted:
                 yield from steps.note(call, _KEPT, added_error=[call.name])
 
-    def check(self, call: Call) -> Work[None]:
-        """Ends the attempt before a call that may act on such an error."""
-        steps, limit = self._steps, time.monotonic() + branches.PATIENCE
+    def check(self, call: Call, handled: BaseException | None) -> Work[None]:
+        """Ends the attempt before a call that may act on such an error. `handled` is the one that the caller is handling."""
+        steps = self._steps
         yield from self._store_notes(call)
-        for each in [*self._early]:
-            acts, tasks = self._may_act_on(each, call), steps.tasks_of(call)
-            while acts and tasks and self._is_away(each) and time.monotonic() < limit:
-                # Another task may be on its way to the stored call. A halt would also cut running steps off.
-                if not (steps.runs_a_function() or (yield tasks.look_from_outside()).working):
-                    break
-                yield asyncio.sleep(branches.LOOK_SECONDS)
-            if not self._is_away(each):
+        for each in [each for each in self._early if self._may_know(call, each)]:
+            handling = steps.failures.of(each.error) in steps.failures.behind(handled)
+            is_away, halt = partial(self._is_away, each, handling=handling), self._halt(each)
+            acts = not call.outcome or (call.branch, self._thread(call)) == (each.call.branch, each.thread)
+            if halt and acts:
+                yield from self._await_others(call, each, is_away)
+            if not (halt and is_away()):
                 self._early = [other for other in self._early if other is not each]
-                yield from steps.note(call, _KEPT, came_back=[each.call.name])
+                if not self._is_accepted(each):
+                    yield from steps.note(call, _KEPT, came_back=[each.call.name])
             elif acts:
-                steps.halt(self._halt(each))
+                steps.halt(halt)
                 raise Suspend
         self._warn_if_undone(call)
+
+    def _await_others(self, call: Call, early: _Early, is_away: Callable[[], bool]) -> Work[None]:
+        """Other tasks and threads may be on their way to the stored calls. A halt would also cut their running steps off."""
+        steps, tasks, limit = self._steps, self._steps.tasks_of(call), time.monotonic() + branches.PATIENCE
+        while is_away() and time.monotonic() < limit and not steps.attempt.halt:
+            if not (early.thread or steps.runs_a_function() or (tasks and (yield tasks.look_from_outside()).working)):
+                return
+            yield (asyncio.sleep if call.awaited else time.sleep)(branches.LOOK_SECONDS)
 
     def _store_notes(self, call: Call) -> Work[None]:
         """Keeps the facts that the next failure of a step would erase, because it writes that step's row anew."""
@@ -183,31 +197,43 @@ class AddedErrors:
 
     def halt(self) -> Halt | None:
         """The end of an attempt whose handler returns or changes the store after such an error."""
-        return next((self._halt(each) for each in self._early if self._is_away(each)), None)
+        return next(filter(None, (self._halt(each) for each in self._early if self._is_away(each))), None)
 
-    def _is_away(self, early: _Early) -> bool:
-        """A deploy may have added another step, too, but Rota cannot tell that from an undoing."""
-        return early.ahead[0].name not in self._steps.occurrences
+    def _is_away(self, early: _Early, *, handling: bool = False) -> bool:
+        """A stored step in a `finally` block does not end the error. One of version 0.5 may be the reaction to this error."""
+        later = (row for row in early.ahead if handling and _has_effect(row) and row.after_turn is not None)
+        return any(row.name not in self._steps.occurrences for row in (early.ahead[0], *later))
 
-    def _may_act_on(self, early: _Early, call: Call) -> bool:
+    def _is_accepted(self, early: _Early) -> bool:
+        return all(row.number < self._accepted for row in early.ahead if _has_effect(row))
+
+    def _thread(self, call: Call) -> int | None:
+        return threading.get_ident() if self._steps.in_thread(call) else None
+
+    def _may_know(self, call: Call, early: _Early) -> bool:
+        """Whether an error can have reached a caller, or the code that has started the caller since."""
         failed = early.call.branch
         if not (failed and call.branch and call.order is early.call.order):
-            return not self._steps.in_thread(call)  # other threads may yet come to the stored calls
-        origin = next((each for each in call.branch.lineage() if each.born <= early.born), None)
-        return call.branch is failed or (not call.outcome and origin in {*failed.lineage()})
+            return not call.outcome or self._thread(call) in {None, early.thread}
+        return next((each for each in call.branch.lineage() if each.born <= early.born), None) in {*failed.lineage()}
 
-    def _halt(self, early: _Early) -> Halt:
+    def _halt(self, early: _Early) -> Halt | None:
+        """A retry, or else the stop of the run. None if a person has allowed the handler to go on."""
         steps, name = self._steps, early.call.name
         failure = steps.failures.of(early.error)
-        if failure and failure.row and not (failure.step.last or failure.step.stored):
-            return steps.halt_for(early.error, failure.step)
-        stored = next(filter(_has_effect, early.ahead)).name
+        step = failure.step if failure and not failure.step.stored else None
+        if step and not step.last and (retry := steps.halt_for(early.error, step)).end.kind != "dead":
+            return retry
+        if self._is_accepted(early):
+            return None
+        stored = min(filter(_has_effect, early.ahead), key=lambda row: row.name in steps.occurrences).name
+        mend = "mend the cause or " if step and "stored" not in getattr(early.error, DETAILS, ()) else ""
         error = off_path(
             name,
-            f"the new step {name!r} has failed before the handler has come back to its stored step {stored!r}. Rota has stopped "
-            "the run, because a saga would now undo only a part of its steps: mend the cause or take the deploy back, and redrive "
-            f"the run. Only if the handler may act on this error, as with a fallback, redrive it with --from-step={word(name)}. "
-            f"The error was {summary_of(early.error)}",
+            f"step {name!r} has failed before the handler has come back to its stored step {stored!r}, because a deploy or data "
+            f"from outside the steps has changed its path. A saga would now undo only a part of its steps: {mend}take the change "
+            f"back, and redrive the run. If the handler may act on errors without {stored!r} and the steps after it, redrive with "
+            f"--from-step={word(name)} instead. The error was {summary_of(early.error)}",
         )
         error.__cause__ = early.error
         return steps.halt_for(error, FailedStep())
@@ -219,5 +245,5 @@ def _place_of(row: Step) -> int:
 
 
 def _has_effect(row: Step) -> bool:
-    """Whether a row is a call of children, or the outcome of a function."""
-    return bool((row.call_id and not row.error) or (row.ended_at and not (row.until or row.is_cancelled)))
+    """Whether a row shows that children were called, or that a function has returned or failed."""
+    return bool(row.call_id or row.error or (row.ended_at and not (row.until or row.is_cancelled)))
