@@ -74,7 +74,7 @@ def rota_command(
         user: the user that the command belongs to. A worker cannot switch users, so it has to run as this user already.
 
     Raises:
-        RuntimeError: the exit status is not 0. The message contains the end of the output.
+        RuntimeError: the exit status is not 0, or Rota has stopped the command. The message contains the end of the output.
         NoRetry: the worker runs as another user.
     """
     import pwd  # noqa: PLC0415 - Windows lacks it, and has to import apps with this handler
@@ -116,13 +116,15 @@ def rota_command(
         kept = bytearray()
         reader = threading.Thread(target=_keep_end, args=(process.stderr, kept), daemon=True)
         reader.start()
-        status = process.wait() if isolated else _wait(ctx, process)
+        stopped = not isolated and _stop_if_cancelled(ctx, process)
+        status = process.wait()
     reader.join(_POLL)  # a background process may keep the pipe open for a long time
     text = bytes(kept).decode(errors="replace")[-KEPT:].replace("\0", "\ufffd")
-    if status != 0:
+    if status != 0 or stopped:  # many programs exit with 0 after SIGTERM, although their work is not done
         names = {each.value: each.name for each in signal.Signals}  # most real-time signals have no name
         how = f"signal {names.get(-status, -status)}" if status < 0 else f"exit status {status}"
-        raise RuntimeError(f"{how} of {command!r:.200}: {text[-1_700:]}")  # a stored message has at most 2,000
+        why = ", which Rota has stopped for a timeout, a cancel or a worker's stop" * stopped
+        raise RuntimeError(f"{how} of {command!r:.200}{why}: {text[-1_700:]}")  # a stored message has at most 2,000
     return {"exit": 0, "output": text}
 
 
@@ -147,17 +149,19 @@ def _leave_guards() -> None:
         _GUARDS.pop().close()
 
 
-def _wait(ctx: Context, process: subprocess.Popen[bytes]) -> int:
-    """Waits for the command to end, and returns its exit status. Stops the command if the attempt is cancelled."""
-    while not ctx.cancelled:
+def _stop_if_cancelled(ctx: Context, process: subprocess.Popen[bytes]) -> bool:
+    """Waits for the command to end, and stops it if the attempt is cancelled before. Returns whether it has done so."""
+    while process.poll() is None and not ctx.cancelled:
         with suppress(subprocess.TimeoutExpired):
-            return process.wait(_POLL)
+            process.wait(_POLL)
+    if process.returncode is not None:
+        return False
     _send("TERM", process.pid)
     deadline = time.monotonic() + GRACE
     while time.monotonic() < deadline and (process.poll() is None or _send("0", process.pid)):
         time.sleep(_POLL / 2)
     _send("KILL", process.pid)
-    return process.wait()
+    return True
 
 
 def _send(name: str, session: int) -> bool:
@@ -167,7 +171,7 @@ def _send(name: str, session: int) -> bool:
 
 
 def _give_time(_code: int) -> None:
-    """Lets `_wait` send SIGTERM, and the commands react, before a worker exits at the end of its drain."""
+    """Lets `_stop_if_cancelled` send SIGTERM, and the commands react, before a worker exits at the end of its drain."""
     if _GUARDS:
         time.sleep(1)
 

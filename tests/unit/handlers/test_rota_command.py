@@ -93,6 +93,15 @@ def test_a_child_that_outlives_its_cancelled_shell_has_the_grace_time_to_end(tmp
         assert select.select([pipe], [], [], 20)[0], "the child still has the pipe open"
 
 
+def test_a_command_that_rota_has_stopped_fails_even_if_it_exits_with_0(tmp_path):
+    class CancelledWhenReady(SimpleNamespace):
+        cancelled = property(lambda _: (tmp_path / "ready").exists())
+
+    command = "trap 'exit 0' TERM; sh -c ': > ready; exec sleep 60' & wait"
+    with pytest.raises(RuntimeError, match=r"exit status 0 .* Rota has stopped"):
+        rota_command(CancelledWhenReady(**vars(context())), command, env={"HOME": str(tmp_path)})
+
+
 def test_a_variable_reaches_bash_although_sh_would_drop_its_name():
     assert rota_command(context(), "printenv a.b", env={"SHELL": "/bin/bash", "a.b": "1"})["output"] == "1\n"
 
