@@ -80,6 +80,13 @@ class Returns:
             return stored if loses(stored, loaded) else loaded
         return stored
 
+    def load_typed(self, stored: Any) -> Any:
+        """Like `load`, but never returns plain JSON in place of an annotated class. Raises UsageError instead."""
+        if stored is None or self._conversion.converter is None:
+            return self.load(stored)
+        loaded = self._conversion.load(stored, PATH)
+        return stored if _is_builtin(loaded) and loses(stored, loaded) else loaded
+
     def changes(self, value: Any, text: str) -> bool:
         """Whether a result comes back from its JSON text as plain values that differ from it."""
         return _is_builtin(loaded := self.load(loads(text))) and loaded != value

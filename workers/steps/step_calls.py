@@ -36,6 +36,7 @@ from rota.sched.store.common.older_members import OlderMembers
 from rota.sched.store.transaction import transaction
 from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import DETAILS, call_again, off_path, summary_of
+from rota.workers.steps.step_functions import misfit
 from rota.workers.steps.step_waits import POLL_SECONDS, deadline, length_of
 
 if TYPE_CHECKING:
@@ -107,9 +108,9 @@ def call_all(  # noqa: PLR0913 - as `ctx.call_all`
     found = outcomes_of(str(row.result))
     try:
         own = [found[place] for place in _places(name, row, prints, len(found))]
-    except NoRetry as error:
-        raise steps.refuse(error) from None
-    results = [_result(name, each, its, final=True) for each, its in zip(children, own, strict=True)]
+        results = [_result(name, each, its, final=True) for each, its in zip(children, own, strict=True)]
+    except (NoRetry, UsageError) as error:
+        raise steps.refuse(error if isinstance(error, NoRetry) else misfit(name, error)) from None
     errors = [each for each in results if isinstance(each, ChildFailed | ResultLost)]
     steps.failures.note_missed(name, *errors)  # the handler may act on a returned error, and raise it later
     if errors and not every:
@@ -266,7 +267,7 @@ def _result(name: str, own: Submission | None, outcome: Outcome, *, final: bool 
     child = f"child {job_id}" + (f" of handler {call.handler}" if call else "")
     error: Any
     if state == "succeeded" and not reason:
-        return call.returns.load(result) if call and call.returns else result
+        return call.returns.load_typed(result) if call and call.returns else result
     if state == "succeeded":
         error = LostResultError(
             f"{child} has succeeded, but {reason}; to go on without it, catch ResultLost and redrive"

@@ -56,10 +56,15 @@ class Function(NamedTuple):
         try:
             return self.conversion.load(json.loads(text), "the result")
         except UsageError as error:
-            remedy = "correct the annotation, give the step a new name, or redrive the run with --from-step"
-            raise UnknownArgument(
-                f"the result of step {name!r} does not fit the return annotation of its function ({error}): {remedy}"
-            ) from None
+            raise misfit(name, error) from None
+
+
+def misfit(step: str, error: UsageError) -> UnknownArgument:
+    return UnknownArgument(
+        f"the result of step {step!r} does not fit the return annotation of its function ({error}): deploy an annotation that "
+        "accepts the stored result, for example with a default for a new field. A new name for the step, or a redrive "
+        "with --from-step, would repeat its effect"
+    )
 
 
 def conversion_of(function: Callable[..., Any]) -> Conversion:

@@ -113,7 +113,7 @@ def _refused(run: Row) -> Iterator[Reason]:
     queue, last = run["queue"], _last_error(run)
     if last.get("type") == "UnknownArgument" and last.get("interruption"):
         text = f"A worker has deferred {run_text(run, 'the')}, because it cannot read its data: {last['message']}."
-        yield Reason("unknown_argument", f"{text} The run needs a worker with newer code.", serve(queue))
+        yield Reason("unknown_argument", f"{text} The run needs a worker whose code accepts that data.", serve(queue))
     elif run["unknown_since"]:
         text = f"{run_text(run)} needs handler {run['handler']}. No worker of queue {queue} has had it since"
         yield Reason("no_handler", f"{text} {time_text(run['unknown_since'])}.", serve(queue))

@@ -758,3 +758,39 @@ def test_many_parked_calls_do_not_starve_a_running_step(start, monkeypatch):
 
     box, _ = start(flow)
     assert outcomes(box) == ["sleep"]
+
+
+@dataclass
+class Taxed(Price):
+    tax: int
+
+
+@dataclass
+class Undated:
+    amount: Decimal
+
+
+@pytest.mark.parametrize("new", [Taxed, Undated])
+@pytest.mark.parametrize("way", ["step", "call", "call_all"])
+def test_a_result_never_comes_as_a_dict_after_a_deploy_has_changed_its_class(way, new):
+    def changed() -> new: ...
+
+    functions, seen = [price], []
+
+    def flow(ctx: Context):
+        call = App("shop").handler(name="price")(functions[-1]).call()
+        with suppress(Exception):
+            given = {"step": functions[-1], "call": call, "call_all": [call]}[way]
+            result = getattr(ctx, way)("price", given)
+            seen.append(type(result[0] if way == "call_all" else result))
+        ctx.sleep("rest", 60)
+
+    app = App("shop")
+    app.handler(price)
+    handler = app.handler(name="flow")(flow)
+    with Sandbox(app) as box:
+        box.client.submit(handler.call())
+        box.run_due()
+        functions.append(changed)
+        box.advance("61s")
+        assert (outcomes(box)[-1], seen) == (("snooze", [Price]) if new is Taxed else ("succeeded", [Price, Undated]))
