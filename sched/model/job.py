@@ -82,6 +82,8 @@ class ResultType(Protocol):
 
     def load(self, stored: Any) -> Any: ...
 
+    def load_typed(self, stored: Any) -> Any: ...
+
 
 class _Typed:
     """A mixin that remembers a handler's result type.
