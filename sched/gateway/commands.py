@@ -265,7 +265,7 @@ def _change(target: str, change: Change[Any], store: Store) -> Plan[dict[str, An
 
 
 def _pause(target: str, change: Any, store: Store) -> Plan[dict[str, Any]]:
-    left = (yield from _forbidden(target, change, store)) if change.members else {}
+    left = (yield from _forbidden(target, change, store)) if change.members and isinstance(change, Pause) else {}
     return changed((yield from pausing(store, target, change))) | left
 
 
