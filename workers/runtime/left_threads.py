@@ -89,6 +89,14 @@ def works_for(attempt: object, *, failed: bool) -> bool:
     return bool(_WORK or STARTED) and next(working_for(attempt, failed=failed), None) is not None
 
 
+def has_threads(attempt: object) -> bool:
+    """Whether a pool or a plain thread has unfinished work of an attempt. Unlike `works_for`, this starts no time limit."""
+    started = (work for work, its in STARTED.copy().items() if its.attempt is attempt)
+    return any(
+        isinstance(work, Future | threading.Thread) and _is_working(work) for work in (*counted(attempt), *started)
+    )
+
+
 def working_for(attempt: Any, *, failed: bool) -> Iterator[Work]:
     for work, (owner, awaited) in _WORK.copy().items():
         if owner is attempt and (awaited or failed) and _is_working(work) and not _is_idle(work):

@@ -54,13 +54,7 @@ def wait_for(  # noqa: PLR0913, PLR0917 - as `ctx.wait_for`
             raise UsageError(why)  # noqa: TRY301
     except UsageError as error:
         raise steps.refuse(error) from None
-
-    def outcome(call: Call) -> Work[Step]:
-        step = yield from _wait(steps, handled, ... if timeout is None else timeout, "timeout", call)
-        if step.signal_name is None and default is ...:
-            yield from steps.added_errors.note_error(call, NoSignal(f"no signal has come by {step.until}"))
-        return step
-
+    outcome = partial(_wait, steps, handled, ... if timeout is None else timeout, "timeout")
     own = " or ".join(sorted(names)) if name is None else name
     rename = partial(_former_name, steps) if name is None else None
     step = yield from steps.visit(own, names, outcome, awaited=awaited, rename=rename)

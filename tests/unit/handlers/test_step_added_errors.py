@@ -1,15 +1,17 @@
 """The error of a step that a deploy has added starts no undoing that misses the stored steps below it."""
 
 import asyncio
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from rota import Cancel, Context, NoRetry, Retry, after, step
+from rota import Cancel, Context, NoRetry, NoSignal, Retry, after, step
 from rota.workers.steps.tasks import branches
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import other, outcomes, reason
+from tests.waiting import until
 
 start = test_steps.start
 
@@ -27,8 +29,6 @@ ADDED = {
     "final": lambda ctx: ctx.step("audit", refuse),
     "own retries": lambda ctx: ctx.step("audit", step(retry=Retry(attempts=2))(lambda: 1 / 0)),
     "second step": lambda ctx: (ctx.step("log", int), ctx.step("audit", down)),
-    "after a sleep": lambda ctx: (ctx.sleep("cool", 60), ctx.step("audit", down)),
-    "wait": lambda ctx: ctx.wait_for("audit", timeout=60),
     "child": lambda ctx: ctx.call("audit", other(ctx), after("1d"), timeout=60),
 }
 
@@ -257,3 +257,60 @@ def test_a_saga_undoes_its_steps_after_a_deploy_has_removed_a_failing_one(start)
     added.clear()
     box.advance("1h")
     assert (outcomes(box)[-1], undone) == ("succeeded", ["car", "hotel"])
+
+
+@pytest.mark.parametrize("then", ["wait", "step"])
+def test_a_handler_that_has_skipped_a_stored_call_may_fall_back_after_its_next_wait(start, then):
+    calls = []
+
+    def flow(ctx: Context):
+        calls.append(1)
+        if len(calls) == 1:  # as for a query outside the steps
+            ctx.call("account", other(ctx))
+        try:
+            ctx.wait_for("approved", timeout=60) if then == "wait" else ctx.sleep("rest", 60)
+            ctx.step("card", refuse)
+        except (NoRetry, NoSignal):
+            ctx.step("invoice", int)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "sleep", "succeeded"]
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda ctx: ctx.wait_for("audit", timeout=60),
+        lambda ctx: (ctx.sleep("audit", 60), ctx.step("check", refuse)),
+        lambda ctx: ctx.call("audit", other(ctx)) or refuse(),
+    ],
+)
+def test_the_worker_warns_if_a_saga_leaves_out_a_step_after_an_added_wait_or_child(start, caplog, call):
+    added = {}
+    box, _ = start(saga(added, []))
+    added["hotel"] = call
+    box.advance("1h")
+    assert "new step 'audit', and has left out its stored step 'hotel'" in caplog.text
+
+
+def test_a_fallback_waits_for_a_thread_that_is_on_its_way_to_a_stored_step(start):
+    uploads = []
+
+    def flow(ctx: Context):
+        def upload():
+            time.sleep(0.5 * len(uploads))  # work outside the steps
+            uploads.append(ctx.step("upload", int))
+
+        card = refuse if uploads else lambda: until(lambda: bool(uploads)) and down()
+        with ThreadPoolExecutor() as pool:
+            future = pool.submit(upload)
+            try:
+                ctx.step("card", card)
+            except NoRetry:
+                ctx.step("invoice", int)
+            future.result()
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["retry", "succeeded"]

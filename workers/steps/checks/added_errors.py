@@ -26,6 +26,7 @@ from rota.sched.base.shell import word
 from rota.sched.handlers.exceptions import Suspend
 from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import DETAILS, off_path, summary_of
+from rota.workers.runtime.left_threads import has_threads
 from rota.workers.steps import log
 from rota.workers.steps.tasks import branches
 
@@ -61,7 +62,7 @@ class _Early(NamedTuple):
 
 
 class AddedErrors:
-    """The errors of added steps, waits and children in one attempt."""
+    """The errors of added steps and children in one attempt."""
 
     def __init__(self, steps: StepState) -> None:
         self._steps = steps
@@ -101,11 +102,18 @@ class AddedErrors:
     # The handler's place among its stored calls.
 
     def note_outcome(self, call: Call, turn: int) -> None:
-        """Moves the place on. An added step of a sync handler gets the highest turn, which says nothing about its place."""
+        """Moves the place on. An added step of a sync handler gets the highest turn, which says nothing about its place.
+
+        The end of a wait always moves it. Otherwise one skipped call would make all later steps of the run count as added.
+        """
         if not self._rows:
             return
+        doubts, waits = self._steps.doubts, call.signals is not None
+        if waits and not call.outcome and doubts.is_replaying() and self._ahead(call, self._rows):
+            doubts.note_new(call.name, None)  # the attempt in which it was new has ended with its sleep
         passed, self._passed = self._passed, None
-        if not (call.order or self._steps.in_thread(call) or self._removed_before(call)):
+        is_step = call.children or not waits
+        if is_step and not (call.order or self._steps.in_thread(call) or self._removed_before(call)):
             rivals = (*filter(None, [passed]), *self._following[self.place], *self._following[call.after_turn])
             self._passed = next(iter(self._older(call, rivals)), None)
         self.place = self.place if self._passed else turn
@@ -168,7 +176,8 @@ class AddedErrors:
         """Other tasks and threads may be on their way to the stored calls. A halt would also cut their running steps off."""
         steps, tasks, limit = self._steps, self._steps.tasks_of(call), time.monotonic() + branches.PATIENCE
         while is_away() and time.monotonic() < limit and not steps.attempt.halt:
-            if not (early.thread or steps.runs_a_function() or (tasks and (yield tasks.look_from_outside()).working)):
+            busy = early.thread or has_threads(steps.attempt) or steps.runs_a_function()
+            if not (busy or (tasks and (yield tasks.look_from_outside()).working)):
                 return
             yield (asyncio.sleep if call.awaited else time.sleep)(branches.LOOK_SECONDS)
 
