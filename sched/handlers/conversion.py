@@ -180,9 +180,16 @@ class Converter:
         try:
             if loses(given, loaded) or not (given == dumped or _equal(self._flat(given), self._flat(loaded))):
                 return False
-            return same(self._adapter.validate_python(given), loaded)
+            return same(self._adapter.validate_python(given), loaded) and not self._drops_keys(given, loaded)
         except ValueError:
             return bool(given == dumped)  # a strict model takes the text of a UUID only from JSON
+
+    def _drops_keys(self, given: Any, loaded: Any) -> bool:
+        """Whether a dict that the annotation allows as it is has lost keys to a dataclass in the same union."""
+        try:
+            return loses(given, self._flat(loaded)) and same(given, self._adapter.validate_python(given, strict=True))
+        except ValueError:
+            return False
 
     def _flat(self, value: Any) -> Any:
         """Returns a value with its objects as dictionaries."""

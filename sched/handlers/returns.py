@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from types import UnionType
+from typing import TYPE_CHECKING, Annotated, Any, Union, get_args, get_origin
 
 from rota.sched.base import plain_json
 from rota.sched.base.arguments import quoted
@@ -81,11 +82,15 @@ class Returns:
         return stored
 
     def load_typed(self, stored: Any) -> Any:
-        """Like `load`, but never returns plain JSON in place of an annotated class. Raises UsageError instead."""
-        if stored is None or self._conversion.converter is None:
+        """Like `load`, but raises UsageError if the annotation names a class, and does not accept the result."""
+        if stored is None or not self._has_objects:
             return self.load(stored)
         loaded = self._conversion.load(stored, PATH)
-        return stored if _is_builtin(loaded) and loses(stored, loaded) else loaded
+        return stored if loses(stored, loaded) else loaded
+
+    @cached_property
+    def _has_objects(self) -> bool:
+        return self._conversion.converter is not None and _names_a_class(return_hint(self._function))
 
     def changes(self, value: Any, text: str) -> bool:
         """Whether a result comes back from its JSON text as plain values that differ from it."""
@@ -101,6 +106,13 @@ class Returns:
             return _is_builtin(self.load(loads(_dumps_json(value))))
         except (TypeError, ValueError):
             return False
+
+
+def _names_a_class(hint: Any) -> bool:
+    """Whether an annotation has a class that JSON lacks. A TypedDict does not count, because its values are dicts."""
+    kind = get_origin(hint) or hint
+    is_class = isinstance(kind, type) and kind not in {Any, Annotated, Union, UnionType, *plain_json.CLASSES}
+    return (is_class and not issubclass(kind, dict | list)) or any(map(_names_a_class, get_args(hint)))
 
 
 def _is_builtin(value: Any) -> bool:
