@@ -42,6 +42,7 @@ FOOTNOTE = "_rota_footnote"
 """The attribute of an exception for a last line of its stored traceback. `add_note` does not work on every exception."""
 ONE_BLOCK = "a transaction block completes the run, so put it last, and give each earlier block checkpoint=..."
 UNDONE = "If it has undone earlier steps, finish any undoing that is missing, and submit a new job with a new key"
+WITHOUT_RESULT = "; to go on without it, catch ResultLost and redrive, unless the handler has undone earlier steps"
 _SUSPECT = 2
 """After this many errors, the run itself may be the cause of its next error, and not the service that it calls.
 
@@ -174,7 +175,8 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
             f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "
             f"path. Code that may succeed next time belongs in a step. Check what {then} has done. {UNDONE}"
         )
-    summary = summary.removesuffix(wait_again(str(step.name))).removesuffix(call_again(str(step.name)))
+    for advice in (wait_again(str(step.name)), call_again(str(step.name)), WITHOUT_RESULT):
+        summary = summary.removesuffix(advice)
     retries = (
         ""
         if step.retry or isinstance(error, NoRetry)
@@ -183,8 +185,8 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     return (
         f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {then}, so each resume "
         f"raises it again.{retries} A redrive undoes nothing, so check what the handler has done since. "
-        f"{UNDONE}. Otherwise use `rota redrive {attempt.run.key} "
-        f"--from-step={word(str(step.name))}`"
+        f"{UNDONE}. Otherwise, if all that the step or its children have committed may happen again, use "
+        f"`rota redrive {attempt.run.key} --from-step={word(str(step.name))}`"
     )
 
 

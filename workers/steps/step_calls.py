@@ -35,7 +35,7 @@ from rota.sched.store.common.needs.graph import left_of
 from rota.sched.store.common.older_members import OlderMembers
 from rota.sched.store.transaction import transaction
 from rota.workers.attempts.attempt import FailedStep, Halt
-from rota.workers.attempts.judge_attempt import DETAILS, call_again, off_path, summary_of
+from rota.workers.attempts.judge_attempt import DETAILS, WITHOUT_RESULT, call_again, off_path, summary_of
 from rota.workers.steps.step_functions import misfit
 from rota.workers.steps.step_waits import POLL_SECONDS, deadline, length_of
 
@@ -59,6 +59,9 @@ TOGETHER = 100
 
 class LostResultError(ResultLost, NoRetry):
     """A child has succeeded, but has no stored result. That is no ChildFailed, because a handler must not undo anything for it."""
+
+
+LostResultError.__name__ = ResultLost.__name__  # the name that users know
 
 
 def call_one(steps: Steps, name: str, item: Any, when: Any, options: dict[str, Any], **how: Any) -> Work[Any]:
@@ -269,9 +272,7 @@ def _result(name: str, own: Submission | None, outcome: Outcome, *, final: bool 
     if state == "succeeded" and not reason:
         return call.returns.load_typed(result) if call and call.returns else result
     if state == "succeeded":
-        error = LostResultError(
-            f"{child} has succeeded, but {reason}; to go on without it, catch ResultLost and redrive"
-        )
+        error = LostResultError(f"{child} has succeeded, but {reason}{WITHOUT_RESULT}")
     elif state == "dead" and not final:
         error = ChildFailed(f"{child} is dead: {reason}; `rota explain {job_id}` says whether it can run again")
     else:

@@ -131,7 +131,7 @@ class Steps(StepState):
             or self._shifts.left_out(self._order)
         ):
             self.attempt.halt = Halt(judge(self.attempt, None, strayed, 0.5), strayed)
-        if replaced := self.doubts.replaced(returned=returned):
+        if not self.added_errors.halt() and (replaced := self.doubts.replaced(returned=returned)):
             log.warning(_REPLACED, self.attempt.run.key, *replaced)
         elif self.stored and self._order:
             self._shifts.warn_of_odd_steps(returned=returned)

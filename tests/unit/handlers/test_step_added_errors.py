@@ -89,12 +89,13 @@ def test_a_handler_cannot_act_on_the_error_without_a_step_either(start, react):
     assert [run.outcome for run in box.runs] == ["sleep", "retry", "retry", "dead"]
 
 
-def test_a_passing_error_is_retried(start):
+def test_a_passing_error_is_retried(start, caplog):
     added, undone, divisors = {}, [], [1, 0]
     box, _ = start(saga(added, undone))
     added["hotel"] = lambda ctx: ctx.step("audit", lambda: 1 / divisors.pop())
     box.advance("1h")
     assert (outcomes(box), undone) == (["sleep", "retry", "succeeded"], ["car", "hotel"])
+    assert "second path" not in caplog.text
 
 
 @pytest.mark.parametrize("kind", ADDED)

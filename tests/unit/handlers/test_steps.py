@@ -17,6 +17,7 @@ from rota.testing import Sandbox
 from rota.workers.runtime import event_loop
 from rota.workers.steps import step_state, step_waits
 from rota.workers.steps.tasks import branches
+from typing_extensions import TypedDict
 
 from tests.waiting import BOUND, until
 
@@ -794,3 +795,55 @@ def test_a_result_never_comes_as_a_dict_after_a_deploy_has_changed_its_class(way
         functions.append(changed)
         box.advance("61s")
         assert (outcomes(box)[-1], seen) == (("snooze", [Price]) if new is Taxed else ("succeeded", [Price, Undated]))
+
+
+class Payment(TypedDict):
+    amount: Decimal
+
+
+def run_parent(function):
+    """Returns what a saga has got from a child, and the reason of its death."""
+    app, seen = App("shop"), []
+    child = app.handler(function)
+
+    @app.handler
+    def flow(ctx: Context):
+        try:
+            seen.append(ctx.call("pay", child.call()))
+        finally:
+            ctx.step("undo", int)
+
+    with Sandbox(app) as box:
+        job = box.client.submit(flow.call())
+        box.run_due()
+        return seen, "".join(each["reason"] for each in box.client.get(job).dead)
+
+
+@pytest.mark.parametrize("value", [{}, {"amount": "5", "refunded": True}])
+def test_a_dict_that_does_not_match_its_typed_dict_reaches_the_parent_unchanged(value):
+    def pay() -> Payment:
+        return value
+
+    assert run_parent(pay) == ([value], "")
+
+
+def test_a_dict_does_not_lose_keys_to_a_class_in_its_union():
+    @dataclass
+    class Count:
+        n: int
+
+    def count() -> Count | dict:
+        return {"n": 1, "more": 2}
+
+    seen, why = run_parent(count)
+    assert (seen, "would reach" in why) == ([], True)
+
+
+def test_the_reason_of_an_undone_saga_advises_nothing_that_ignores_or_hides_a_childs_work():
+    def pay():
+        return "x" * 100_000
+
+    _, why = run_parent(pay)
+    assert "ResultLost: child" in why
+    assert "catch ResultLost" not in why
+    assert "committed" in why
