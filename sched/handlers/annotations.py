@@ -42,6 +42,9 @@ class Conversion:
     written: the annotation as text, for messages.
     """
 
+    ignored: str | None = None
+    """Why a result is taken as plain JSON, although it has an annotation."""
+
     def __init__(self, hint: Any = Any, name: str = "value", written: str = "") -> None:
         self._unknown = written if hint is Unknown else None
         self.converter: Converter | None = None
@@ -52,6 +55,15 @@ class Conversion:
             schema = self.converter.schema
         self.schema: dict[str, Any] = schema
 
+    @classmethod
+    def of_result(cls, hint: Any, written: str = "") -> Conversion:
+        """Takes plain JSON if JSON cannot express the annotation."""
+        try:
+            return cls(hint, "result", written)
+        except UsageError as error:
+            (plain := cls()).ignored = f"Rota cannot use its annotation, {error}"
+            return plain
+
     def as_json(self, value: Any, path: str) -> Any:
         """The first half of `dump`. Raises UsageError if JSON cannot express the value."""
         if self.converter:
@@ -59,6 +71,8 @@ class Conversion:
         try:
             check_json(value, path)
         except UsageError:
+            if self.ignored:
+                raise UsageError(f"{path} is {quoted(value)}, which is not JSON, and {self.ignored}") from None
             if self._unknown is None:
                 raise
             as_json(value, path)  # raises if an annotation would not help

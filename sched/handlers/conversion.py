@@ -240,6 +240,8 @@ def _remedy(given: Any, loaded: Any) -> str:
         return "name its class in the annotation, and give each class of a union a Literal field that tells them apart"
     if type(given) is not type(loaded):
         return "use a union whose types look different in JSON, or convert the value"
+    if isinstance(given, dict) and len(loaded) < len(given):
+        return "declare all its keys in the annotation, or leave the others out"
     return "JSON does not keep all of its classes or content, so pass an id or text instead"
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from enum import Enum
 from functools import cached_property
 from types import UnionType
 from typing import TYPE_CHECKING, Annotated, Any, Union, get_args, get_origin
@@ -39,10 +40,7 @@ class Returns:
 
     @cached_property
     def _conversion(self) -> Conversion:
-        try:
-            return Conversion(return_hint(self._function), "result")
-        except UsageError:
-            return Conversion()
+        return Conversion.of_result(return_hint(self._function))
 
     @cached_property
     def nothing(self) -> bool:
@@ -92,9 +90,20 @@ class Returns:
     def _has_objects(self) -> bool:
         return self._conversion.converter is not None and _names_a_class(return_hint(self._function))
 
-    def changes(self, value: Any, text: str) -> bool:
-        """Whether a result comes back from its JSON text as plain values that differ from it."""
-        return _is_builtin(loaded := self.load(loads(text))) and loaded != value
+    def change(self, value: Any, text: str) -> str | None:
+        """Says why a result comes back from its JSON text as plain values that differ from it. None if it does not."""
+        conversion, loaded = self._conversion, self.load(loads(text))
+        if not _is_builtin(loaded) or (loaded == value and not _has_enum(value)):
+            return None
+        if loaded != value or conversion.ignored:
+            remedy = conversion.ignored or "annotate its type exactly, such as dict[int, Decimal]"
+            return f"JSON cannot express {quoted(value)}: {remedy}"
+        try:
+            if conversion.converter:
+                conversion.converter.check(value, loads(text), PATH, "the parent")
+        except UsageError as error:
+            return str(error)
+        return None
 
     def _comes_back_as_json(self, value: Any) -> bool:
         """Whether a value is plain JSON, and `load` would return it as plain JSON, too.
@@ -113,6 +122,11 @@ def _names_a_class(hint: Any) -> bool:
     kind = get_origin(hint) or hint
     is_class = isinstance(kind, type) and kind not in {Any, Annotated, Union, UnionType, *plain_json.CLASSES}
     return (is_class and not issubclass(kind, dict | list)) or any(map(_names_a_class, get_args(hint)))
+
+
+def _has_enum(value: Any) -> bool:
+    parts = value.items() if isinstance(value, dict) else value if isinstance(value, list | tuple) else ()
+    return isinstance(value, Enum) or any(map(_has_enum, parts))
 
 
 def _is_builtin(value: Any) -> bool:

@@ -125,10 +125,7 @@ def _own_hint(written: str) -> Any:
 
 @lru_cache(maxsize=4096)
 def _conversion(hint: Any, written: str) -> Conversion:
-    try:
-        return Conversion(hint, "result", written)
-    except UsageError:
-        return Conversion()
+    return Conversion.of_result(hint, written)
 
 
 class Arguments:

@@ -53,7 +53,7 @@ def stored(returns: Returns, value: Any, *, exact: bool = False) -> tuple[str | 
         if large := far_too_large(value):
             return None, f"the result was not stored: it has {large}"
         text = _text(returns, value)
-        changes = exact and returns.changes(value, text)
+        change = exact and returns.change(value, text)
     except Exception as error:  # noqa: BLE001 - the validators and serializers of a user's class may raise anything
         cause = error if isinstance(error, MisfitError) else f"it is not JSON: {error}"
         why = f"the result was not stored, because {cause}"
@@ -63,8 +63,8 @@ def stored(returns: Returns, value: Any, *, exact: bool = False) -> tuple[str | 
         return None, f"the result was not stored: it has {size} bytes, the limit is {JSON_LIMIT}"
     if (cleaned := clean_json(text)) != text:
         return for_jsonb(cleaned), f"the result was changed, because it contains {_UNSTORABLE}: encode such text"
-    if changes:
-        why = f"the result was changed, because JSON cannot express {quoted(value)}: annotate its type exactly, such as dict[int, Decimal]"
+    if change:
+        why = f"the result was changed, because {change}"
         return for_jsonb(text), clean(mask_text(why))[:REASON_LIMIT]
     return None if text == NO_RESULT else for_jsonb(text), None
 

@@ -1,7 +1,9 @@
 """The rules for handlers that have steps, in a sandbox. tests/store/steps/test_steps.py tries each store."""
 
 import asyncio
+import sys
 import time
+import typing
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -847,3 +849,37 @@ def test_the_reason_of_an_undone_saga_advises_nothing_that_ignores_or_hides_a_ch
     assert "ResultLost: child" in why
     assert "catch ResultLost" not in why
     assert "committed" in why
+
+
+Power = StrEnum("Power", "on")
+
+
+class Machine(typing.TypedDict):
+    power: Power
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "refusal"),
+    [
+        (Power | str, Power.on, "would reach"),
+        (Machine, {"power": Power.on}, "typing_extensions" if sys.version_info < (3, 12) else ""),
+        (Power, Power.on, ""),
+        (str, Power.on, ""),
+    ],
+)
+def test_an_annotated_enum_does_not_reach_the_parent_as_text(hint, value, refusal):
+    def boot() -> hint:
+        return value
+
+    seen, why = run_parent(boot)
+    assert (seen, refusal in why) == ([] if refusal else [value], True)
+
+
+def test_the_refusal_of_a_steps_result_says_why_its_annotation_does_not_count(start):
+    def pay() -> tuple[Decimal, asyncio.Lock | None]:
+        return Decimal(1), None
+
+    def flow(ctx: Context):
+        ctx.step("pay", pay)
+
+    assert "Rota cannot use its annotation" in reason(*start(flow))
