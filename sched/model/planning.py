@@ -248,10 +248,10 @@ class TickPlan:
             self.moved.append(Move(job_id, step.next, step.due, len(step.runs), step.missed, mark))
 
 
-def retimed(job: Any, now: str, ran: str | None, *, back: bool) -> dict[str, Any]:
+def retimed(job: Any, now: str, ran: Sequence[str], *, back: bool) -> dict[str, Any]:
     """Returns the columns of a job to update after time zone rules have changed, or the clock was set `back` to `now`.
 
-    ran: the first tick after now that has already run.
+    ran: the first ticks after now that have already run, in order.
     """
     # A one-off job moves only if it was submitted to run at once. Any other may need its exact time.
     if job.schedule is None:
@@ -260,15 +260,15 @@ def retimed(job: Any, now: str, ran: str | None, *, back: bool) -> dict[str, Any
     try:
         schedule = Schedule.from_json(json.loads(job.schedule))
         old, was_due, at = map(datetime.fromisoformat, (job.scheduled_for, job.next_run_at, now))
-        first = datetime.fromisoformat(ran) if ran else None
-        new, new_due, mark = corrected(schedule, job.id, old, was_due, at, job.zone_data, first, back=back)
+        ticks = [*map(datetime.fromisoformat, ran)]
+        new, new_due, mark = corrected(schedule, job.id, old, was_due, at, job.zone_data, ticks, back=back)
     except Exception as error:  # noqa: BLE001 - a row may hold anything
         reason = job.paused_reason or not_computed(error)
         return {"paused": True, "paused_reason": reason, "zone_data": zone_source().iana}
     tick, due, ahead = rfc3339(new), rfc3339(new_due), job.ahead
-    if ran and tick != job.scheduled_for:
-        low, high = json.loads(ahead or "null") or (ran, job.scheduled_for)
-        ahead = json.dumps([min(ran, low), max(job.scheduled_for, high)])
+    if (first := next((each for each in ran if each > tick), None)) and tick != job.scheduled_for:
+        low, high = json.loads(ahead or "null") or (first, job.scheduled_for)
+        ahead = json.dumps([min(first, low), max(job.scheduled_for, high)])
     created_at = min(job.created_at, now)
     return {"scheduled_for": tick, "next_run_at": due, "zone_data": mark, "ahead": ahead, "created_at": created_at}
 

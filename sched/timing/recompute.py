@@ -16,9 +16,13 @@ from rota.sched.timing.ticks import next_tick, recomputed
 from rota.sched.timing.zones import period, zone_source
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
     from datetime import datetime
 
     from rota.sched.timing.schedule import Schedule
+
+MOST_RAN = 2000
+"""After the clock was set back, a schedule steps over at most this many ticks that have run."""
 
 
 def zone_mark(schedule: Schedule, tick: datetime) -> str | None:
@@ -36,22 +40,24 @@ def by_current_rules(schedule: Schedule, tick: datetime, mark: str | None, now: 
     return recomputed(schedule, tick, timedelta(seconds=int(offset)) if offset else None, now)
 
 
-def after_set_back(schedule: Schedule, tick: datetime, now: datetime, ran: datetime | None) -> datetime:
+def after_set_back(schedule: Schedule, tick: datetime, now: datetime, ran: Collection[datetime]) -> datetime:
     """Returns the next tick of a schedule after the clock was set back to `now`.
 
     tick: the stored next tick.
-    ran: the first tick after now that has already run. None if there is none.
+    ran: the first ticks after now that have already run, up to MOST_RAN.
 
-    No tick runs twice. If the first tick after now has already run, the schedule waits for `tick`. An interval without
-    a start does not wait that long, and continues within one interval. Its ticks move by a microsecond, so that they
-    differ from the ticks that have already run.
+    No tick runs twice, so the schedule steps over those. An interval without a start continues within one interval
+    instead. Its ticks move by a microsecond, so that they differ from the ticks that have already run.
     """
     if schedule.every is not None and schedule.start is None:
         step = timedelta(seconds=schedule.every)
         steps = (tick - now) // step
         return tick - steps * step + timedelta.resolution if steps > 0 else tick
-    first = next_tick(schedule, now, tick)
-    return first if first is not None and first < min(tick, ran or tick) else tick
+    first, done = next_tick(schedule, now, tick), set(ran)
+    while first is not None and first in done:
+        first = next_tick(schedule, first, tick)
+    known_until = min(tick, max(ran)) if len(ran) >= MOST_RAN else tick
+    return first if first is not None and first < known_until else tick
 
 
 def corrected(  # noqa: PLR0913, PLR0917 - the state of the job
@@ -61,14 +67,14 @@ def corrected(  # noqa: PLR0913, PLR0917 - the state of the job
     due: datetime,
     now: datetime,
     mark: str | None,
-    ran: datetime | None = None,
+    ran: Collection[datetime] = (),
     *,
     back: bool,
 ) -> tuple[datetime, datetime, str | None]:
     """Returns the correct next tick of a job, its due time, and its zone mark.
 
     back: whether the clock was set back to `now`. Otherwise newer zone rules may have moved the tick.
-    ran: the first tick after now that has already run.
+    ran: as for `after_set_back`.
     """
     new = after_set_back(schedule, tick, now, ran) if back else by_current_rules(schedule, tick, mark, now)
     if new == tick and back:

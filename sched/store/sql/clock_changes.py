@@ -10,6 +10,7 @@ from rota.sched.model.planning import retimed
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.timing.recompute import MOST_RAN
 from rota.sched.timing.zones import zone_source
 
 if TYPE_CHECKING:
@@ -33,9 +34,14 @@ def follow_clock(store: Base) -> Steps[list[str]]:
     moved = []
     for job in jobs:
         later = (r.job_id == job.id, r.scheduled_for > now, r.state != "skipped")
-        ((ran,),) = (yield Query(sa.select(sa.func.min(r.scheduled_for)).where(*later))) if back else [(None,)]
+        ticks = sa.select(r.scheduled_for).where(*later).order_by(r.scheduled_for).limit(MOST_RAN)
+        ran = [tick for (tick,) in (yield Query(ticks))] if back else []
         if changed := retimed(job, now, ran, back=back):
             yield Query(sa.update(t.job).where(t.job.c.id == job.id).values(changed))
+        if back and (tick := changed.get("scheduled_for")):  # the row of a skip has the key that the tick's run needs
+            until = next((each for each in ran if each > tick), job.scheduled_for)
+            again = (r.job_id == job.id, r.scheduled_for >= tick, r.scheduled_for < until)
+            yield Query(sa.delete(t.run).where(*again, r.state == "skipped"))
         if changed.get("next_run_at", job.next_run_at) != job.next_run_at:
             moved.append(job.name or job.id)
     return [*lines, f"new due times: {', '.join(moved[:5])}{', ...' if len(moved) > 5 else ''}"] if moved else lines

@@ -223,6 +223,19 @@ async def test_setting_the_clock_back_repeats_no_tick(year):
     assert year.ran(job) == [*ran, BEFORE + 2 * HOUR + 10 * MINUTE]
 
 
+async def test_a_schedule_steps_over_the_missed_tick_that_ran_while_the_clock_was_ahead(year):
+    await year.begin()
+    job = year.submit(cron("*/10 * * * *", misfire="run_earliest"))
+    year.clock.step(DAY + 5 * MINUTE)
+    await year.until(year.clock.now + 6 * MINUTE)
+    await mend(year.house)
+    early = year.ran(job)
+    year.clock.set(BEFORE + MINUTE)
+    await mend(year.house)
+    await year.until(BEFORE + 31 * MINUTE)
+    assert sorted(year.ran(job)) == sorted([*early, BEFORE + 20 * MINUTE, BEFORE + 30 * MINUTE])
+
+
 def test_a_member_that_died_while_the_clock_was_ahead_is_declared_dead(year):
     house = year.house
     worker = house.join("worker")

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
+from rota import cron
 from rota.cli.commands.dev import recover
 from rota.cli.render.status import picture
 from rota.sched.model.attempts import End
@@ -93,3 +94,19 @@ def test_a_retry_is_corrected_although_it_lost_its_message_after_the_step(bed, h
     house.keep_house()
     bed.pass_time(10)
     assert len(house.claim(scheduler)) == 1
+
+
+@pytest.mark.parametrize("misfire", ["run_earliest", "run_latest"])
+def test_each_tick_runs_once_after_the_clock_was_days_ahead(bed, house, misfire):
+    begin = datetime(2040, 1, 1, 12, tzinfo=UTC)
+
+    def fire_after(days):
+        bed.store.adjust = lambda _: begin + timedelta(days=days)
+        house.keep_house()
+        house.run(house.store.fire(house.join(), 10))
+
+    fire_after(0)
+    house.submit(house.job(when=cron("0 3 * * *", misfire=misfire)))
+    for days in (4, *range(6)):
+        fire_after(days)
+    assert sorted(run["scheduled_for"][:10] for run in house.find("run")) == [f"2040-01-0{n}" for n in range(2, 7)]

@@ -8,6 +8,7 @@ meanwhile. Correct rows stay unchanged, so the work can be repeated, and several
 
 from __future__ import annotations
 
+from datetime import UTC
 from typing import TYPE_CHECKING, Any, NamedTuple
 from uuid import UUID
 
@@ -16,7 +17,7 @@ from rota.sched.model.planning import not_computed
 from rota.sched.store.postgres.fragments import ASLEEP, SAME_RUN, run_waits_for
 from rota.sched.store.postgres.jobs.changes import WAKE
 from rota.sched.store.transaction import Query, Steps, transaction
-from rota.sched.timing.recompute import corrected
+from rota.sched.timing.recompute import MOST_RAN, corrected
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.zones import zone_source
 
@@ -48,12 +49,13 @@ order by j.id limit {PORTION} for update skip locked
 """
 
 # Ticks that ran while the clock was ahead. Their times are in the future now.
-RAN = """
-select x.id::text, min(o.tick) from unnest(%(ids)s::uuid[]) x(id) cross join lateral (
+RAN = f"""
+select x.id::text, array_agg(o.tick) from unnest(%(ids)s::uuid[]) x(id) cross join lateral (
   select scheduled_for as tick from rota.run where job_id = x.id and scheduled_for > clock_timestamp()
   union all select scheduled_for from rota.dead where job_id = x.id and scheduled_for > clock_timestamp()
   union all select scheduled_for from rota.history where job_id = x.id and scheduled_for > clock_timestamp()
-    and ended_at > clock_timestamp() - interval '1 hour' and outcome <> 'skipped') o
+    and ended_at > clock_timestamp() - interval '1 hour' and outcome <> 'skipped'
+  order by 1 limit {MOST_RAN}) o
 group by x.id
 """
 
@@ -147,14 +149,14 @@ def recompute(which: str, after: str) -> Steps[tuple[str | None, list[str]]]:
     if not rows:
         return None, []
     ids = [row.id for row in rows if row.schedule]
-    ran: dict[str, datetime] | None = dict((yield Query(RAN, {"ids": ids}))) if which == AHEAD else None
+    ran: dict[str, list[datetime]] | None = dict((yield Query(RAN, {"ids": ids}))) if which == AHEAD else None
     moved: list[str] = []
     for row in rows:
         moved += yield from _move(row, ran)
     return rows[-1].id, moved
 
 
-def _move(row: _Row, ran: dict[str, datetime] | None) -> Steps[list[str]]:
+def _move(row: _Row, ran: dict[str, list[datetime]] | None) -> Steps[list[str]]:
     """Corrects a job's next tick. Returns the job if its due time changed.
 
     `ran` is given if the clock was set back. It has the jobs with ticks that already ran and are in the future now.
@@ -165,7 +167,8 @@ def _move(row: _Row, ran: dict[str, datetime] | None) -> Steps[list[str]]:
         yield Query(BROKEN, {"id": row.id, "reason": not_computed(error), "release": zone_source().iana})
         return []
     if (tick, due, zone_data) != (row.tick, row.due, row.zone_data):
-        ahead = ran.get(row.id) if ran and tick != row.tick else None
+        later = [each for each in ran.get(row.id, ()) if each > tick] if ran and tick != row.tick else []
+        ahead = min(later, default=None)
         yield Query(MOVE, {"id": row.id, "tick": tick, "due": due, "zone_data": zone_data, "ran": ahead})
     if due == row.due:
         return []
@@ -173,10 +176,10 @@ def _move(row: _Row, ran: dict[str, datetime] | None) -> Steps[list[str]]:
     return [row.name or row.id]
 
 
-def _tick(row: _Row, ran: dict[str, datetime] | None) -> tuple[datetime, datetime, str | None]:
+def _tick(row: _Row, ran: dict[str, list[datetime]] | None) -> tuple[datetime, datetime, str | None]:
     """The correct next tick of a job, its due time, and its `zone_data`, which names the zone rules that were used."""
     if row.schedule is None:
         return row.tick, row.now, None
     schedule = Schedule.from_json(row.schedule)
-    first = None if ran is None else ran.get(row.id)
-    return corrected(schedule, row.id, row.tick, row.due, row.now, row.zone_data, first, back=ran is not None)
+    ticks = [each.astimezone(UTC) for each in (ran or {}).get(row.id, ())]
+    return corrected(schedule, row.id, row.tick, row.due, row.now, row.zone_data, ticks, back=ran is not None)
