@@ -222,15 +222,16 @@ class TickPlan:
         if beside and schedule.overlap == "skip" and not beside.blocks(schedule, cursor, live, self.now, due.missed):
             live = 0
         step = advance(schedule, due.job_id, cursor, self.now, live=live, left=due.left, missed=due.missed)
+        if due.ahead:
+            first, last = due.ahead
+            step = replace(step, runs=tuple(run for run in step.runs if not first <= run.at < last))
+            if step.next is not None and first <= step.next < last:
+                step = replace(step, next=last, due=due_time(schedule, due.job_id, last, cursor))
         if live and step.runs and schedule.overlap in {"wait", "cancel_other"}:
             self.held.append(due.job_id)
             if schedule.overlap == "cancel_other":
                 self.replaced.append((due.job_id, cursor))
             return
-        if due.ahead and step.next is not None:
-            first, last = due.ahead
-            if first <= step.next < last:
-                step = replace(step, next=last, due=due_time(schedule, due.job_id, last, cursor))
         waiting = step.fire[0 if live else 1 :] if schedule.overlap in BUFFERS else ()
         self.take(due.job_id, step, schedule, step.fire if beside else waiting)
 

@@ -236,6 +236,19 @@ async def test_a_schedule_steps_over_the_missed_tick_that_ran_while_the_clock_wa
     assert sorted(year.ran(job)) == sorted([*early, BEFORE + 20 * MINUTE, BEFORE + 30 * MINUTE])
 
 
+async def test_an_outage_catches_up_no_tick_that_ran_while_the_clock_was_ahead(year):
+    await year.begin()
+    job = year.submit(cron("*/10 * * * *"))
+    year.clock.step(105 * MINUTE)
+    await year.until(BEFORE + 121 * MINUTE)
+    await mend(year.house)
+    year.clock.set(BEFORE + MINUTE)
+    await mend(year.house)
+    year.clock.set(BEFORE + 115 * MINUTE)
+    await year.until(BEFORE + 131 * MINUTE)
+    assert sorted(year.ran(job)) == [BEFORE + n * MINUTE for n in (100, 110, 120, 130)]
+
+
 def test_a_member_that_died_while_the_clock_was_ahead_is_declared_dead(year):
     house = year.house
     worker = house.join("worker")
