@@ -240,6 +240,7 @@ def _running(run: Row, status: StatusView) -> Reason:
         text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some connections ({cause})."
         return Reason("running", f"{text}{stop}", "rota doctor")
     beat = f"Its last heartbeat came {rough_text(member['beat_s'])} ago."
+    stop = stop or " If that worker has died, Rota recovers the run by itself. Cancel it only to stop its work."
     return Reason(
         "running", f"{run_text(run)} began at {since}, on {where}. {beat}{stop}", f"rota cancel {run_id(run)} --running"
     )
