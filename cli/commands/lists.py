@@ -38,6 +38,7 @@ def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) ->
 
     Jobs come by due time, or with --order-key in that key's order. A one-off job that a scheduler has claimed is not listed, even
     if it still waits for a worker or a limit: see `rota runs`. Only --state paused lists such a job, if the job itself is paused.
+    But if you pause a job that a limit holds before its first attempt, it returns to this list.
     """
     _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN + 1, **keywords(which)), limit)
     key = None if schedules else which["order_key"]

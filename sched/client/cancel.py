@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Page, Row, RowKind
 
 log = logging.getLogger(__name__)
+_ONLY_IN_LINE = "no run matches, but jobs that wait for their turn do: to cancel these, give their order key, too"
 _LEFT_IN_LINE = (
     "without an order key, the state waiting selects only runs, so matching jobs stay in their lines, and the next one starts: "
     "to cancel these jobs, give their order key, too"
@@ -109,8 +110,9 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
 
 
 def _warned(done: Cancelled, *, with_jobs: bool) -> Cancelled:
-    if done.left_in_line and (with_jobs or done.targets):  # a command prints it, and a worker logs it once
-        (deprecation.outlet.get() or log.warning)(_NOT_WAITING if with_jobs else _LEFT_IN_LINE)
+    if done.left_in_line:  # a command prints it, and a worker logs it once
+        text = _NOT_WAITING if with_jobs else _LEFT_IN_LINE if done.targets else _ONLY_IN_LINE
+        (deprecation.outlet.get() or log.warning)(text)
     return done
 
 

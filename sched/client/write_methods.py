@@ -154,7 +154,7 @@ class WriteMethods(Base):
             state: select only jobs or only live runs in this state. A selected schedule still ends with its waiting runs. "waiting"
                 with `order_key` also selects the jobs that wait for their turn. Without `order_key` it selects only runs, so the jobs
                 behind them go on. It never selects a job that is paused or needs other jobs. If matching jobs stay in a line,
-                `left_in_line` is true in the result, and the call logs a warning (without `order_key`, only if it selected a run).
+                `left_in_line` is true in the result, and the call logs a warning.
             limit: the most jobs and single runs to cancel.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called with the result of each batch. If it raises an exception, the

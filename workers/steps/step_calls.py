@@ -224,7 +224,7 @@ def _places(name: str, row: Step, prints: Sequence[int], children: int) -> Seque
             f"step {name!r} has called {len(stored)} children, but has other calls in this resume, so Rota cannot match their "
             "results: if a deploy has changed the list or the fields of an argument, take it back once the runs that have made "
             "the new calls have ended, and redrive this run. Otherwise compute the list in a step. "
-            "A redrive from this step calls all children again, including those that have succeeded",
+            "A plain redrive keeps the children's results, but --from-step runs all children again",
         )
     return found
 

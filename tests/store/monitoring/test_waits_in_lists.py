@@ -393,6 +393,7 @@ def test_a_cancel_that_selects_no_run_does_not_say_that_the_next_job_starts(shop
     line_behind_a_run(shop, 1)
     done = shop.client.cancel(state="waiting", handler="n0")
     assert (done.targets, done.left_in_line, "the next one starts" in caplog.text) == ((), True, False)
+    assert "give their order key" in caplog.text
 
 
 def parent_of_a_child(shop):
