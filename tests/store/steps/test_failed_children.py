@@ -250,7 +250,7 @@ def test_the_refund_waits_for_a_job_that_works_after_its_commit(shop, day, middl
     (slow,) = house.begin(house.join("worker"), *house.claim(house.join()))
     house.run(house.store.settle([End(slow.key, slow.fence, "succeeded", goes_on=True)]))
     assert settle(shop, 61) == ["snooze"]
-    house.run(house.store.settle([End(slow.key, slow.fence, "completed", result="1")]))
+    house.run(house.store.settle([End(slow.key, slow.fence, "completed", result='"2026-01-01"')]))
     assert finish(shop)[-1] == "refund"
 
 
