@@ -32,14 +32,15 @@ from rota.cli.options import (
 )
 from rota.cli.render import output
 from rota.sched.base.errors import Unreachable, UsageError
-from rota.sched.model.dead import ELSEWHERE, SPARED, DeadResult
 from rota.sched.model.filters import split_pairs
+from rota.sched.model.refusals import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
     from typing import Self
 
     from rota.sched.client.client import Client
+    from rota.sched.model.dead import DeadResult
 
 WHICH = {
     "runs": several(
@@ -196,15 +197,15 @@ class _Report:
         """Prints the runs that are still dead, and the counts. Exits with code 1 if a named run is still dead."""
         for key, why in result.left.items() if self.each else ():
             output.report({**key._asdict(), "error": why}, f"{output.run_id(*key)}: {why}", write=output.complain)
-        reasons = Counter(result.left.values())
         if output.scripted.get():
-            alone, elsewhere = reasons.pop(SPARED, 0), reasons.pop(ELSEWHERE, 0)
-            counts = {"refused": reasons.total(), "left_alone": alone, "elsewhere": elsewhere, "more": result.more}
+            kinds = Counter(map(kind_of, result.left.values()))
+            alone, elsewhere = kinds.pop("spared", 0), kinds.pop("elsewhere", 0)
+            counts = {"refused": kinds.total(), "left_alone": alone, "elsewhere": elsewhere, "more": result.more}
             output.emit({self.verb: len(result), **counts, "dry_run": self.dry_run})
         elif not self.named:
             last = f", the last one in {output.duration(len(result) / rate)}" if rate and result.runs else ""
             output.say(f"{len(result) or 'no'} {'run' if len(result) == 1 else 'runs'} {self.done}{last}")
-            for why, n in reasons.items():
+            for why, n in Counter(result.left.values()).items():
                 output.say(f"{n} still dead: {why}")
             if result.more:
                 output.say("more dead runs match: repeat the command, or give a higher --limit")

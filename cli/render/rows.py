@@ -13,8 +13,8 @@ from rota.cli.render.output import brief
 from rota.cli.render.steps import end_of, left_out, signal_lines, step_lines, steps_of, whole_duration
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
-from rota.sched.client.explain.needs import waits_text
-from rota.sched.client.explain.reasons import is_sleep, run_id
+from rota.sched.client.explain.findings import is_sleep, run_id
+from rota.sched.client.explain.reasons import needs_text
 from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.limits.held import is_paused, waits_for_resume
@@ -252,7 +252,7 @@ def _future(view: JobView, job: Row) -> Iterator[str]:
     start = f"waits for {awaited}" if (awaited := awaited_text(job)) else f"next at {job['next_run_at']}"
     yield f"  {named}{job['handler']} on {job['queue']}, {start}, version {job['version']}"
     if view.needs:
-        yield f"  {waits_text(view)} ({output.by_state(view.needs['states'])})"
+        yield f"  {needs_text(view.needs)} ({output.by_state(view.needs['states'])})"
     yield "  " + ", ".join(filter(None, [schedule(job) or "once", policies(job)]))
     yield f"  args {arguments(job)}"
     if job["runs_left"] is not None:

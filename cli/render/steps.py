@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from rota.cli.render.output import brief, by_state, duration, when
 from rota.sched.base.durations import count_text, seconds_between, size_text
-from rota.sched.client.explain.reasons import is_sleep
+from rota.sched.client.explain.findings import is_sleep
 from rota.sched.model.steps import CANCELLED, EARLIER, SHOWN, SHOWN_BYTES
 from rota.sched.model.waits import waits_for
 

@@ -14,7 +14,7 @@ from rota.cli.render.status import Rates, picture
 from rota.cli.render.trends import changes_text, failed_text, of_handler, rate_text
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import short
-from rota.sched.client.explain.reasons import run_id
+from rota.sched.client.explain.findings import run_id
 from rota.sched.model.celery_tasks import handler_text, task_of
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 

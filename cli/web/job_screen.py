@@ -14,7 +14,7 @@ from rota.cli.web.batches import batch
 from rota.cli.web.formats import described, duration, run_id
 from rota.sched.base.durations import rfc3339, seconds_between
 from rota.sched.base.errors import NotFound, Refused, UsageError
-from rota.sched.client.explain.reasons import is_sleep
+from rota.sched.client.explain.findings import is_sleep
 from rota.sched.model.backfill import PORTION, UNKNOWN, passed_ticks, times_since
 from rota.sched.model.declared_schedules import stored_schedule
 

@@ -12,6 +12,7 @@ from rota.sched.base.arguments import MOST
 from rota.sched.base.storable import loads
 from rota.sched.model.edits import with_args
 from rota.sched.model.filters import Selection, by_position, one_line
+from rota.sched.model.refusals import kind_of, refusal
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -104,10 +105,7 @@ def has_cause(reason: str, cause: str) -> bool:
 PORTION = 500
 """The most dead runs that one transaction reads."""
 
-ALIVE = "alive again: `rota show` prints the new run, `rota discard` removes the dead one"
-TOOK_EFFECT = "its transaction has committed, and a redrive would repeat it: submit a job for the remaining work, and `rota discard` this run"
-SPARED = "redriven as often as max_redrives allows"
-ELSEWHERE = "taken by another command: see `rota dead`"
+ALIVE, TOOK_EFFECT, SPARED, ELSEWHERE = map(refusal, ("alive", "took_effect", "spared", "elsewhere"))
 
 
 def mentions(text: str, reason: str | None, errors: object) -> bool:
@@ -196,23 +194,23 @@ class DeadResult:
     @property
     def refused(self) -> dict[RunKey, str]:
         deprecation.warn("DeadResult.refused", "use left")
-        return {key: why for key, why in self.left.items() if why not in {SPARED, ELSEWHERE}}
+        return {key: why for key, why in self.left.items() if kind_of(why) not in {"spared", "elsewhere"}}
 
     @property
     def spared(self) -> list[RunKey]:
-        return self._left_for("spared", {SPARED})
+        return self._left_for("spared", "spared")
 
     @property
     def elsewhere(self) -> list[RunKey]:
-        return self._left_for("elsewhere", {ELSEWHERE})
+        return self._left_for("elsewhere", "elsewhere")
 
     @property
     def alive(self) -> list[RunKey]:
-        return self._left_for("alive", {ALIVE})
+        return self._left_for("alive", "alive")
 
     @property
     def unfit(self) -> list[RunKey]:
-        return self._left_for("unfit", self.misfits)
+        return self._left_for("unfit", "misfit")
 
     @property
     def taken(self) -> list[RunKey]:
@@ -224,6 +222,6 @@ class DeadResult:
         deprecation.warn("DeadResult.looked", "use read")
         return self.read
 
-    def _left_for(self, old: str, reasons: set[str]) -> list[RunKey]:
+    def _left_for(self, old: str, kind: str) -> list[RunKey]:
         deprecation.warn(f"DeadResult.{old}", "use left")
-        return [key for key, why in self.left.items() if why in reasons]
+        return [key for key, why in self.left.items() if kind_of(why) == kind]

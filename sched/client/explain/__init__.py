@@ -1,6 +1,7 @@
 """Explains why a job has not run, or what happened to it.
 
-This module reads the store, and puts the reasons in order. They come from `live.py`, `upcoming.py` and `ended.py`.
+This module reads the store, and puts the findings in order. They come from `live.py`, `upcoming.py`, `ended.py`, `needs.py`
+and `order.py`. At the very end, `reasons.py` turns each into a `Finding`.
 """
 
 from __future__ import annotations
@@ -10,22 +11,21 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound
-from rota.sched.base.ids import id_range, key_or_run, short, split_run
+from rota.sched.base.ids import id_range, key_or_run, split_run
 from rota.sched.client.explain.ended import PLAIN, dead, forgotten, past, redrive_of
+from rota.sched.client.explain.findings import Finding, do, run_id, say, trouble
 from rota.sched.client.explain.live import full_gates, is_stopped, of_run, stuck_before
 from rota.sched.client.explain.needs import of_member, of_waiter, with_dead_member
 from rota.sched.client.explain.order import of_blocker, of_turn, with_first
 from rota.sched.client.explain.reasons import Reason as Reason
-from rota.sched.client.explain.reasons import action_of, command, run_id, trouble
+from rota.sched.client.explain.reasons import in_words
 from rota.sched.client.explain.redrives import with_redrives
 from rota.sched.client.explain.upcoming import blocked, not_due, own_time
 from rota.sched.client.lists import full_id
 from rota.sched.client.plans import Plan, single
 from rota.sched.client.show import naming, showing
 from rota.sched.model.celery_tasks import task_of
-from rota.sched.model.expect import overdue_text
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.model.waits import waits_for
 from rota.sched.store.common.needs.waiters import summary
@@ -53,7 +53,12 @@ _FIRST = ("too_late", "paused", "worker_gone", "no_scheduler", "no_worker", "no_
 
 
 def explain(view: JobView, status: StatusView, target: str, schedule: Row | None = None) -> list[Reason]:
-    """Returns the reasons why a job has not run, or what happened to it. The one to fix first comes first.
+    """The reasons that `view` and `status` show, without those that need another read of the store."""
+    return [*map(in_words, _findings(view, status, target, schedule))]
+
+
+def _findings(view: JobView, status: StatusView, target: str, schedule: Row | None) -> list[Finding]:
+    """Finds why a job has not run, or what happened to it. The cause to fix first comes first.
 
     If a schedule is overdue, the first reason says so, and the other reasons say why.
 
@@ -68,8 +73,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
         for reason in of_run(run, job or schedule, status, view.steps)
     ]
     if len(view.runs) > MOST:
-        more = count_text(len(view.runs) - MOST, "more run is", "more runs are")
-        found.append(Reason("more_runs", f"{more} still live.", f"rota runs --job {short(view.id)}"))
+        found.append(Finding("more_runs", say("more_runs", number=len(view.runs) - MOST), do("list_runs", job=view.id)))
     stopped = blocked(job, status) if job else []
     if schedule and not job and any(is_stopped(run, schedule, status) for run in view.runs):
         stopped = [each for each in blocked(schedule, status) if each.code == "paused"]
@@ -90,8 +94,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
         found.append(not_due(job, status.now, live=bool(view.runs)))
     found += own_time(job, status.now)
     if job and job["overdue"]:
-        text = overdue_text(job["overdue"])
-        found.insert(0, Reason("overdue", f"{text[0].upper()}{text[1:]}."))
+        found.insert(0, Finding("overdue", say("overdue", expected=job["overdue"])))
     explained = view.runs or view.dead or view.needs or stopped
     return [*(found or [forgotten(status, target)]), *(() if explained else _key_used(view, target))]
 
@@ -104,30 +107,29 @@ def _needs_others(run: Row, status: StatusView) -> bool:
     return run["state"] != "running" or "unsettled" in status.degraded
 
 
-def _once(reasons: list[Reason]) -> list[Reason]:
-    found: dict[object, Reason] = {}
-    for n, reason in enumerate(reasons):
-        found.setdefault((reason.code, reason.remedy) if reason.code in _SHARED else n, reason)
-    return list(found.values())
+def _once(reasons: list[Finding]) -> list[Finding]:
+    found: list[Finding] = []
+    for each in reasons:
+        if each.code not in _SHARED or not any((one.code, one.remedy) == (each.code, each.remedy) for one in found):
+            found.append(each)
+    return found
 
 
-def _urgency(reason: Reason) -> float:
+def _urgency(reason: Finding) -> float:
     if reason.code in _FIRST:
         return _FIRST.index(reason.code)
     # A paused limit ranks right after a paused job.
-    return 1.5 if action_of(reason) == "limits_resume" else len(_FIRST)
+    return 1.5 if reason.action == "resume_limit" else len(_FIRST)
 
 
-def _key_used(view: JobView, target: str) -> Iterator[Reason]:
+def _key_used(view: JobView, target: str) -> Iterator[Finding]:
     """Says that a key was used before, if the job was found by its key. That can be why a later submit has not run."""
     span, named = id_range(target), view.job and view.job["name"] == target
     if named or key_or_run(target) or split_run(target)[1] or (span and span.low <= view.id <= span.high):
         return
     if any(row and task_of(row).id == target for row in (view.job, *view.runs, *view.dead, *view.history)):
         return  # Celery's transport stores a second task with a used id, too
-    days = count_text(KEY_SECONDS // 86_400, "day")
-    text = f"This matters only if you have submitted {target} more than once: for {days}, a submit with a used key returns the first job ({short(view.id)}) and stores no other, unless it sets on_conflict."
-    yield Reason("key_used", text)
+    yield Finding("key_used", say("key_used", key=target, days=KEY_SECONDS // 86_400, job=view.id))
 
 
 def explaining(store: Store, target: str) -> Plan[list[Reason]]:
@@ -161,24 +163,22 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         reasons = [better if each == own else each for each in reasons]
     reasons += yield from _of_members(store, view, status)
     reasons += yield from _of_children(store, view, status)
-    return view, [each._replace(remedy=str(each.remedy)) for each in reasons]
+    return view, [*map(in_words, reasons)]
 
 
-def _of_dead_child(store: Store, view: JobView) -> Plan[Reason]:
+def _of_dead_child(store: Store, view: JobView) -> Plan[Finding]:
     """Offers to redrive the topmost dead runs that include a dead child. A redrive of the child alone would leave them dead."""
     own, todo, tops = dead(view.dead[0]), [view], {}
     for each in todo:
         parents = yield from _waiting_parents(store, each)
         if each.parents and not parents:  # they may have undone its work
-            return own._replace(remedy=f"rota show {run_id(view.dead[0])}")
+            return own._replace(remedy=do("show", target=run_id(view.dead[0])))
         above = [one for one in parents if one.dead and redrive_of(one.dead[0]) == redrive_of(each.dead[0]) == PLAIN]
         todo += [one for one in above if one not in todo]
         if not above and each is not view:
-            tops[run_id(each.dead[0])] = short(each.id)
-    more = "".join(
-        f" Job {job} needs it, and is dead, too. A redrive of that job includes it." for job in tops.values()
-    )
-    return Reason(own.code, own.text + more, command("redrive", " ".join(tops))) if tops else own
+            tops[run_id(each.dead[0])] = each.id
+    more = tuple(fact for job in tops.values() for fact in say("dead_parent", job=job))
+    return Finding(own.code, own.facts + more, do("redrive", target=" ".join(tops))) if tops else own
 
 
 def _waiting_parents(store: Store, view: JobView) -> Plan[list[JobView]]:
@@ -195,16 +195,16 @@ def _waiting_parents(store: Store, view: JobView) -> Plan[list[JobView]]:
 
 def _own_reasons(
     store: Store, view: JobView, status: StatusView, target: str, schedule: Row | None = None
-) -> Plan[list[Reason]]:
-    """Like `explain`, but offers to redrive a dead member only if that can help."""
-    reasons = explain(view, status, target, schedule)
+) -> Plan[list[Finding]]:
+    """Like `_findings`, but offers to redrive a dead member only if that can help."""
+    reasons = _findings(view, status, target, schedule)
     for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
         member = yield from _judged(store, (yield store.show(job_id, None, 1)))
         reasons = [with_dead_member(each, member) for each in reasons]
     return reasons
 
 
-def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: list[Reason]) -> Plan[list[Reason]]:
+def _with_first_job(store: Store, view: JobView, status: StatusView, reasons: list[Finding]) -> Plan[list[Finding]]:
     """If a job waits behind others with its order key, adds to its reason why the first of these jobs has not ended."""
     if view.order and view.order["ahead"]:
         with suppress(NotFound):
@@ -224,7 +224,7 @@ def _judged(store: Any, view: JobView) -> Plan[JobView]:
     return replace(view, runs=[run | by for run in view.runs], dead=[run | by for run in view.dead])
 
 
-def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Reason]]:
+def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Finding]]:
     """Explains the jobs that this job still waits for (its members), with one example for each state.
 
     If the example waits for members of its own, the explanation follows one of them.
@@ -239,7 +239,7 @@ def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Re
     return found
 
 
-def _of_children(store: Store, view: JobView, status: StatusView, depth: int = 0) -> Plan[list[Reason]]:
+def _of_children(store: Store, view: JobView, status: StatusView, depth: int = 0) -> Plan[list[Finding]]:
     """Explains the children that a job waits for, with one example for each state. Below these, it follows only one child."""
     # A parent also waits for the live jobs below a dead child.
     ticks, found = {run["scheduled_for"] for run in (*view.runs, *(view.dead if depth else ()))}, []
@@ -257,7 +257,7 @@ def _of_children(store: Store, view: JobView, status: StatusView, depth: int = 0
                 continue
             reason = below[0] if below and own[0].code in {"waits_for_children", "retrying", "dead"} else own[0]
             handler = next((row["handler"] for row in (child.job, *child.runs, *child.dead, *child.history) if row), "")
-            found.append(reason._replace(text=f"It waits for its child {short(job_id)} ({handler}): {reason.text}"))
+            found.append(reason.after(say("the_child", job=job_id, handler=handler)))
     return found
 
 

@@ -7,16 +7,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.base.durations import duration_text, seconds_between, shifted
-from rota.sched.base.ids import short
-from rota.sched.base.shell import word
+from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.base.stored_words import Skip
-from rota.sched.client.explain.reasons import Reason, command, job_name, run_id, run_text, span_text, time_text
+from rota.sched.client.explain.findings import Fact, Facts, Finding, do, job_name, run_id, say
 from rota.sched.client.show import is_tick_of
 from rota.sched.model.backfill import pause_at, times_since
 from rota.sched.model.celery_tasks import is_in_group
-from rota.sched.model.dead import TOOK_EFFECT
 from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.refusals import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -58,27 +56,26 @@ def redrive_of(run: Row) -> str | None:
     return None if run.get("refusal") or has_acted(run) else run.get("redrive", final_step(run) or PLAIN)
 
 
-def dead(run: Row) -> Reason:
-    text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
+def dead(run: Row) -> Finding:
+    facts, target = say("dead", run=run), run_id(run)
     if not run.get("refusal"):
         if is_in_group(run):
-            text += " If its group is the header of a chord, a redrive does not run the body: send the chord again."
+            facts += say("in_chord")
         if run.get("redrive", PLAIN) is None:
-            text += " A plain redrive may not make all its children succeed, and --from-step may repeat their work."
-            text += f" `rota members {short(run['job_id'])} --deep` shows what has become of each."
-        option = f" --from-step={word(step)}" if (step := redrive_of(run)) else ""
-        remedy = f"rota show {run_id(run)}" if step is None else command("redrive", f"{run_id(run)}{option}")
-        return Reason("dead", text, remedy)
+            facts += say("no_safe_redrive", job=run["job_id"])
+        if step := redrive_of(run):
+            return Finding("dead", facts, do("redrive_from", target=target, step=step))
+        return Finding("dead", facts, do("show" if step is None else "redrive", target=target))
     if run.get("replaced_by"):
-        text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."
-    elif run["refusal"] == TOOK_EFFECT:
-        text += " Its transaction has committed, so submit a job for the rest of its work."
+        facts += say("dead_and_replaced", job=run["replaced_by"])
+    elif kind_of(run["refusal"]) == "took_effect":
+        facts += say("took_effect")
     else:
-        text += f" A redrive would be refused: {run['refusal']}."
-    return Reason("dead", text, f"rota discard {run_id(run)}")
+        facts += say("refused", refusal=run["refusal"])
+    return Finding("dead", facts, do("discard", run=run))
 
 
-def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Reason]:
+def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Finding]:
     """Explains the latest ended run, and the latest skipped one if that was recent. `job` is the job's row, if it has one."""
     history = _without_backfilled(view)
     last = next(iter(history), None)
@@ -89,10 +86,8 @@ def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Reason]
     if last and last is not skipped:
         yield _ended(last, status, final=not (job or view.runs))
         unread = (each for each in view.signals if each["scheduled_for"] in {None, last["scheduled_for"]})
-        if names := sorted({repr(each["signal_name"]) for each in unread if not each["taken_by"]}):
-            yield Reason(
-                "unread_signal", f"{run_text(last)} has ended, and no wait has taken signal {', '.join(names)}."
-            )
+        if names := sorted({each["signal_name"] for each in unread if not each["taken_by"]}):
+            yield Finding("unread_signal", say("unread_signal", run=last, names=names))
         if last["outcome"] == "expired" or (last["outcome"] != "succeeded" and view.job is None):
             yield from _missed(last, job)
 
@@ -108,73 +103,69 @@ def _without_backfilled(view: JobView) -> list[Row]:
     return found
 
 
-def _missed(run: Row, job: Row | None) -> Iterator[Reason]:
+def _missed(run: Row, job: Row | None) -> Iterator[Finding]:
     """Suggests the backfill for a missed tick, or for the skipped series that begins there, if it would work."""
     first, reason = run["scheduled_for"], run["reason"] or ""
     if job and is_tick_of(job, first) and times_since(job["changes"]) <= first:
         last = Skip.of(reason).last or first
-        text = f"A backfill runs {'this tick under its' if first == last else 'these ticks under their'} original time."
-        yield Reason("missed", text, f"rota backfill {job_name(job)} --from {first} --to {last}")
+        remedy = do("backfill", target=job_name(job), first=first, last=last)
+        yield Finding("missed", say("missed_tick" if first == last else "missed_ticks"), remedy)
 
 
-def _skipped(run: Row, view: JobView, job: Row | None) -> Reason:
+def _skipped(run: Row, view: JobView, job: Row | None) -> Finding:
     policy, why, *_ = Skip.of(run["reason"])
-    at = run["ended_at"]
+    facts, at = say("skipped", run=run, why=why or policy), run["ended_at"]
     other = next((each for each in view.history if each["begun_at"] and each["begun_at"] < at < each["ended_at"]), None)
-    more = f" {run_text(other)} ended at {time_text(other['ended_at'])}." if other and policy == "overlap" else ""
+    if other and policy == "overlap":
+        facts += say("ended", run=other)
     if job and policy == "misfire" and (pause := pause_at(job["changes"], run["scheduled_for"])):
-        more = f" {pause['by']} had paused the job at {time_text(pause['at'])}."
-    return Reason("skipped", f"{run_text(run)} did not start: {why or policy}.{more}", _skip_less(job, policy))
+        facts += say("had_paused", by=pause["by"], at=pause["at"])
+    return Finding("skipped", facts, _skip_less(job, policy))
 
 
-def _skip_less(job: Row | None, policy: str) -> str:
-    """The update that keeps a schedule from skipping ticks under this policy. Empty if there is none."""
+def _skip_less(job: Row | None, policy: str) -> Fact | None:
+    """The update that keeps a schedule from skipping ticks under this policy, if there is one."""
     schedule = job and stored_schedule(job["schedule"])
     if not (job and schedule):
-        return ""
+        return None
     if policy == "overlap" and schedule.overlap != "wait":
-        return f"rota update {job_name(job)} --overlap wait"
+        return do("wait_at_overlap", target=job_name(job))
     if policy == "misfire" and schedule.misfire != "run_all":
-        return f"rota update {job_name(job)} --misfire run_all"
+        return do("run_all", target=job_name(job))
     if policy == "misfire" and schedule.catchup_window is not None:
-        return f"rota update {job_name(job)} --catchup-window none"
-    return ""
+        return do("no_window", target=job_name(job))
+    return None
 
 
-def _ended(run: Row, status: StatusView, *, final: bool) -> Reason:
-    end = " No other run is planned." if final else ""
+def _ended(run: Row, status: StatusView, *, final: bool) -> Finding:
+    end = say("last_run") if final else ()
     if run["outcome"] != "succeeded":
-        end = " A discarded run cannot be redriven." * (run["outcome"] == "discarded") + end
-        why = f": {run['reason']}" if run["reason"] else ""
-        return Reason(run["outcome"], f"{run_text(run)} ended at {time_text(run['ended_at'])}{why}.{end}")
+        facts = say("ended_because" if run["reason"] else "ended", run=run)
+        return Finding(run["outcome"], facts + (say("discarded") if run["outcome"] == "discarded" else ()) + end)
     if run.get("late_result") == "pending":
-        text = f"{run_text(run)} has committed at {time_text(run['ended_at'])}, but its handler is still working."
-        return Reason("succeeded", text, f"rota show {run_id(run)}")
-    text = (
-        f"{run_text(run)} began at {time_text(run['begun_at'])} and took {span_text(run['begun_at'], run['ended_at'])}."
-    )
-    text += " That counts only its last attempt or resume." * bool(run.get("errors"))
+        return Finding("succeeded", say("committed", run=run), do("show", target=run_id(run)))
+    facts = say("succeeded", run=run, took=(run["begun_at"], run["ended_at"]))
+    if run.get("errors"):
+        facts += say("last_attempt")
     known = run["claimed_at"] and run["begun_at"]  # a row that someone has edited may lack them
     if not known or seconds_between(run["due_at"], run["begun_at"]) < LATE:
-        return Reason("succeeded", f"{text}{end}")
-    return Reason("ran_late", f"{text} It was due at {time_text(run['due_at'])}, {_delay(run, status)}{end}")
+        return Finding("succeeded", facts + end)
+    return Finding("ran_late", facts + _delay(run, status) + end)
 
 
-def _delay(run: Row, status: StatusView) -> str:
+def _delay(run: Row, status: StatusView) -> Facts:
     """Says what a late run waited for. History does not record the cause, so this names the likely ones."""
     if run["errors"]:
-        return f"and had to start again: `rota show {run_id(run)}` says why."
-    claim, begin = span_text(run["due_at"], run["claimed_at"]), span_text(run["claimed_at"], run["begun_at"])
+        return say("late_restarted", run=run)
+    claim, begin = (run["due_at"], run["claimed_at"]), (run["claimed_at"], run["begun_at"])
     names = {f"queue:{run['queue']}", f"tenant:{run['tenant']}"}
     limits = [each["name"] for each in status.limits if each["name"] in names or run["handler"] in each["handlers"]]
     if not limits and _lacked_scheduler(run, status):
-        return f"waited {claim} for a scheduler, and then {begin} for a worker."
-    text = f"waited {claim} in the store, and then {begin} for a worker."
-    if seconds_between(run["due_at"], run["claimed_at"]) < LATE:
-        return text
-    if limits:
-        return f"{text} It had to pass limit {' and limit '.join(limits)}."
-    return f"{text} Possible causes are a pause, `overlap`, a full queue or an outage."
+        return say("late_no_scheduler", run=run, claim=claim, begin=begin)
+    facts = say("late", run=run, claim=claim, begin=begin)
+    if seconds_between(*claim) < LATE:
+        return facts
+    return facts + (say("passed_limits", limits=limits) if limits else say("possible_causes"))
 
 
 def _lacked_scheduler(run: Row, status: StatusView) -> bool:
@@ -183,12 +174,8 @@ def _lacked_scheduler(run: Row, status: StatusView) -> bool:
     return started is not None and run["due_at"] < started <= run["claimed_at"] < shifted(started, _CATCHING_UP)
 
 
-def forgotten(status: StatusView, target: str) -> Reason:
-    keep = status.history.get("keep_s")
-    kept = f"Rota keeps ended runs for {duration_text(keep)}" if keep else "Rota deletes old history"
-    text = f"No job or run has this id. {kept}, so it ended earlier, or was never submitted."
+def forgotten(status: StatusView, target: str) -> Finding:
+    facts = say("forgotten", keep=keep) if (keep := status.history.get("keep_s")) else say("unknown")
     if target[14:15] == "4":  # a random UUID, as Celery makes them
-        text += (
-            " Celery sends a later task of a chain or chord only once those before it have succeeded: see `rota dead`."
-        )
-    return Reason("unknown", text, "rota export --list")
+        facts += say("unsent_task")
+    return Finding("unknown", facts, do("exports"))

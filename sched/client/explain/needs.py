@@ -4,52 +4,41 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.base.ids import short
 from rota.sched.client.explain.ended import PLAIN, redrive_of
 from rota.sched.client.explain.ended import dead as of_dead
-from rota.sched.client.explain.reasons import Reason, action_of, command
+from rota.sched.client.explain.findings import Finding, do, no_scheduler, say
 
 if TYPE_CHECKING:
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import JobView
 
 
-def waits_text(view: JobView) -> str:
-    """The progress of a job that has `needs`, such as `waits for 3 of 10,000 jobs; one is dead`."""
-    assert view.needs is not None
-    members, left, dead = view.needs["members"], view.needs["left"], view.needs["blocking"]
-    text = f"waits for {left:,} of {members:,} job{'s' * (members != 1)}"
-    return f"{text}; {'one is' if dead == 1 else f'{dead:,} are'} dead" if dead else text
-
-
-def of_waiter(view: JobView, status: StatusView) -> Reason:
-    assert view.needs is not None
-    dead, job = view.needs["blocking"], short(view.id)
-    if dead:
-        remedy = command("redrive", view.needs["dead"][0] if dead == 1 else f"--members-of {job}")
-        return Reason("dead_member", f"It {waits_text(view)}.", remedy)
-    if view.needs["left"]:
-        deep = view.needs["members"] > view.needs["direct"]["members"]
-        return Reason("needs", f"It {waits_text(view)}.", f"rota members {job}{' --deep' * deep}")
-    text = "All jobs that it needs have ended."
+def of_waiter(view: JobView, status: StatusView) -> Finding:
+    needs = view.needs
+    assert needs is not None
+    if dead := needs["blocking"]:
+        remedy = do("redrive", target=needs["dead"][0]) if dead == 1 else do("redrive_members", job=view.id)
+        return Finding("dead_member", say("needs", needs=needs), remedy)
+    if needs["left"]:
+        deep = needs["members"] > needs["direct"]["members"]
+        return Finding("needs", say("needs", needs=needs), do("list_members", job=view.id, deep=deep))
     if "no_scheduler" in status.degraded:
-        return Reason("no_scheduler", f"{text} No scheduler is running.", "rota scheduler")
-    more = "Once their results are stored, a scheduler will start or cancel it."
-    return Reason("needs", f"{text} {more}", "rota status")
+        return no_scheduler(say("needs_ended"))
+    return Finding("needs", say("needs_ended") + say("settled_next"), do("status"))
 
 
-def of_member(view: JobView, member: str, reason: Reason) -> Reason:
-    """Rewords the reason that explains a member, so that it explains why the waiter waits."""
+def of_member(view: JobView, member: str, its: Finding) -> Finding:
+    """Turns the finding that explains a member into one that explains why the waiter waits."""
     assert view.needs is not None
-    if (reason.code, action_of(reason)) == ("paused", "resume") and view.needs["states"].get("paused", 0) > 1:
-        reason = reason._replace(remedy=f"rota resume {short(view.id)} --members")
-    return reason._replace(text=f"It needs job {short(member)}: {reason.text}")
+    if (its.code, its.action) == ("paused", "resume") and view.needs["states"].get("paused", 0) > 1:
+        its = its._replace(remedy=do("resume_members", job=view.id))
+    return its.after(say("the_member", job=member))
 
 
-def with_dead_member(reason: Reason, member: JobView) -> Reason:
+def with_dead_member(finding: Finding, member: JobView) -> Finding:
     """If a plain redrive cannot help a dead member, replaces the waiter's remedy with the member's own."""
     refused = next((run for run in member.dead if redrive_of(run) != PLAIN), None)
-    if reason.code != "dead_member" or refused is None or action_of(reason) != "redrive":
-        return reason
+    if finding.code != "dead_member" or refused is None or not finding.offers_redrive:
+        return finding
     own = of_dead(refused)
-    return Reason(reason.code, f"{reason.text} {own.text}", own.remedy)
+    return Finding(finding.code, finding.facts + own.facts, own.remedy)

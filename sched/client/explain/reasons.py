@@ -1,21 +1,181 @@
-"""Defines `Reason`, the reasons that apply to both jobs and runs, and helpers for their wording. Pure."""
+"""Turns findings into the words of `rota explain`. Pure.
+
+The other modules of this package decide by kinds and data, and no word exists until they have finished. So any text here
+may change. A field such as `{run[due_at]:time}` has the value before the colon, and its entry in `_FORMS` after it.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from string import Formatter
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.sched.base.durations import rough_text, seconds_between
+from rota.sched.base.durations import count_text, duration_text, rough_text, seconds_between
 from rota.sched.base.ids import short
-from rota.sched.base.stalls import STALLS
+from rota.sched.base.shell import argument, word
+from rota.sched.client.explain.findings import Fact, Finding, run_id
+from rota.sched.model.expect import overdue_text
+from rota.sched.model.order import COUNTED, behind_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable
 
-    from rota.sched.store.status import StatusView
     from rota.sched.store.views import Row
+    from rota.sched.timing.ticks import Fire
 
-TROUBLE = ("foreign_vhost", *STALLS, "broker", "lease", "stalled")
-"""The conditions in `StatusView.degraded` that can delay any job that is due."""
+FACTS = {
+    # What jobs and runs share.
+    "paused": "{row:who_paused} paused it at {row[paused_at]:time}{row:why_paused}.",
+    "queue_paused": "{row:who_paused} paused queue {row[name]} at {row[paused_at]:time}{row:why_paused}.",
+    "no_scheduler": "No scheduler is running.",
+    "no_worker": "No worker serves queue {queue}.",
+    "claimed_next": "A scheduler will claim it next.",
+    "trouble": "{meaning:sentence}: {advice}.",
+    "overdue": "{expected:overdue}.",
+    "more_runs": "{number:count|more run is|more runs are} still live.",
+    "key_used": "This matters only if you have submitted {key} more than once: for {days:count|day}, a submit with a used key returns the first job ({job:short}) and stores no other, unless it sets on_conflict.",
+    # The next run of a job.
+    "job_due": "It has been due since {at:time}.",
+    "job_overlaps": "A run is due, but the previous one has not ended, and `overlap` allows only one at a time.",
+    "job_queue_full": "Queue {queue} is full, so it waits in the store.",
+    "runs_at": "It runs at {at:time}, in {left:span}.",
+    "next_run": "The next run is at {at:time}, in {left:span}{local:local}.",
+    "own_time": "It also waits for its own time, {at:time}.",
+    "not_due_until": "It is not due until {at:time}.",
+    # Runs that have not started.
+    "run_due": "{run:The} has been due since {at:time}.",
+    "starts_at": "{run:The} starts at {run[ready_at]:time}.",
+    "too_late": "{run:The} had to start by {run[expires_at]:time}. A scheduler will mark it expired.",
+    "queue_full": "Queue {queue} is full, so its runs wait in the store.",
+    "unserved": "{run:The} was due at {at:time} and is in queue {run[queue]}, which no worker serves.",
+    "no_free_worker": "{run:The} has waited {waited:span} for a free worker of queue {run[queue]}.",
+    "messages": "{number:count|message is|messages are} in the queue.",
+    "suspect": "{run:The} may have crashed {run[losses]} workers, so it waits until a worker can run it alone. Each worker runs one such run at a time.",
+    "unknown_argument": "A worker has deferred {run:the}, because it cannot read its data: {message}. The run needs a worker whose code accepts that data.",
+    "no_handler": "{run:The} needs handler {run[handler]}. No worker of queue {run[queue]} has had it since {run[unknown_since]:time}.",
+    "backfilled": "It was {how}.",
+    "continues": "It continues after a sleep or a wait.",
+    "starts_again": "It starts again, because {message}.",
+    # Held runs.
+    "job_is_paused": "{run:The} waits, because its job is paused.",
+    "attempt_continues": "The current attempt continues, but no retry starts until the job is resumed.",
+    "run_overlaps": "{run:The} waits until another run of this job has ended.",
+    "replaced_has_ended": "{run:The} waits for its turn. The job that it replaces has ended.",
+    "replaces": "{run:The} waits for the job that it replaces to finish its current attempt.",
+    "held": "Limit {limit} has held {run:the} since {run[due_at]:time}: {why}.",
+    "resumes_keys": "A resume of the limit also ends the pauses of its keys.",
+    "runs_ahead": "{number:count|run is|runs are} ahead of it.",
+    "keeps_slot": "Run {run:id} has an outcome, but its handler or one of its threads or tasks is still running. It counts toward limit {limit} until that code stops, or its worker is restarted.",
+    # Sleeping and retrying runs.
+    "woken": "The wait of {run:the} has ended, and a scheduler publishes it next.",
+    "woken_in_pause": "The wait of {run:the} has ended, and it continues after the resume.",
+    "waits_for_child": "{run:The} waits for the child of step {wait[step_name]!r}, {wait[until]:until}.",
+    "waits_for_children": "{run:The} waits for {left:,} of the {children:,} children of step {wait[step_name]!r}, {wait[until]:until}.",
+    "waits_for_signal": "{run:The} waits for signal {wait[signals]:either}, {wait[until]:until}. The command sends null, which the handler may take as a no. To say yes, add true, or other JSON.",
+    "backs_off": "Step {wait[step_name]!r} of {run:the} has failed with {wait[error]}, and backs off {wait[until]:until}.",
+    "sleeps": "{run:The} sleeps in step {wait[step_name]!r}, {wait[until]:until}.",
+    "sleeps_or_waits": "{run:The} sleeps, or waits for a signal.",
+    "step_failed": "Step {error[step]!r} of {run:the} {error:failure}.",
+    "attempt_failed": "Attempt {attempt} of {run:the} {error:failure}.",
+    "interrupted": "{run:The} waits, because {message}.",
+    "next_attempt": "The next attempt starts at {at:time}.",
+    "next_attempt_in_pause": "The next attempt starts at {at:time} or after the resume.",
+    "late_retry": "It is late: either no worker is free, or the broker has lost or delayed its message. A scheduler publishes a lost message again.",
+    # Running runs.
+    "running": "{run:The} began at {run[begun_at]:time}, {ago:span} ago, on {worker:worker}.",
+    "began": "{run:The} began at {run[begun_at]:time}, {ago:span} ago.",
+    "runs_elsewhere": "Its worker {owner} sends no heartbeats, so another worker will run it again.",
+    "ends_cancelled": "Its worker {owner} sends no heartbeats, so it will end as cancelled.",
+    "replaced": "Job {job:short} has replaced it, so it gets no further attempt.",
+    "cancel_requested": "It was {reason}, so it gets no further attempt.",
+    "heartbeat": "Its last heartbeat came {seconds:rough} ago.",
+    "recovers": "If that worker has died, Rota recovers the run by itself. Cancel it only to stop its work.",
+    "no_connection": "It may be waiting for a connection, because the store refuses some connections ({cause}).",
+    "note": "{run:The}: {note}.",
+    "works_on": "{run:The}: its handler or one of its threads or tasks is still running.",
+    "keeps_key": "It keeps its order key{child:if|, and keeps its parent waiting} until that code stops, or {worker:worker} is restarted.",
+    "keeps_limits": "It counts toward overlap and limits{child:if|, and keeps its parent waiting} until that code stops, or {worker:worker} is restarted.",
+    "a_minute": "For a thread or task that the handler has not waited for, that takes a minute at most.",
+    # Order keys, members and children. A fact that ends with a colon introduces the facts of another job.
+    "behind": "It waits behind {ahead:jobs} with order key {key!r}.",
+    "first_in_line": "It is the first job with order key {key!r}.",
+    "released_next": "A scheduler will release it next.",
+    "the_first": "The first is job {job:short}:",
+    "after_its_code": "The next job starts once the code after its transaction has returned.",
+    "blocks": "It blocks order key {key!r}, and {behind:behind} behind it.",
+    "way_out": "A redrive keeps its place, and `rota discard {job:short}` lets the next job go.",
+    "needs": "It {needs:needs}.",
+    "needs_ended": "All jobs that it needs have ended.",
+    "settled_next": "Once their results are stored, a scheduler will start or cancel it.",
+    "the_member": "It needs job {job:short}:",
+    "the_child": "It waits for its child {job:short} ({handler}):",
+    "dead_parent": "Job {job:short} needs it, and is dead, too. A redrive of that job includes it.",
+    # Dead runs.
+    "dead": "{run:The} failed for good at {run[died_at]:time}: {run[reason]}.",
+    "in_chord": "If its group is the header of a chord, a redrive does not run the body: send the chord again.",
+    "no_safe_redrive": "A plain redrive may not make all its children succeed, and --from-step may repeat their work. `rota members {job:short} --deep` shows what has become of each.",
+    "dead_and_replaced": "Job {job:short} has replaced it, so it never runs again.",
+    "took_effect": "Its transaction has committed, so submit a job for the rest of its work.",
+    "refused": "A redrive would be refused: {refusal}.",
+    # History.
+    "ended": "{run:The} ended at {run[ended_at]:time}.",
+    "ended_because": "{run:The} ended at {run[ended_at]:time}: {run[reason]}.",
+    "discarded": "A discarded run cannot be redriven.",
+    "last_run": "No other run is planned.",
+    "committed": "{run:The} has committed at {run[ended_at]:time}, but its handler is still working.",
+    "succeeded": "{run:The} began at {run[begun_at]:time} and took {took:span}.",
+    "last_attempt": "That counts only its last attempt or resume.",
+    "late_restarted": "It was due at {run[due_at]:time}, and had to start again: `rota show {run:id}` says why.",
+    "late_no_scheduler": "It was due at {run[due_at]:time}, waited {claim:span} for a scheduler, and then {begin:span} for a worker.",
+    "late": "It was due at {run[due_at]:time}, waited {claim:span} in the store, and then {begin:span} for a worker.",
+    "passed_limits": "It had to pass {limits:limits}.",
+    "possible_causes": "Possible causes are a pause, `overlap`, a full queue or an outage.",
+    "unread_signal": "{run:The} has ended, and no wait has taken signal {names:all}.",
+    "skipped": "{run:The} did not start: {why}.",
+    "had_paused": "{by} had paused the job at {at:time}.",
+    "missed_tick": "A backfill runs this tick under its original time.",
+    "missed_ticks": "A backfill runs these ticks under their original time.",
+    "forgotten": "No job or run has this id. Rota keeps ended runs for {keep:duration}, so it ended earlier, or was never submitted.",
+    "unknown": "No job or run has this id. Rota deletes old history, so it ended earlier, or was never submitted.",
+    "unsent_task": "Celery sends a later task of a chain or chord only once those before it have succeeded: see `rota dead`.",
+}
+"""The sentences for each kind of fact."""
+
+REMEDIES = {
+    "status": "rota status",
+    "doctor": "rota doctor",
+    "exports": "rota export --list",
+    "show": "rota show {target}",
+    "explain": "rota explain {target}",
+    "list_runs": "rota runs --job {job:short}",
+    "list_running": "rota runs --state running",
+    "list_line": "rota jobs --order-key={key:word}",
+    "list_members": "rota members {job:short}{deep:if| --deep}",
+    "list_limits": "rota limits list",
+    "scheduler": "rota scheduler",
+    "worker": "rota worker MODULE:app --queue {queue}",
+    "larger_worker": "rota worker MODULE:app --queue {queue} --concurrency N",
+    "resume": "rota resume {target}",
+    "resume_members": "rota resume {job:short} --members",
+    "resume_queue": "rota resume --queue {queue}",
+    "resume_limit": "rota limits resume {cause:limit}",
+    "raise_rate": "rota limits set {cause:limit} --rate N/s",
+    "raise_running": "rota limits set {cause:limit} --running N",
+    "signal": "rota signal {run:id} {name:argument}",
+    "retry": "rota retry {target}",
+    "cancel": "rota cancel {run:id} --running",
+    "trigger": "rota trigger {target}",
+    "run_now": "rota update {target} --in 0s",
+    "correct_cron": "rota update {target} --cron EXPRESSION",
+    "wait_at_overlap": "rota update {target} --overlap wait",
+    "run_all": "rota update {target} --misfire run_all",
+    "no_window": "rota update {target} --catchup-window none",
+    "backfill": "rota backfill {target} --from {first} --to {last}",
+    "redrive": "rota redrive {target}",
+    "redrive_from": "rota redrive {target} --from-step={step:word}",
+    "redrive_members": "rota redrive --members-of {job:short}",
+    "discard": "rota discard {run:id}",
+}
+"""The command for each kind of remedy."""
 
 
 class Reason(NamedTuple):
@@ -36,29 +196,19 @@ class Reason(NamedTuple):
         return self.code.replace("_", " ").capitalize()
 
 
-class Command(str):
-    """A remedy that other reasons build on. They read its `action`, such as "redrive", and never its words."""
-
-    __slots__ = ("action",)
-    action: str
+def in_words(finding: Finding) -> Reason:
+    text = " ".join(_fill(FACTS, fact) for fact in finding.facts)
+    return Reason(finding.code, text, _fill(REMEDIES, finding.remedy) if finding.remedy else "")
 
 
-def command(action: str, rest: str) -> Command:
-    made = Command(f"rota {action} {rest}")
-    made.action = action.replace(" ", "_")
-    return made
+def _fill(templates: dict[str, str], fact: Fact) -> str:
+    return _Forms().format(templates[fact.kind], **fact.data)
 
 
-def action_of(reason: Reason) -> str | None:
-    return getattr(reason.remedy, "action", None)
-
-
-def queue_paused(queue: Row) -> Reason:
-    return Reason("paused", pause_text(queue, f"queue {queue['name']}"), f"rota resume --queue {queue['name']}")
-
-
-def pause_text(row: Row, what: str) -> str:
-    return f"{row['paused_by'] or 'Rota'} paused {what} at {time_text(row['paused_at'])}{why_paused(row)}."
+class _Forms(Formatter):
+    def format_field(self, value: Any, format_spec: str) -> str:
+        name, *words = format_spec.split("|")
+        return _FORMS[name](value, *words) if name in _FORMS else format(value, format_spec)
 
 
 def why_paused(row: Row) -> str:
@@ -66,66 +216,64 @@ def why_paused(row: Row) -> str:
     return f": {row['paused_reason']}" if row["paused_reason"] else ""
 
 
-def missing_members(due: str, queue: str, status: StatusView) -> Iterator[Reason]:
-    """Reports a missing scheduler or worker that a due job or run needs.
-
-    `due` is a sentence that says since when it is due.
-    """
-    if "no_scheduler" in status.degraded:
-        yield Reason("no_scheduler", f"{due} No scheduler is running.", "rota scheduler")
-    if unserved(queue, status):
-        yield Reason("no_worker", f"No worker serves queue {queue}.", serve(queue))
-
-
-def unserved(queue: str, status: StatusView) -> bool:
-    """Whether a queue has no worker."""
-    return "no_worker" in status.degraded or queue_of(queue, status).get("consumers") == 0
-
-
-def serve(queue: str) -> str:
-    """The command that starts a worker for a queue."""
-    return f"rota worker MODULE:app --queue {queue}"
-
-
-def trouble(status: StatusView) -> Iterator[Reason]:
-    for code in TROUBLE:
-        if code in status.degraded:
-            meaning, advice = status.problem(code)
-            yield Reason(code, f"{meaning[0].upper()}{meaning[1:]}: {advice}.", "rota doctor")
-
-
-def is_sleep(entry: object) -> bool:
-    """Whether an entry in a run's `errors` only records that `ctx.sleep` or `ctx.wait_for` has suspended the run."""
-    return isinstance(entry, dict) and entry.get("type") == "Sleep" and bool(entry.get("interruption"))
-
-
-# Words.
-
-
-def run_text(run: Row, article: str = "The") -> str:
-    return f"{article} run of {time_text(run['scheduled_for'])}"
-
-
-def run_id(run: Row) -> str:
-    return f"{short(run['job_id'])}@{run['scheduled_for']}"
-
-
-def job_name(job: Row) -> str:
-    """Returns a job's name for a command, or its short id if it has no name or the name would look like an option."""
-    return str(job["name"]) if job["name"] and not job["name"].startswith("-") else short(job["id"])
-
-
-def queue_of(name: str, status: StatusView) -> Row:
-    return next((each for each in status.queues if each["name"] == name), {"name": name, "paused_by": None})
-
-
 def time_text(at: str | None) -> str:
     """Formats a time for people. It can be missing if someone has edited the row by hand."""
     return f"{at[:19].replace('T', ' ')} UTC" if at else "an unknown time"
 
 
-def span_text(start: str, end: str) -> str:
+def needs_text(needs: Row) -> str:
+    """The progress of a job that has `needs`, such as `waits for 3 of 10,000 jobs; one is dead`."""
+    members, left, dead = needs["members"], needs["left"], needs["blocking"]
+    text = f"waits for {left:,} of {members:,} job{'s' * (members != 1)}"
+    return f"{text}; {'one is' if dead == 1 else f'{dead:,} are'} dead" if dead else text
+
+
+def _span(times: tuple[str, str]) -> str:
     try:
-        return rough_text(max(0.0, seconds_between(start, end)))
-    except (TypeError, ValueError):  # as above
+        return rough_text(max(0.0, seconds_between(*times)))
+    except (TypeError, ValueError):  # the row was edited by hand
         return "an unknown time"
+
+
+def _local(local: tuple[str, Fire] | None) -> str:
+    """The local time of a tick, and what a clock change does to it."""
+    if local is None:
+        return ""
+    zone, fire = local
+    text = "" if zone == "UTC" else f" ({fire.local:%H:%M} in {zone})"
+    return f"{text}, {fire.note}" if fire.note else text
+
+
+def _sentence(text: str) -> str:
+    return text[0].upper() + text[1:]
+
+
+_FORMS: dict[str, Callable[..., str]] = {
+    "The": lambda run: f"The run of {time_text(run['scheduled_for'])}",
+    "the": lambda run: f"the run of {time_text(run['scheduled_for'])}",
+    "id": run_id,
+    "short": short,
+    "word": word,
+    "argument": argument,
+    "time": time_text,
+    "until": lambda at: f"until {time_text(at)}" if at else "without a timeout",
+    "local": _local,
+    "span": _span,
+    "rough": rough_text,
+    "duration": duration_text,
+    "count": count_text,
+    "if": lambda condition, words: words if condition else "",
+    "sentence": _sentence,
+    "all": lambda names: ", ".join(map(repr, names)),
+    "either": lambda names: " or ".join(map(repr, names)),
+    "who_paused": lambda row: row["paused_by"] or "Rota",
+    "why_paused": why_paused,
+    "overdue": lambda expected: _sentence(overdue_text(expected)),
+    "failure": lambda error: f"failed with {error['type']}: {error['message']}" if error.get("type") else "did not finish",
+    "worker": lambda member: f"worker {member['id']} on {member['host']} (pid {member['pid']})",
+    "limit": lambda cause: f"{cause['limit']} --key={word(cause['key'])}" if cause.get("of_key") else cause["limit"],
+    "limits": lambda names: " and ".join(f"limit {name}" for name in names),
+    "jobs": lambda number: "one job" if number == 1 else f"{'about ' * (number > COUNTED)}{number:,} jobs",
+    "behind": behind_text,
+    "needs": needs_text,
+}  # fmt: skip

@@ -17,6 +17,7 @@ from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
+from rota.sched.model.refusals import refusal
 from rota.sched.model.waits import deadline_of, wait_end
 from rota.sched.store.common.needs.graph import above, drop_children, left_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, blocked_by_dead, summary
@@ -246,16 +247,14 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
     """Says why dead runs must stay dead because of their parents, or because of their own calls."""
     if not runs or lacks(store, Children):
         return {}
-    found, ids = {}, sorted({key.job_id for key in runs})
+    found, ids = dict[RunKey, str](), sorted({key.job_id for key in runs})
     for call in (yield from store.calls_of(ids)) if new_args else ():
         if call.open and call.run in runs:
-            found[call.run] = f"its children would keep their old arguments: add --from-step {call.name!r}"
+            found[call.run] = refusal("old_children", step=call.name)
     gone = yield from _given_up(store, ids)
     for call_id, parent in (yield from _blocked_calls(store, ids)):
         gone |= dict.fromkeys((yield from left_of(store, call_id)), parent)
-    return found | {
-        key: f"job {gone[key.job_id]} has gone on without it: discard it" for key in runs if key.job_id in gone
-    }
+    return found | {key: refusal("given_up", parent=gone[key.job_id]) for key in runs if key.job_id in gone}
 
 
 def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[None]:

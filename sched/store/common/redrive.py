@@ -19,9 +19,10 @@ from rota.sched.base.sizes import LEFT_OUT_JSON, up_to_few
 from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.attempts import has_failed_after_commit
-from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
+from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
+from rota.sched.model.refusals import refusal
 from rota.sched.model.states import STATES
 from rota.sched.model.step_redrives import repeated, winners_over
 from rota.sched.store.common.children import cancel_given_up, reopen_calls, unfit_for_redrive
@@ -179,7 +180,7 @@ def _take(
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from (pass_on_end if alive else cancel_given_up)(store, ids)
     yield from _after_redrive(store, written, how)
-    batch.left |= dict.fromkeys([key for key in batch.runs if key not in written], ELSEWHERE)
+    batch.left |= dict.fromkeys([key for key in batch.runs if key not in written], refusal("elsewhere"))
     batch.runs = [key for key in batch.runs if key in written]
     for key in keys:
         if key not in written and key not in batch.left:
@@ -223,13 +224,10 @@ def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Ste
     for key in batch.runs:
         steps = yield from keeping_steps(store).steps_of(key)
         if winners := " or ".join(map(repr, winners_over(steps, name)[-3:])):
-            cause = (
-                f"the task of step {name!r} has probably lost a race to {winners}, or was cancelled together with it"
-            )
-            batch.left[key] = f"{cause}: to repeat them all, redrive from the winner, or from a step before them"
+            batch.left[key] = refusal("lost_race", step=name, winners=winners)
         elif names := repeated(steps, name):
             found[key] = names
-    why = f"it has no stored step {name!r}: `rota show` lists its steps, and a redrive runs an unfinished step anyway"
+    why = refusal("no_step", step=name)
     batch.left |= dict.fromkeys([key for key in batch.runs if key not in found and key not in batch.left], why)
     batch.runs = list(found)
     return found
@@ -263,9 +261,7 @@ def _one_of_each_key(store: Keys, batch: DeadResult, lost: dict[str, tuple[objec
             busy = holder is not None and (holder in ids or (yield from store.has_future(holder)))
             going[its_key] = holder if busy else key.job_id
         if going[its_key] != key.job_id:
-            batch.left[key] = (
-                f"job {going[its_key]} now has the same key: redrive this run after that job has ended, or discard it"
-            )
+            batch.left[key] = refusal("key_taken", job=going[its_key])
     batch.runs = [key for key in batch.runs if key not in batch.left]
     return {key for key in batch.runs if key.job_id in lost}
 
@@ -289,20 +285,20 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
         if not row.matches:
             continue
         if which.max_redrives is not None and row.redrives >= which.max_redrives:
-            batch.left[key] = SPARED
+            batch.left[key] = refusal("spared")
         elif first and row.redrives and row.died_at > first:
-            batch.left[key] = "it has died again since this command first arrived: to redrive it, use a new message_id"
+            batch.left[key] = refusal("died_again")
         elif row.job_id in replaced:
-            batch.left[key] = f"job {replaced[row.job_id]} has replaced it, so it never runs again: discard it"
+            batch.left[key] = refusal("replaced", job=replaced[row.job_id])
         elif row in misfits:
             batch.left[key] = misfits[row]
             batch.misfits.add(misfits[row])
         elif (row.revived or row.failed_after_commit) and not alive:
-            batch.left[key] = ALIVE if row.revived else TOOK_EFFECT
+            batch.left[key] = refusal("alive" if row.revived else "took_effect")
         elif len(batch) < which.limit:
             batch.runs.append(key)
         elif which.keys:
-            batch.left[key] = "more runs were given than the limit allows: raise the limit to include this one"
+            batch.left[key] = refusal("over_limit")
         else:
             batch.more, batch.rest = True, None
 
@@ -319,7 +315,7 @@ def _resolved(store: DeadStatements, which: DeadFilter, batch: DeadResult) -> St
         try:
             found.append(RunKey((yield from find_job(store, key.job_id, which.sender)), key.scheduled_for))
         except Refused as error:
-            batch.left[key] = str(error)
+            batch.left[key] = refusal("no_job", error=str(error))
     return list(dict.fromkeys(found))
 
 
@@ -373,14 +369,12 @@ def _misfits(store: DeadStatements, rows: Sequence[DeadRow], how: Redrive) -> St
             if (handler := known.get(row.handler)) and not handler.rivals:
                 check_args(handler.schema, json.loads(str(how.args_after(row.args))), row.handler)
         except UsageError as error:
-            misfits[row] = str(error)
+            misfits[row] = refusal("misfit", error=str(error))
     return misfits
 
 
 def _where(key: RunKey, place: str | None) -> str:
-    """The message for a named run that is not dead. `place` is its state or outcome."""
-    if place is None:
-        return "there is no such run, or its history was dropped: `rota dead` lists dead runs"
+    """The refusal of a named run that is not dead. `place` is its state or outcome."""
     if place in STATES:
-        return f"it is not dead but {place}: `rota show {short(key.job_id)}@{key.scheduled_for}` has the details"
-    return f"it is not dead, it has ended as {place}: to run it again, submit a new job"
+        return refusal("live", state=place, run=f"{short(key.job_id)}@{key.scheduled_for}")
+    return refusal("ended", outcome=place) if place else refusal("no_run")

@@ -1,17 +1,22 @@
 """Reasons and remedies are for people. Only `sched/base/stored_words.py` has words that Rota reads back."""
 
 import ast
+import copy
+import json
 import re
 from pathlib import Path
+from string import Formatter
 
 import jinja2
 import pytest
-from rota import App, Each, Limit, NoRetry
+from rota import App, Context, Each, Limit, NoRetry, after
 from rota.cli.web.charts import Bar, bars
 from rota.sched.base import stored_words
 from rota.sched.base.stored_words import Skip
 from rota.sched.client.explain import reasons
 from rota.sched.client.explain.codes import CODES
+from rota.sched.gateway.commands import redriven
+from rota.sched.model import refusals
 from rota.sched.model.limits import PauseLimit, gauge
 from rota.sched.model.states import Outcome
 from rota.testing import Sandbox
@@ -44,6 +49,7 @@ def nodes(*folders):
 
 def texts(node):
     parts = getattr(node, "elts", None) or (node.values if isinstance(node, ast.JoinedStr) else ())
+    parts = (node.body, node.orelse) if isinstance(node, ast.IfExp) else parts
     own = [node.value] if isinstance(node, ast.Constant) and isinstance(node.value, str) else []
     return own + [text for part in parts for text in texts(part)]
 
@@ -67,6 +73,7 @@ def test_no_template_compares_or_edits_words():
             for each in [node] if isinstance(node, kinds.Compare) else given:
                 constants = [each] if isinstance(each, kinds.Const) else each.find_all(kinds.Const)
                 found += [(path.name, one.value) for one in constants if " " in str(one.value)]
+            found += [(path.name, name)] if name == "wordcount" else []
     assert found == []
 
 
@@ -87,7 +94,7 @@ def test_one_module_of_the_model_and_one_of_each_store_know_the_times_that_stand
 
 def test_the_reference_has_exactly_the_codes_that_explain_gives():
     calls = (node for _, node in nodes("sched/client/explain") if isinstance(node, ast.Call))
-    given = {text for call in calls if getattr(call.func, "id", None) == "Reason" for text in texts(call.args[0])}
+    given = {text for call in calls if getattr(call.func, "id", None) == "Finding" for text in texts(call.args[0])}
     assert given | {*Outcome.__args__} == {*CODES}
 
 
@@ -109,8 +116,39 @@ def test_the_stored_words_are_those_of_earlier_releases():
     )
 
 
-@pytest.mark.parametrize("reworded", [False, True])
-def test_other_words_change_neither_the_order_nor_the_remedies(monkeypatch, reworded):
+@pytest.mark.parametrize(
+    ("maker", "templates", "folders"),
+    [
+        ("say", reasons.FACTS, ["sched/client/explain"]),
+        ("do", reasons.REMEDIES, ["sched/client/explain"]),
+        ("refusal", refusals.WORDS, ["sched/store", "sched/client"]),
+    ],
+    ids=["facts", "remedies", "refusals"],
+)
+def test_each_kind_has_words_and_gets_the_data_that_they_name(maker, templates, folders):
+    used = set()
+    for path, call in nodes(*folders):
+        if isinstance(call, ast.Call) and getattr(call.func, "id", None) == maker:
+            kinds = texts(call.args[0])
+            assert kinds, f"{path}:{call.lineno} computes its kind"
+            for kind in kinds:
+                fields = {name.partition("[")[0] for _, name, *_ in Formatter().parse(templates[kind]) if name}
+                assert fields <= {each.arg for each in call.keywords}, f"{path}:{call.lineno}"
+            used |= {*kinds}
+    assert used == {*templates}
+
+
+def test_only_one_module_of_explain_has_words():
+    found = [*nodes("sched/client/explain")]
+    docstrings = {node.value for _, node in found if isinstance(node, ast.Expr)}
+    constants = ((path, node) for path, node in found if isinstance(node, ast.Constant) and node not in docstrings)
+    with_words = {Path(path).name for path, node in constants if re.search(r"\w \w", str(node.value))}
+    assert with_words == {"reasons.py", "codes.py"}
+
+
+@pytest.fixture
+def waiting():
+    """A sandbox with jobs that wait for different things, and their ids by name."""
     app = App("pay")
     transfer = app.handler(name="transfer", limit=Limit("bank", running=1))(lambda: None)
     mail = app.handler(name="mail", limit=Limit("mail", key="to", each=Each(rate="1/h")))(lambda to: None)
@@ -119,16 +157,68 @@ def test_other_words_change_neither_the_order_nor_the_remedies(monkeypatch, rewo
     def dies() -> None:
         raise NoRetry("no")
 
-    if reworded:
-        cause = gauge.Gauge.cause
-        monkeypatch.setattr(gauge.Gauge, "cause", lambda *args: cause(*args)._replace(why="other words"))
-        monkeypatch.setattr(reasons.Command, "__new__", lambda kind, text: str.__new__(kind, f"please run {text}"))
+    @app.handler
+    def approve(ctx: Context) -> None:
+        ctx.wait_for("yes")
+
+    @app.handler
+    def parent(ctx: Context) -> None:
+        ctx.call("child", approve.call())
+
     with Sandbox(app) as box:
+        submit = box.client.submit
         box.client.run(box.client.store.limits(PauseLimit("bank", None, "ops")))
-        paused, *_, slow = (box.client.submit(call) for call in (transfer.call(), mail.call("a"), mail.call("a")))
-        _, behind = (box.client.submit(dies.call(), order_key="k") for _ in range(2))
+        jobs = {"held": submit(transfer.call()), "mailed": submit(mail.call("a")), "slow": submit(mail.call("a"))}
+        jobs |= {name: submit(dies.call(), order_key="k") for name in ("dead", "behind")}
+        jobs |= {"parent": submit(parent.call()), "later": submit(dies.call(), after("1h"))}
+        paused = [submit(dies.call()) for _ in range(2)]
+        for job in paused:
+            box.client.pause(job)
+        jobs |= {"batch": submit(dies.call(), needs=paused), "blocked": submit(dies.call(), needs=[jobs["dead"]])}
         box.run_due()
-        first, second, third = (box.client.explain(job)[0] for job in (paused, slow, behind))
-    assert first.remedy.endswith("rota limits resume bank")
-    assert second.remedy == "rota limits set mail --key=a --rate N/s"
-    assert (third.code, "A redrive keeps its place" in third.text) == ("order_blocked", True)
+        yield box.client, jobs
+
+
+def test_other_words_change_neither_the_reasons_nor_their_order_nor_their_remedies(waiting, monkeypatch):
+    client, jobs = waiting
+    before = {name: client.explain(job) for name, job in jobs.items()}
+    assert before["held"][0].remedy == "rota limits resume bank"
+    assert before["slow"][0].remedy == "rota limits set mail --key=a --rate N/s"
+    assert "A redrive keeps its place" in before["behind"][0].text
+
+    cause = gauge.Gauge.cause
+    monkeypatch.setattr(gauge.Gauge, "cause", lambda *args: cause(*args)._replace(why="other words"))
+    monkeypatch.setattr(reasons, "FACTS", {kind: kind for kind in reasons.FACTS})
+    monkeypatch.setattr(reasons, "REMEDIES", {kind: kind for kind in reasons.REMEDIES})
+    after_rewording = {name: client.explain(job) for name, job in jobs.items()}
+    for name, found in after_rewording.items():
+        assert [(each.code, bool(each.remedy)) for each in found] == [
+            (each.code, bool(each.remedy)) for each in before[name]
+        ]
+    assert {name: [each.remedy for each in found] for name, found in after_rewording.items()} == {
+        "held": ["resume_limit"],
+        "mailed": [""],
+        "slow": ["raise_rate"],
+        "dead": ["redrive", "list_line"],
+        "behind": ["redrive"],
+        "parent": ["list_members", "signal"],
+        "later": ["run_now"],
+        "batch": ["list_members", "resume_members"],
+        "blocked": ["redrive"],
+    }
+    assert after_rewording["behind"][0].text == "behind the_first dead way_out"
+
+
+def test_refusals_with_the_same_words_still_count_by_their_kind(waiting, monkeypatch):
+    client, jobs = waiting
+    monkeypatch.setattr(refusals, "WORDS", dict.fromkeys(refusals.WORDS, "no"))
+    spared = client.redrive(handler="dies", max_redrives=0)
+    refused = client.redrive(jobs["dead"], from_step="none")
+    assert [[*each.left.values()] for each in (spared, refused)] == [["no"], ["no"]]
+    assert [redriven(each)["left_alone"] for each in (spared, refused)] == [1, 0]
+
+
+def test_a_refusal_is_plain_text_for_users():
+    why = refusals.refusal("replaced", job="a")
+    assert why == "job a has replaced it, so it never runs again: discard it" == json.loads(json.dumps(why))
+    assert [refusals.kind_of(each) for each in (copy.deepcopy(why), "from another store")] == ["replaced", None]

@@ -1,0 +1,44 @@
+"""The reasons why a redrive or a discard leaves a run as it is. Pure.
+
+Users get them as text, in `DeadResult.left`. Rota's own code reads only their kind, so any words here may change.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+WORDS = {
+    "alive": "alive again: `rota show` prints the new run, `rota discard` removes the dead one",
+    "took_effect": "its transaction has committed, and a redrive would repeat it: submit a job for the remaining work, and `rota discard` this run",
+    "spared": "redriven as often as max_redrives allows",
+    "elsewhere": "taken by another command: see `rota dead`",
+    "died_again": "it has died again since this command first arrived: to redrive it, use a new message_id",
+    "over_limit": "more runs were given than the limit allows: raise the limit to include this one",
+    "replaced": "job {job} has replaced it, so it never runs again: discard it",
+    "key_taken": "job {job} now has the same key: redrive this run after that job has ended, or discard it",
+    "given_up": "job {parent} has gone on without it: discard it",
+    "old_children": "its children would keep their old arguments: add --from-step {step!r}",
+    "no_step": "it has no stored step {step!r}: `rota show` lists its steps, and a redrive runs an unfinished step anyway",
+    "lost_race": "the task of step {step!r} has probably lost a race to {winners}, or was cancelled together with it: to repeat them all, redrive from the winner, or from a step before them",
+    "no_run": "there is no such run, or its history was dropped: `rota dead` lists dead runs",
+    "live": "it is not dead but {state}: `rota show {run}` has the details",
+    "ended": "it is not dead, it has ended as {outcome}: to run it again, submit a new job",
+    "no_job": "{error}",
+    "misfit": "{error}",
+}
+
+
+class Refusal(str):  # noqa: SLOT000 - a subclass of str with slots cannot be pickled with the older protocols
+    kind: str
+    data: dict[str, Any]
+
+
+def refusal(kind: str, **data: Any) -> Refusal:
+    made = Refusal(WORDS[kind].format(**data))
+    made.kind, made.data = kind, data
+    return made
+
+
+def kind_of(why: str) -> str | None:
+    """The kind of a refusal. A third-party store may give a plain text, which has none."""
+    return why.kind if isinstance(why, Refusal) else None
