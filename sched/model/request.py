@@ -37,6 +37,7 @@ from rota.sched.model.submission import check_known
 from rota.sched.model.waits import check_unreserved
 from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.schedule import Once, Schedule
+from rota.sched.timing.ticks import next_tick
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -352,6 +353,8 @@ def check_when(when: object) -> None:
         check_unreserved(when.at, "at")
     else:
         check_unreserved(when.start, "start")
+        if when.start and when.start.year == 9999:
+            check_unreserved(next_tick(when, when.start, when.start), "the tick after start")
 
 
 def check_expect(own: Policy, when: When | None) -> None:

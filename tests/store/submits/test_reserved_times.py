@@ -1,10 +1,10 @@
 """A user cannot give a job a due time that stands for waiting."""
 
 from contextlib import closing
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import UsageError, after, at, every
+from rota import UsageError, after, at, cron, every
 from rota.sched.model.request import new_job
 from rota.sched.model.waits import DUE
 
@@ -31,6 +31,7 @@ def test_submits_and_updates_refuse_a_reserved_time(client, time):
         lambda: client.submit(CALL, at(time), key="k"),
         lambda: client.submit(CALL, at(time), needs=[job]),
         lambda: client.submit(CALL, every("1d", start=time)),
+        lambda: client.submit(CALL, cron("0 0 * * *", start=time - timedelta(hours=1))),
         lambda: client.submit_many([CALL, (CALL, at(time))]),
         lambda: client.update(job, at(time)),
         lambda: client.update(schedule, start=time),
