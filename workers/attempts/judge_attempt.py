@@ -175,6 +175,12 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
             f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "
             f"path. Code that may succeed next time belongs in a step. Check what {then} has done. {UNDONE}"
         )
+    if step.unrelated:
+        return (
+            f"{summary}; code outside the steps has raised this while the handler was acting on the error of step "
+            f"{step.name!r}, beginning with {then}. If the new error can be mended, a plain `rota redrive {attempt.run.key}` "
+            f"continues after the last stored step. Otherwise check what the handler has done. {UNDONE}. {_repeat(attempt, step)}"
+        )
     for advice in (wait_again(str(step.name)), call_again(str(step.name)), WITHOUT_RESULT):
         summary = summary.removesuffix(advice)
     retries = (
@@ -185,7 +191,13 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     return (
         f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {then}, so each resume "
         f"raises it again.{retries} A redrive undoes nothing, so check what the handler has done since. "
-        f"{UNDONE}. Otherwise, if all that the step or its children have committed may happen again, use "
+        f"{UNDONE}. {_repeat(attempt, step)}"
+    )
+
+
+def _repeat(attempt: Attempt, step: FailedStep) -> str:
+    return (
+        "Otherwise, if the step, its children and all later steps may take effect again, use "
         f"`rota redrive {attempt.run.key} --from-step={word(str(step.name))}`"
     )
 

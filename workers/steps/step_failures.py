@@ -17,7 +17,7 @@ from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.handlers.callables import is_of_app
-from rota.sched.handlers.exceptions import NoRetry, NoSignal
+from rota.sched.handlers.exceptions import NoRetry, NoSignal, RetryAfter, Snooze
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
 from rota.workers.attempts.judge_attempt import verdict_in
@@ -214,6 +214,8 @@ class Failures:
         """The errors of waits that have timed out and of ended children, after which no step has begun yet."""
         self._acted_on: dict[int, FailedStep] = {}
         """Those after which one has begun. They need no row, because each resume raises them again anyway."""
+        self.repeatable = True
+        """False once the handler has changed the store outside the steps, or has begun a step for an error outside them."""
 
     def note_missed(self, wait: str, *errors: BaseException) -> None:
         """Notes the errors that follow from the stored outcome of a wait."""
@@ -260,6 +262,22 @@ class Failures:
         if lasts and not any(each.name or each.then for each in found):
             found[:0] = (FailedStep(missed=wait.name) for each, wait in self.missed if isinstance(each, NoSignal))
         return max(found, key=lambda step: (bool(step.then), bool(step.retry)), default=None)
+
+    def blame_last(self, error: BaseException | None) -> FailedStep | None:
+        """Like `blame`, but tells a stored error from a new one that has merely interrupted its `except` or `finally` block.
+
+        A retry replays the stored error, and so continues that block. But a handler may also raise its own error on purpose,
+        so only an outage is retried.
+        """
+        step, cause = self.blame(error), error
+        for _ in range(20):
+            if cause is not None and not (
+                self.of(cause) or isinstance(cause, BaseExceptionGroup | NoRetry | RetryAfter | Snooze)
+            ):
+                cause = cause.__cause__
+        if cause is not None or not (step and step.then and step.stored and self.repeatable):
+            return step
+        return None if isinstance(error, OSError) else step._replace(unrelated=True)
 
     def behind(self, error: BaseException | None) -> list[Failure]:
         """The failures that are an error, or have led to it."""

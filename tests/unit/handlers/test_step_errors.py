@@ -620,6 +620,75 @@ def test_a_step_is_not_retried_after_its_handler_has_changed_the_store_because_o
     assert "outside the steps" in reason(box, job)
 
 
+def undoing(between, effects, *, child=False, awaited=False):
+    """A saga whose `ship` fails once, and which calls `between(ctx)` outside the steps in the middle of its undoing."""
+    ship = failing(NoRetry("no truck"))
+
+    def flow(ctx: Context):
+        try:
+            ctx.call("ship", ctx.app.handlers["ship"].call()) if child else ctx.step("ship", ship)
+        except (NoRetry, rota.ChildFailed):
+            ctx.step("refund", effects.append, "refund")
+            between(ctx)
+            ctx.step("release", effects.append, "release")
+
+    async def async_flow(ctx: Context):
+        try:
+            await (ctx.acall("ship", ctx.app.handlers["ship"].call()) if child else ctx.astep("ship", ship))
+        except (NoRetry, rota.ChildFailed):
+            await ctx.astep("refund", effects.append, "refund")
+            between(ctx)
+            await ctx.astep("release", effects.append, "release")
+
+    return async_flow if awaited else flow, ship
+
+
+@pytest.mark.parametrize("awaited", [False, True])
+@pytest.mark.parametrize("child", [False, True])
+def test_an_outage_in_the_middle_of_an_undoing_is_retried(child, awaited):
+    app, effects, blip = App("shop"), [], failing(ConnectionError("blip"))
+    flow, ship = undoing(lambda _: blip(), effects, child=child, awaited=awaited)
+    app.handler(name="ship")(ship)
+    call = app.handler(name="flow")(flow).call()
+    with Sandbox(app) as box:
+        job = box.client.submit(call)
+        box.advance("1h")
+        assert (box.client.get(job).state, effects, len(ship.calls)) == ("succeeded", ["refund", "release"], 1)
+
+
+@pytest.mark.parametrize("errors", [[ValueError("bug")], [ConnectionError("down")] * 30], ids=["other", "lasting"])
+def test_a_new_error_in_an_undoing_is_not_blamed_on_the_step_and_a_plain_redrive_finishes_it(start, errors):
+    effects, fail = [], [failing(*errors)]
+    flow, ship = undoing(lambda _: fail[0](), effects)
+    box, job = start(flow)
+    box.advance("1d")
+    why, remedy = reason(box, job), box.client.explain(job)[0].remedy
+    assert (outcomes(box)[-1], effects, why.startswith("step 'ship'")) == ("dead", ["refund"], False)
+    assert remedy.startswith("rota redrive") or "a plain `rota redrive" in why
+    assert "--from-step" not in remedy
+    fail[0] = failing()
+    box.client.redrive(job)
+    box.advance("1h")
+    assert (outcomes(box)[-1], effects, len(ship.calls)) == ("succeeded", ["refund", "release"], 1)
+
+
+@pytest.mark.parametrize("way", ["submit", "detour"])
+def test_an_outage_in_an_undoing_is_not_retried_if_that_could_repeat_an_effect_or_take_another_path(start, way):
+    def between(ctx):
+        if way == "submit":
+            ctx.submit(test_steps.other(ctx))
+            raise ConnectionError
+        try:
+            failing(ConnectionError())()
+        except ConnectionError:
+            ctx.step("alert", print)
+            raise
+
+    box, _ = start(undoing(between, [])[0])
+    box.advance("1h")
+    assert outcomes(box) == ["dead"]
+
+
 def test_a_handler_does_not_take_another_path_for_a_class_that_is_created_on_demand(start):
     kinds = [type("NoSuchKey", (KeyError,), {})]
 

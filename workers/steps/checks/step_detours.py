@@ -96,6 +96,7 @@ class Detours:
             if not (replayed or id(error) in self._begun):
                 yield from self._refuse_if_passed(call, error)
                 self._begun.setdefault(id(error), (call.name, error))
+                failures.repeatable = False
             if not (follows_step or failures.of(error)):
                 failures.add(Failure(error, FailedStep(then=call.name)))
         if error is not None:
