@@ -33,7 +33,6 @@ from rota.cli.options import (
 from rota.cli.render import output
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.model.filters import split_pairs
-from rota.sched.model.refusals import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -198,7 +197,7 @@ class _Report:
         for key, why in result.left.items() if self.each else ():
             output.report({**key._asdict(), "error": why}, f"{output.run_id(*key)}: {why}", write=output.complain)
         if output.scripted.get():
-            kinds = Counter(map(kind_of, result.left.values()))
+            kinds = Counter(map(result.kinds.get, result.left))
             alone, elsewhere = kinds.pop("spared", 0), kinds.pop("elsewhere", 0)
             counts = {"refused": kinds.total(), "left_alone": alone, "elsewhere": elsewhere, "more": result.more}
             output.emit({self.verb: len(result), **counts, "dry_run": self.dry_run})

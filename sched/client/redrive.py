@@ -22,7 +22,6 @@ from rota.sched.model import request as requests
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import check_new_args
 from rota.sched.model.filters import RUN_FILTERS, Which, checked
-from rota.sched.model.refusals import kind_of
 from rota.sched.model.steps import check_name
 from rota.sched.store.common.redrive import with_refusals
 from rota.sched.store.optional import RedriveArguments, lacks
@@ -219,6 +218,7 @@ def _walk(
         rest, result.total = batch.rest, result.total or batch.total
         result.runs += batch.runs
         result.left |= batch.left
+        result.kinds |= batch.kinds
         result.more = result.more or batch.more
         result.misfits |= batch.misfits
         result.dropped |= batch.dropped
@@ -226,6 +226,6 @@ def _walk(
             progress(batch, result.total)
         if rest is not None and rate:
             yield min(PAUSE, len(batch) / rate / 2)
-    if result.misfits and not result.runs and {*map(kind_of, result.left.values())} == {"misfit"}:
+    if result.misfits and not result.runs and result.misfits.issuperset(result.left.values()):
         raise UsageError("; ".join(sorted(result.misfits)))
     return result

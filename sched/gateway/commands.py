@@ -49,7 +49,6 @@ from rota.sched.model.inheritance import CHECKSUM
 from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
 from rota.sched.model.needs import check_size
-from rota.sched.model.refusals import kind_of
 from rota.sched.model.request import Options, Submission, new_job
 from rota.sched.model.steps import NAME_LIMIT, check_name, new_signal
 from rota.sched.store.common.steps import keeping_steps, send_signal
@@ -403,7 +402,7 @@ def changed(done: Cancelled | Edited | PauseResult | Triggered) -> dict[str, Any
 
 def redriven(done: DeadResult) -> dict[str, Any]:
     """The answer to a redrive. It lists only the first runs and refusals, to limit the size of the message."""
-    refused = [{"run": str(key), "reason": why} for key, why in done.left.items() if kind_of(why) != "spared"]
+    refused = [{"run": str(key), "reason": why} for key, why in done.left.items() if done.kinds.get(key) != "spared"]
     return {
         "ok": True,
         "redriven": len(done),

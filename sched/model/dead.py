@@ -12,7 +12,7 @@ from rota.sched.base.arguments import MOST
 from rota.sched.base.storable import loads
 from rota.sched.model.edits import with_args
 from rota.sched.model.filters import Selection, by_position, one_line
-from rota.sched.model.refusals import kind_of, refusal
+from rota.sched.model.refusals import WORDS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -105,7 +105,7 @@ def has_cause(reason: str, cause: str) -> bool:
 PORTION = 500
 """The most dead runs that one transaction reads."""
 
-ALIVE, TOOK_EFFECT, SPARED, ELSEWHERE = map(refusal, ("alive", "took_effect", "spared", "elsewhere"))
+ALIVE, TOOK_EFFECT, SPARED, ELSEWHERE = (WORDS[kind] for kind in ("alive", "took_effect", "spared", "elsewhere"))
 
 
 def mentions(text: str, reason: str | None, errors: object) -> bool:
@@ -185,6 +185,8 @@ class DeadResult:
     """The names of the stored arguments that `args` has removed from redriven runs."""
     duplicate: bool = False
     """Whether Rota has seen this AMQP command before."""
+    kinds: dict[RunKey, str] = field(default_factory=dict)
+    """For scripts, the kind of each reason in `left`, such as `spared` for a run that has reached `max_redrives`."""
 
     def __len__(self) -> int:
         return len(self.runs)
@@ -194,7 +196,7 @@ class DeadResult:
     @property
     def refused(self) -> dict[RunKey, str]:
         deprecation.warn("DeadResult.refused", "use left")
-        return {key: why for key, why in self.left.items() if kind_of(why) not in {"spared", "elsewhere"}}
+        return {key: why for key, why in self.left.items() if self.kinds.get(key) not in {"spared", "elsewhere"}}
 
     @property
     def spared(self) -> list[RunKey]:
@@ -224,4 +226,4 @@ class DeadResult:
 
     def _left_for(self, old: str, kind: str) -> list[RunKey]:
         deprecation.warn(f"DeadResult.{old}", "use left")
-        return [key for key, why in self.left.items() if kind_of(why) == kind]
+        return [key for key, its in self.kinds.items() if its == kind]

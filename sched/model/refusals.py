@@ -5,7 +5,7 @@ Users get them as text, in `DeadResult.left`. Rota's own code reads only their k
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 
 WORDS = {
     "alive": "alive again: `rota show` prints the new run, `rota discard` removes the dead one",
@@ -17,7 +17,7 @@ WORDS = {
     "replaced": "job {job} has replaced it, so it never runs again: discard it",
     "key_taken": "job {job} now has the same key: redrive this run after that job has ended, or discard it",
     "given_up": "job {parent} has gone on without it: discard it",
-    "old_children": "its children would keep their old arguments: add --from-step {step!r}",
+    "old_children": "its children would keep their old arguments: add --from-step={step}",
     "no_step": "it has no stored step {step!r}: `rota show` lists its steps, and a redrive runs an unfinished step anyway",
     "lost_race": "the task of step {step!r} has probably lost a race to {winners}, or was cancelled together with it: to repeat them all, redrive from the winner, or from a step before them",
     "no_run": "there is no such run, or its history was dropped: `rota dead` lists dead runs",
@@ -28,17 +28,14 @@ WORDS = {
 }
 
 
-class Refusal(str):  # noqa: SLOT000 - a subclass of str with slots cannot be pickled with the older protocols
+class Refusal(NamedTuple):
     kind: str
     data: dict[str, Any]
 
+    @property
+    def text(self) -> str:
+        return WORDS[self.kind].format(**self.data)
+
 
 def refusal(kind: str, **data: Any) -> Refusal:
-    made = Refusal(WORDS[kind].format(**data))
-    made.kind, made.data = kind, data
-    return made
-
-
-def kind_of(why: str) -> str | None:
-    """The kind of a refusal. A third-party store may give a plain text, which has none."""
-    return why.kind if isinstance(why, Refusal) else None
+    return Refusal(kind, data)

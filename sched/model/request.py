@@ -353,7 +353,7 @@ def check_when(when: object) -> None:
         check_unreserved(when.at, "at")
     else:
         check_unreserved(when.start, "start")
-        if when.start and when.start.year == 9999:
+        if when.start and when.start.year > 9000:  # spares other submits the time
             check_unreserved(next_tick(when, when.start, when.start), "the tick after start")
 
 

@@ -153,7 +153,7 @@ def call_again(name: str) -> str:
 
 def _from_step(name: str) -> str:
     # A handler can refund an order, and then copy this advice into an error of its own.
-    return f"redrive the run with --from-step {name!r}, unless its handler has undone earlier steps"
+    return f"redrive the run with --from-step={word(name)}, unless its handler has undone earlier steps"
 
 
 def off_path(step: str, why: str) -> NoRetry:

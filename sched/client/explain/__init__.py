@@ -156,7 +156,7 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
     reasons = yield from _own_reasons(store, view, status, target, schedule)
     if gates := [gate for run in view.runs[:MOST] for gate in full_gates(run)]:
         running = yield store.find("run", Filter(state="running", limit=SEARCHED))
-        reasons += islice(stuck_before(gates, running.rows), MOST)
+        reasons += islice(stuck_before(gates, running.rows, status), MOST)
     reasons = yield from _with_first_job(store, view, status, reasons)
     if len(view.dead) == 1 and view.parents and redrive_of(view.dead[0]) is not None:
         own, better = dead(view.dead[0]), (yield from _of_dead_child(store, view))

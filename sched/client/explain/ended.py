@@ -14,7 +14,6 @@ from rota.sched.client.show import is_tick_of
 from rota.sched.model.backfill import pause_at, times_since
 from rota.sched.model.celery_tasks import is_in_group
 from rota.sched.model.declared_schedules import stored_schedule
-from rota.sched.model.refusals import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -68,7 +67,7 @@ def dead(run: Row) -> Finding:
         return Finding("dead", facts, do("show" if step is None else "redrive", target=target))
     if run.get("replaced_by"):
         facts += say("dead_and_replaced", job=run["replaced_by"])
-    elif kind_of(run["refusal"]) == "took_effect":
+    elif run["refusal_kind"] == "took_effect":
         facts += say("took_effect")
     else:
         facts += say("refused", refusal=run["refusal"])

@@ -196,9 +196,8 @@ def _retrying(run: Row, status: StatusView, *, stopped: bool) -> list[Finding]:
 
 
 def _running(run: Row, status: StatusView) -> Finding:
-    member = next((each for each in status.members if each["id"] == run["owner"]), None)
     ago, stop = (run["begun_at"], status.now), _why_last_attempt(run)
-    if member is None or member["state"] != "live":
+    if not (member := _live_worker(run, status)):
         fate = say("ends_cancelled" if stop else "runs_elsewhere", owner=run["owner"])
         return Finding("worker_gone", say("began", run=run, ago=ago) + fate + stop, do("status"))
     if _works_on(run):
@@ -211,6 +210,10 @@ def _running(run: Row, status: StatusView) -> Finding:
         return Finding("running", facts + say("no_connection", cause=cause) + stop, do("doctor"))
     facts += say("heartbeat", seconds=member["beat_s"]) + (stop or say("recovers"))
     return Finding("running", facts, do("cancel", run=run))
+
+
+def _live_worker(run: Row, status: StatusView) -> Row | None:
+    return next((each for each in status.members if each["id"] == run["owner"] and each["state"] == "live"), None)
 
 
 def _why_last_attempt(run: Row) -> Facts:
@@ -233,9 +236,9 @@ def full_gates(run: Row) -> list[list[str]]:
     return [gate for gate in (run["limits"] or [])[1:] if gate[0] in full]
 
 
-def stuck_before(gates: list[list[str]], running: list[Row]) -> Iterator[Finding]:
+def stuck_before(gates: list[list[str]], running: list[Row], status: StatusView) -> Iterator[Finding]:
     """Reports failed runs whose handlers are still running, and so still use a slot at one of these gates."""
-    for run in filter(_works_on, running):
+    for run in (run for run in running if _works_on(run) and _live_worker(run, status)):
         if name := next((gate[0] for gate in (run["limits"] or [])[1:] if gate in gates), None):
             yield Finding("works_on", say("keeps_slot", run=run, limit=name), do("explain", target=run_id(run)))
 

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 FACTS = {
     # What jobs and runs share.
     "paused": "{row:who_paused} paused it at {row[paused_at]:time}{row:why_paused}.",
+    "paused_by_rota": "Rota paused it{row:why_paused}.",
     "queue_paused": "{row:who_paused} paused queue {row[name]} at {row[paused_at]:time}{row:why_paused}.",
     "no_scheduler": "No scheduler is running.",
     "no_worker": "No worker serves queue {queue}.",
@@ -51,7 +52,7 @@ FACTS = {
     "messages": "{number:count|message is|messages are} in the queue.",
     "suspect": "{run:The} may have crashed {run[losses]} workers, so it waits until a worker can run it alone. Each worker runs one such run at a time.",
     "unknown_argument": "A worker has deferred {run:the}, because it cannot read its data: {message}. The run needs a worker whose code accepts that data.",
-    "no_handler": "{run:The} needs handler {run[handler]}. No worker of queue {run[queue]} has had it since {run[unknown_since]:time}.",
+    "no_handler": "{run:The} needs handler {run[handler]}. The workers of queue {run[queue]} that have received the run since {run[unknown_since]:time} did not have it.",
     "backfilled": "It was {how}.",
     "continues": "It continues after a sleep or a wait.",
     "starts_again": "It starts again, because {message}.",

@@ -22,7 +22,8 @@ def blocked(job: Row, status: StatusView) -> list[Finding]:
     name, queue, found = job_name(job), queue_of(job["queue"], status), []
     if job["paused"]:
         broken = not job["paused_by"] and job["schedule"] is not None and stored_schedule(job["schedule"]) is None
-        found.append(Finding("paused", say("paused", row=job), do("correct_cron" if broken else "resume", target=name)))
+        facts = say("paused" if job["paused_at"] else "paused_by_rota", row=job)
+        found.append(Finding("paused", facts, do("correct_cron" if broken else "resume", target=name)))
     if job["queue_paused"]:
         found.append(queue_paused(queue))
     if job["held"]:
@@ -66,6 +67,6 @@ def _local(job: Row) -> tuple[str, Fire] | None:
     try:
         schedule, tick = Schedule.from_json(job["schedule"]), datetime.fromisoformat(job["scheduled_for"])
         (fire,) = fires(schedule, tick - timedelta(microseconds=1), 1)
-    except (RotaError, ValueError, TypeError):  # the row was edited by hand
+    except (RotaError, ValueError, TypeError, OverflowError):  # the row was edited by hand, or the calendar ends
         return None
     return schedule.tz, fire

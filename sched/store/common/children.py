@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from rota.sched.base.durations import rfc3339, seconds_between
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey, new_job_id
+from rota.sched.base.shell import word
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
-from rota.sched.model.refusals import refusal
+from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.waits import deadline_of, wait_end
 from rota.sched.store.common.needs.graph import above, drop_children, left_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, blocked_by_dead, summary
@@ -243,14 +244,14 @@ def rows_of(store: Any, kind: str, ids: Sequence[str]) -> Steps[list[Row]]:
     return found
 
 
-def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = False) -> Steps[dict[RunKey, str]]:
+def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = False) -> Steps[dict[RunKey, Refusal]]:
     """Says why dead runs must stay dead because of their parents, or because of their own calls."""
     if not runs or lacks(store, Children):
         return {}
-    found, ids = dict[RunKey, str](), sorted({key.job_id for key in runs})
+    found, ids = {}, sorted({key.job_id for key in runs})
     for call in (yield from store.calls_of(ids)) if new_args else ():
         if call.open and call.run in runs:
-            found[call.run] = refusal("old_children", step=call.name)
+            found[call.run] = refusal("old_children", step=word(call.name))
     gone = yield from _given_up(store, ids)
     for call_id, parent in (yield from _blocked_calls(store, ids)):
         gone |= dict.fromkeys((yield from left_of(store, call_id)), parent)

@@ -22,8 +22,8 @@ from rota.sched.model.attempts import has_failed_after_commit
 from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
-from rota.sched.model.refusals import refusal
-from rota.sched.model.states import STATES
+from rota.sched.model.refusals import Refusal, refusal
+from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.step_redrives import repeated, winners_over
 from rota.sched.store.common.children import cancel_given_up, reopen_calls, unfit_for_redrive
 from rota.sched.store.common.find_job import find_job
@@ -89,7 +89,7 @@ class DeadStatements(Keys, Protocol):
         """The runs among `keys` that are dead, and that the filter's sender may redrive, by time of death."""
 
     def place_of(self, key: RunKey) -> Steps[str | None]:
-        """The state of a live run or the outcome of an ended one. None if there is no such run."""
+        """The state of a live run, as lists show it, or the outcome of an ended one. None if there is no such run."""
 
     def has_queue(self, name: str) -> Steps[bool]:
         """Whether a queue exists."""
@@ -119,7 +119,7 @@ def discard(store: DeadStatements, which: DeadFilter, write: Write) -> Steps[Dea
 
 
 def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
-    """Adds `refusal` to each dead run: why a redrive would fail now, or None.
+    """Adds `refusal` and `refusal_kind` to each dead run: why a redrive would fail now, or None.
 
     Code that offers users a redrive calls this first.
 
@@ -136,8 +136,8 @@ def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
     yield from _leave_unfit(store, batch, Redrive(""))
     lost = yield from store.key_holders(ids)
     for key in batch.runs:
-        yield from _one_of_each_key(store, DeadResult([key], batch.left), lost)
-    return [run | {"refusal": batch.left.get(_key(run))} for run in runs]
+        yield from _one_of_each_key(store, replace(batch, runs=[key]), lost)
+    return [run | {"refusal": batch.left.get(_key(run)), "refusal_kind": batch.kinds.get(_key(run))} for run in runs]
 
 
 def _key(run: Row) -> RunKey:
@@ -180,20 +180,26 @@ def _take(
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from (pass_on_end if alive else cancel_given_up)(store, ids)
     yield from _after_redrive(store, written, how)
-    batch.left |= dict.fromkeys([key for key in batch.runs if key not in written], refusal("elsewhere"))
+    _leave(batch, [key for key in batch.runs if key not in written], refusal("elsewhere"))
     batch.runs = [key for key in batch.runs if key in written]
     for key in keys:
         if key not in written and key not in batch.left:
-            batch.left[key] = _where(key, (yield from store.place_of(key)))
+            _leave(batch, [key], _where(key, (yield from store.place_of(key))))
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
 
 
+def _leave(batch: DeadResult, keys: Sequence[RunKey], why: Refusal) -> None:
+    batch.left |= dict.fromkeys(keys, why.text)
+    batch.kinds |= dict.fromkeys(keys, why.kind)
+
+
 def _leave_unfit(store: Any, batch: DeadResult, how: Redrive | None) -> Steps[None]:
     if how:
         new_args = bool((how.args or how.arg) and not how.from_step)
-        batch.left |= yield from unfit_for_redrive(store, set(batch.runs), new_args=new_args)
+        for key, why in (yield from unfit_for_redrive(store, set(batch.runs), new_args=new_args)).items():
+            _leave(batch, [key], why)
         batch.runs = [key for key in batch.runs if key not in batch.left]
 
 
@@ -224,11 +230,11 @@ def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Ste
     for key in batch.runs:
         steps = yield from keeping_steps(store).steps_of(key)
         if winners := " or ".join(map(repr, winners_over(steps, name)[-3:])):
-            batch.left[key] = refusal("lost_race", step=name, winners=winners)
+            _leave(batch, [key], refusal("lost_race", step=name, winners=winners))
         elif names := repeated(steps, name):
             found[key] = names
     why = refusal("no_step", step=name)
-    batch.left |= dict.fromkeys([key for key in batch.runs if key not in found and key not in batch.left], why)
+    _leave(batch, [key for key in batch.runs if key not in found and key not in batch.left], why)
     batch.runs = list(found)
     return found
 
@@ -261,7 +267,7 @@ def _one_of_each_key(store: Keys, batch: DeadResult, lost: dict[str, tuple[objec
             busy = holder is not None and (holder in ids or (yield from store.has_future(holder)))
             going[its_key] = holder if busy else key.job_id
         if going[its_key] != key.job_id:
-            batch.left[key] = refusal("key_taken", job=going[its_key])
+            _leave(batch, [key], refusal("key_taken", job=going[its_key]))
     batch.runs = [key for key in batch.runs if key not in batch.left]
     return {key for key in batch.runs if key.job_id in lost}
 
@@ -270,7 +276,7 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
     rows: Sequence[DeadRow],
     which: DeadFilter,
     batch: DeadResult,
-    misfits: dict[DeadRow, str],
+    misfits: dict[DeadRow, Refusal],
     replaced: dict[str, str],
     *,
     alive: bool,
@@ -285,20 +291,20 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
         if not row.matches:
             continue
         if which.max_redrives is not None and row.redrives >= which.max_redrives:
-            batch.left[key] = refusal("spared")
+            _leave(batch, [key], refusal("spared"))
         elif first and row.redrives and row.died_at > first:
-            batch.left[key] = refusal("died_again")
+            _leave(batch, [key], refusal("died_again"))
         elif row.job_id in replaced:
-            batch.left[key] = refusal("replaced", job=replaced[row.job_id])
+            _leave(batch, [key], refusal("replaced", job=replaced[row.job_id]))
         elif row in misfits:
-            batch.left[key] = misfits[row]
-            batch.misfits.add(misfits[row])
+            _leave(batch, [key], misfits[row])
+            batch.misfits.add(misfits[row].text)
         elif (row.revived or row.failed_after_commit) and not alive:
-            batch.left[key] = refusal("alive" if row.revived else "took_effect")
+            _leave(batch, [key], refusal("alive" if row.revived else "took_effect"))
         elif len(batch) < which.limit:
             batch.runs.append(key)
         elif which.keys:
-            batch.left[key] = refusal("over_limit")
+            _leave(batch, [key], refusal("over_limit"))
         else:
             batch.more, batch.rest = True, None
 
@@ -315,7 +321,7 @@ def _resolved(store: DeadStatements, which: DeadFilter, batch: DeadResult) -> St
         try:
             found.append(RunKey((yield from find_job(store, key.job_id, which.sender)), key.scheduled_for))
         except Refused as error:
-            batch.left[key] = refusal("no_job", error=str(error))
+            _leave(batch, [key], refusal("no_job", error=str(error)))
     return list(dict.fromkeys(found))
 
 
@@ -357,12 +363,12 @@ def _check_names(store: DeadStatements, which: DeadFilter, *, known: bool) -> St
                 raise
 
 
-def _misfits(store: DeadStatements, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[DeadRow, str]]:
+def _misfits(store: DeadStatements, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[DeadRow, Refusal]]:
     """The runs whose handler cannot take their new arguments, with the reason.
 
     Does not check a handler if no worker has announced it, or if several apps have it.
     """
-    misfits: dict[DeadRow, str] = {}
+    misfits: dict[DeadRow, Refusal] = {}
     known = (yield from store.known_handlers(sorted({row.handler for row in rows}))) if how.args or how.arg else {}
     for row in rows:
         try:
@@ -373,8 +379,8 @@ def _misfits(store: DeadStatements, rows: Sequence[DeadRow], how: Redrive) -> St
     return misfits
 
 
-def _where(key: RunKey, place: str | None) -> str:
+def _where(key: RunKey, place: str | None) -> Refusal:
     """The refusal of a named run that is not dead. `place` is its state or outcome."""
-    if place in STATES:
+    if place in LISTED_STATES:
         return refusal("live", state=place, run=f"{short(key.job_id)}@{key.scheduled_for}")
     return refusal("ended", outcome=place) if place else refusal("no_run")

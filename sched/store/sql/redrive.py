@@ -17,6 +17,7 @@ from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
 from rota.sched.model.on_dead import job_for
 from rota.sched.model.run import Run, expiry
+from rota.sched.model.states import SLEEPING
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
@@ -106,8 +107,8 @@ def named_dead(store: Base, keys: Sequence[RunKey], which: DeadFilter) -> Steps[
 
 
 def place_of(store: Base, key: RunKey) -> Steps[str | None]:
-    runs = yield from store.runs_of([key])
-    return runs[key].state if key in runs else None
+    run = (yield from store.runs_of([key])).get(key)
+    return None if run is None else SLEEPING if run.asleep else run.state
 
 
 def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = None) -> Steps[list[Any]]:

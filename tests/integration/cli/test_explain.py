@@ -88,7 +88,7 @@ def test_jobs_without_members_or_handlers(empty, client):
     empty.until("the run", lambda: codes(client, job)[0] in {"succeeded", "ran_late"})
     missing = client.submit(call("missing")).id
     assert (
-        "needs handler missing. No worker of queue demo has had it since"
+        "needs handler missing. The workers of queue demo that have received the run since"
         in wait_for(empty, client, missing, "no_handler").text
     )
 

@@ -32,6 +32,17 @@ def test_a_period_selects_a_sleeping_run_by_its_latest_begin(shop, timeout, rece
     assert (shop.client.cancel(since=now).runs, shop.client.cancel(until=now).runs) == (0, 1)
 
 
+def test_a_refused_redrive_names_the_state_that_the_lists_show(shop):
+    def approval(ctx: Context):
+        ctx.wait_for("go")
+
+    job = shop.submit(approval)
+    assert shop.run() == ["sleep"]
+    (run,) = shop.client.runs()
+    (why,) = shop.client.redrive(f"{job.id}@{run['scheduled_for']}").left.values()
+    assert "it is not dead but sleeping" in why
+
+
 def line_behind_a_run(shop, behind):
     """The ids of a line whose first job is a waiting run."""
     first = shop.submit(lambda: None, handler={"name": "apply"}, order_key="k")

@@ -568,7 +568,7 @@ def test_a_redrive_with_new_arguments_does_not_run_a_child_with_the_old_ones(sho
     shop.failing = {1}
     job = shop.submit(flow)
     settle(shop)
-    assert "--from-step 'day'" in str(*shop.client.redrive(job, args={"n": 2}).left.values())
+    assert "--from-step=day" in str(*shop.client.redrive(job, args={"n": 2}).left.values())
     shop.client.redrive(job, args={"n": 2}, from_step="day")
     settle(shop)
     assert (shop.client.wait(job, 0), shop.calls) == (2, [1, 2])

@@ -32,6 +32,7 @@ def test_submits_and_updates_refuse_a_reserved_time(client, time):
         lambda: client.submit(CALL, at(time), needs=[job]),
         lambda: client.submit(CALL, every("1d", start=time)),
         lambda: client.submit(CALL, cron("0 0 * * *", start=time - timedelta(hours=1))),
+        lambda: client.submit(CALL, cron(f"0 0 {time.day} 12 *", start=time - timedelta(days=364))),
         lambda: client.submit_many([CALL, (CALL, at(time))]),
         lambda: client.update(job, at(time)),
         lambda: client.update(schedule, start=time),
@@ -55,3 +56,8 @@ def test_a_job_that_is_stored_with_a_reserved_time_can_be_explained_and_cancelle
     client.update(job.id, timeout="1m")
     client.cancel(job.id)
     assert [*client.jobs()] == []
+
+
+def test_a_schedule_at_the_end_of_the_calendar_can_be_explained(client):
+    job = client.submit(CALL, every("7d", start=datetime(9999, 12, 31, 12, tzinfo=UTC)))
+    assert [reason.code for reason in client.explain(job)] == ["not_due"]

@@ -1,8 +1,6 @@
 """Reasons and remedies are for people. Only `sched/base/stored_words.py` has words that Rota reads back."""
 
 import ast
-import copy
-import json
 import re
 from pathlib import Path
 from string import Formatter
@@ -218,7 +216,7 @@ def test_refusals_with_the_same_words_still_count_by_their_kind(waiting, monkeyp
     assert [redriven(each)["left_alone"] for each in (spared, refused)] == [1, 0]
 
 
-def test_a_refusal_is_plain_text_for_users():
-    why = refusals.refusal("replaced", job="a")
-    assert why == "job a has replaced it, so it never runs again: discard it" == json.loads(json.dumps(why))
-    assert [refusals.kind_of(each) for each in (copy.deepcopy(why), "from another store")] == ["replaced", None]
+def test_a_refusal_is_plain_text_with_a_kind_beside_it(waiting):
+    client, jobs = waiting
+    done = client.redrive(jobs["dead"], from_step="none")
+    assert ([*map(type, done.left.values())], [*done.kinds.values()]) == ([str], ["no_step"])

@@ -16,6 +16,7 @@ from rota.sched.store.postgres.fragments import (
     FAILED_AFTER_COMMIT,
     JOB_TO_RUN,
     PAST,
+    SHOWN_STATE,
     WAKE_CHANNEL,
     brief,
     columns,
@@ -123,9 +124,9 @@ select {PAST}, clock_timestamp(), 'discarded', concat(%(why)s::text, '; it died 
 returning job_id::text, {tick("scheduled_for")}, ended_at
 """
 
-WHERE_IT_IS = """
+WHERE_IT_IS = f"""
 select coalesce(
-  (select state from rota.run where job_id = %(job_id)s and scheduled_for = %(scheduled_for)s),
+  (select {SHOWN_STATE} from rota.run where job_id = %(job_id)s and scheduled_for = %(scheduled_for)s),
   (select outcome from rota.history where job_id = %(job_id)s and scheduled_for = %(scheduled_for)s
    order by ended_at desc limit 1))
 """
