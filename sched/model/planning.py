@@ -18,7 +18,7 @@ from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import RotaError
 from rota.sched.timing.plan import GRACE, Advance, advance, due_time
 from rota.sched.timing.policies import BUFFERS
-from rota.sched.timing.recompute import by_current_rules, corrected, zone_mark
+from rota.sched.timing.recompute import by_current_rules, corrected, ran_early, zone_mark
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import first_tick, jitter_of, next_tick
 from rota.sched.timing.zones import zone_source
@@ -223,9 +223,9 @@ class TickPlan:
             live = 0
         step = advance(schedule, due.job_id, cursor, self.now, live=live, left=due.left, missed=due.missed)
         if due.ahead:
-            first, last = due.ahead
-            step = replace(step, runs=tuple(run for run in step.runs if not first <= run.at < last))
-            if step.next is not None and first <= step.next < last:
+            last = due.ahead[1]
+            step = replace(step, runs=tuple(run for run in step.runs if not ran_early(run.at, due.ahead)))
+            if step.next is not None and ran_early(step.next, due.ahead):
                 step = replace(step, next=last, due=due_time(schedule, due.job_id, last, cursor))
         if live and step.runs and schedule.overlap in {"wait", "cancel_other"}:
             self.held.append(due.job_id)

@@ -17,9 +17,11 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.plan import Advance, NewRun, Skipped, advance_all, due_time, sum_missed
+from rota.sched.timing.recompute import ran_early
 from rota.sched.timing.ticks import first_tick, next_tick, previous
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from datetime import datetime
 
     from rota.sched.timing.schedule import Schedule
@@ -42,6 +44,7 @@ class Place:
     live: the number of its runs that have not ended.
     left: what remains of its `max_runs`. None if there is no limit.
     missed: the number of ticks that were skipped since its last run. None if there are too many to count.
+    ahead: as for `ran_early`.
     """
 
     cursor: datetime
@@ -51,6 +54,7 @@ class Place:
     live: int
     left: int | None = None
     missed: int | None = 0
+    ahead: Sequence[datetime] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,8 +138,9 @@ def _claimed(old: Schedule, job_id: str, place: Place, now: datetime) -> tuple[A
     """Settles ticks as claims just before the change would do, and adds a tick that is still waiting for its jitter."""
     left, missed = place.left, place.missed
     plan = advance_all(old, job_id, place.cursor, place.due, now, live=place.live, left=left, missed=missed)
-    runs, ready, missed = plan.runs, (now,) * len(plan.runs), plan.missed
-    if plan.next is not None and plan.due is not None and plan.next <= now:
+    runs = tuple(run for run in plan.runs if not ran_early(run.at, place.ahead))
+    ready, missed = (now,) * len(runs), plan.missed
+    if plan.next is not None and plan.due is not None and plan.next <= now and not ran_early(plan.next, place.ahead):
         # This tick is due only when its jitter ends, and the current runs may have ended by then. So the overlap policy
         # does not skip it, and it waits for those runs.
         runs, ready, missed = (*runs, NewRun(plan.next, False, missed)), (*ready, plan.due), 0

@@ -16,7 +16,7 @@ from rota.sched.timing.ticks import next_tick, recomputed
 from rota.sched.timing.zones import period, zone_source
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Sequence
     from datetime import datetime
 
     from rota.sched.timing.schedule import Schedule
@@ -58,6 +58,11 @@ def after_set_back(schedule: Schedule, tick: datetime, now: datetime, ran: Colle
         first = next_tick(schedule, first, tick)
     known_until = min(tick, max(ran)) if len(ran) >= MOST_RAN else tick
     return first if first is not None and first < known_until else tick
+
+
+def ran_early(tick: datetime, ahead: Sequence[datetime] | None) -> bool:
+    """Whether a tick has already run while the clock was ahead. `ahead` is the range of these ticks, without its end."""
+    return bool(ahead and ahead[0] <= tick < ahead[1])
 
 
 def corrected(  # noqa: PLR0913, PLR0917 - the state of the job

@@ -93,6 +93,7 @@ def lock_job(store: Base, job_id: str, sender: Sender | None) -> Steps[StoredJob
     for name in ("created_at", "scheduled_for", "next_run_at"):
         values[name] = datetime.fromisoformat(values[name])
     values["changes"] = values["changes"] or []
+    values["ahead"] = [*map(datetime.fromisoformat, json.loads(row.ahead or "[]"))]
     return StoredJob(datetime.fromisoformat(now), live=len(states), **values)
 
 

@@ -7,6 +7,7 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from rota import Client
 from rota.sched.model.attempts import End
 from rota.sched.store.conformance import House
 from rota.sched.store.postgres.upkeep import clock_changes
@@ -236,7 +237,8 @@ async def test_a_schedule_steps_over_the_missed_tick_that_ran_while_the_clock_wa
     assert sorted(year.ran(job)) == sorted([*early, BEFORE + 20 * MINUTE, BEFORE + 30 * MINUTE])
 
 
-async def test_an_outage_catches_up_no_tick_that_ran_while_the_clock_was_ahead(year):
+@pytest.mark.parametrize("updated", [False, True])
+async def test_an_outage_catches_up_no_tick_that_ran_while_the_clock_was_ahead(year, updated):
     await year.begin()
     job = year.submit(cron("*/10 * * * *"))
     year.clock.step(105 * MINUTE)
@@ -245,6 +247,9 @@ async def test_an_outage_catches_up_no_tick_that_ran_while_the_clock_was_ahead(y
     year.clock.set(BEFORE + MINUTE)
     await mend(year.house)
     year.clock.set(BEFORE + 115 * MINUTE)
+    if updated:  # an update settles the due ticks by itself
+        with closing(Client(year.house.store, "ann")) as client:
+            client.update(job, cron("0-59/10 * * * *"))
     await year.until(BEFORE + 131 * MINUTE)
     assert sorted(year.ran(job)) == [BEFORE + n * MINUTE for n in (100, 110, 120, 130)]
 

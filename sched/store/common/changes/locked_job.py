@@ -98,6 +98,7 @@ def _place(row: StoredJob) -> Place:
         live=row.live,
         left=row.runs_left,
         missed=row.missed,
+        ahead=row.ahead,
     )
 
 

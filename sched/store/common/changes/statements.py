@@ -50,6 +50,7 @@ class StoredJob(NamedTuple):
     runs_left: int | None
     missed: int | None
     paused_reason: str | None = None
+    ahead: list[datetime] | None = None
 
 
 class Paused(NamedTuple):

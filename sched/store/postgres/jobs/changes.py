@@ -86,7 +86,7 @@ from gone returning 1
 LOCK = f"""
 select zone_data, handler, queue, tenant, args, schedule, {whole_policy("job", job=True)},
   name, version, coalesce(changes, '[]'), created_at,
-  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason
+  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason, ahead
 from rota.job where id = %(id)s and {may("job")} for update
 """
 
