@@ -84,7 +84,7 @@ class FailedStep(NamedTuple):
     then: the step or wait with which the handler has acted on it.
     trace: the traceback of an error that an earlier attempt has stored.
     missed: the wait whose `NoSignal` the handler has caught before it raised this error, with no step in between.
-    unrelated: the error is a new one, from code outside the steps that was acting on the stored error of this step.
+    earlier: the error on which the handler was acting, if code outside the steps has then raised a new one.
     """
 
     name: str | None = None
@@ -96,7 +96,7 @@ class FailedStep(NamedTuple):
     then: str | None = None
     trace: str | None = None
     missed: str | None = None
-    unrelated: bool = False
+    earlier: str | None = None
 
 
 @dataclass(eq=False, slots=True)

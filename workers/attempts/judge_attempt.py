@@ -94,9 +94,9 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
         return attempt.end("cancelled", _text(error) or "cancelled by its handler")
     step = step or attempt.failed_step
     if step and step.then and not (attempt.cancelled or isinstance(error, Unreachable)):
-        end = attempt.end(
-            "dead", _acted_on(attempt, error, step), error=describe(attempt.run.attempt, error, step=step)
-        )
+        blamed = step._replace(name=None, trace=None) if step.earlier else step
+        note = describe(attempt.run.attempt, error, step=blamed)
+        end = attempt.end("dead", _acted_on(attempt, error, step), error=note)
         return _forgiven(attempt, error, end, random)._replace(kind="dead")  # a breaker still counts the error
     if isinstance(error, Snooze):
         note = entry(attempt.run.attempt, "Snooze", f"its handler asked to run again {rough_text(error.seconds)} later")
@@ -165,6 +165,16 @@ def off_path(step: str, why: str) -> NoRetry:
 def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     """The reason for the death of a run whose handler has acted on an error, and has then raised it."""
     summary, then = summary_of(error), OUTSIDE if step.then == OUTSIDE else f"step {step.then!r}"
+    retries = " To retry the step before its handler sees the error, use @step(retry=...). A child has its own retries."
+    retries = retries if step.stored and not (step.retry or isinstance(error, NoRetry)) else ""
+    if step.earlier:
+        earlier = f"the error of step {step.name!r}" if step.name else step.earlier
+        return (
+            f"{summary}; code outside the steps has raised this while the handler was acting on {earlier}, beginning with "
+            f"{then}.{retries} If you can mend the new error{'' if step.stored else ', and the first one comes again'}, a plain "
+            f"`rota redrive {attempt.run.key}` continues after the last stored step, and repeats the code outside the steps. "
+            f"If not, check what the handler has done. {UNDONE}{_or_repeat(attempt, step) if step.stored else ''}"
+        )
     if step.name and not step.stored:
         return (
             f"step {step.name!r}: {summary}; its handler has acted on this error with {then}, so a retry could "
@@ -175,29 +185,18 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
             f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "
             f"path. Code that may succeed next time belongs in a step. Check what {then} has done. {UNDONE}"
         )
-    if step.unrelated:
-        return (
-            f"{summary}; code outside the steps has raised this while the handler was acting on the error of step "
-            f"{step.name!r}, beginning with {then}. If the new error can be mended, a plain `rota redrive {attempt.run.key}` "
-            f"continues after the last stored step. Otherwise check what the handler has done. {UNDONE}. {_repeat(attempt, step)}"
-        )
     for advice in (wait_again(str(step.name)), call_again(str(step.name)), WITHOUT_RESULT):
         summary = summary.removesuffix(advice)
-    retries = (
-        ""
-        if step.retry or isinstance(error, NoRetry)
-        else " To retry the step before its handler sees the error, use @step(retry=...). A child has its own retries."
-    )
     return (
         f"step {step.name!r}: {summary}; its handler has acted on this error, beginning with {then}, so each resume "
         f"raises it again.{retries} A redrive undoes nothing, so check what the handler has done since. "
-        f"{UNDONE}. {_repeat(attempt, step)}"
+        f"{UNDONE}{_or_repeat(attempt, step)}"
     )
 
 
-def _repeat(attempt: Attempt, step: FailedStep) -> str:
+def _or_repeat(attempt: Attempt, step: FailedStep) -> str:
     return (
-        "Otherwise, if the step, its children and all later steps may take effect again, use "
+        ". Otherwise, if the step, its children and all later steps may take effect again, use "
         f"`rota redrive {attempt.run.key} --from-step={word(str(step.name))}`"
     )
 

@@ -20,7 +20,7 @@ from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.exceptions import NoRetry, NoSignal, RetryAfter, Snooze
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import OUTSIDE, FailedStep
-from rota.workers.attempts.judge_attempt import verdict_in
+from rota.workers.attempts.judge_attempt import summary_of, verdict_in
 from rota.workers.runtime.left_threads import forget
 from rota.workers.steps.tasks.branches import handled_by, held_by, in_branch
 
@@ -214,8 +214,8 @@ class Failures:
         """The errors of waits that have timed out and of ended children, after which no step has begun yet."""
         self._acted_on: dict[int, FailedStep] = {}
         """Those after which one has begun. They need no row, because each resume raises them again anyway."""
-        self.repeatable = True
-        """False once the handler has changed the store outside the steps, or has begun a step for an error outside them."""
+        self.has_effect = False
+        """Whether the handler has changed the store outside the steps, which a retry would repeat."""
 
     def note_missed(self, wait: str, *errors: BaseException) -> None:
         """Notes the errors that follow from the stored outcome of a wait."""
@@ -263,21 +263,22 @@ class Failures:
             found[:0] = (FailedStep(missed=wait.name) for each, wait in self.missed if isinstance(each, NoSignal))
         return max(found, key=lambda step: (bool(step.then), bool(step.retry)), default=None)
 
-    def blame_last(self, error: BaseException | None) -> FailedStep | None:
-        """Like `blame`, but tells a stored error from a new one that has merely interrupted its `except` or `finally` block.
+    def blame_last(self, error: BaseException | None, *, has_steps: bool) -> FailedStep | None:
+        """Like `blame`, but tells the error on which a handler has acted from a new one that has interrupted its block.
 
-        A retry replays the stored error, and so continues that block. But a handler may also raise its own error on purpose,
-        so only an outage is retried.
+        A retry continues that block, as it does after a crash. But a handler may also raise an error of its own on purpose,
+        so only an outage is retried. `has_steps` says that the handler has begun steps for the new error, too.
         """
         step, cause = self.blame(error), error
         for _ in range(20):
-            if cause is not None and not (
-                self.of(cause) or isinstance(cause, BaseExceptionGroup | NoRetry | RetryAfter | Snooze)
-            ):
-                cause = cause.__cause__
-        if cause is not None or not (step and step.then and step.stored and self.repeatable):
+            if isinstance(cause, BaseExceptionGroup | NoRetry | RetryAfter | Snooze) or self.of(cause):
+                return step
+            cause = None if cause is None else cause.__cause__
+        earlier = next((each.error for each in self._of.values() if each.step == step), None)
+        if not (step and step.then) or earlier is None:
             return step
-        return None if isinstance(error, OSError) else step._replace(unrelated=True)
+        passes = isinstance(error, OSError) and not (self.has_effect or has_steps)
+        return None if passes else step._replace(earlier=summary_of(earlier))
 
     def behind(self, error: BaseException | None) -> list[Failure]:
         """The failures that are an error, or have led to it."""

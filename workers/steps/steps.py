@@ -137,7 +137,7 @@ class Steps(StepState):
             self._shifts.warn_of_odd_steps(returned=returned)
         self.attempt.had_failed_step = bool(self.errors)
         self.stored, self.to_await, self.errors = {}, [], []
-        attempt, step = self.attempt, self.failures.blame_last(error)
+        attempt, step = self.attempt, self.failures.blame_last(error, has_steps=self.detours.has_begun(error))
         if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:
             lost = NoRetry(f"the run has ended in or after {_LATE.format(self.after_hand_over)}")
             lost.__cause__ = attempt.halt.error if attempt.halt else error
@@ -166,7 +166,7 @@ class Steps(StepState):
         call = Call(OUTSIDE, _current_task())
         self.expected.pop(OUTSIDE, None)
         self.failures.note_step(OUTSIDE)
-        self.failures.repeatable = False
+        self.failures.has_effect = True
         known = [each for each in self.failures.known_to(call.task) if isinstance(each.error, Exception)]
         if stores and known:
             run_now(step_outcomes.go_on(self, call))

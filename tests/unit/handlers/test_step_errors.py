@@ -72,7 +72,10 @@ def test_a_saga_that_has_refunded_never_ships(start, way):
     box.client.redrive(job)
     box.advance("1d")
     assert (outcomes(box), len(ship.calls), len(refunds)) == (["dead", "dead"], 1, way != "finally")
-    assert reason(box, job).startswith("step 'ship': ")
+    new = (
+        "ValueError: ; code outside the steps has raised this while the handler was acting on the error of step 'ship'"
+    )
+    assert reason(box, job).startswith(new if way == "wrap" else "step 'ship': ")
     assert "@step(retry=...)" in reason(box, job)
     assert reason(box, job).endswith("--from-step=ship`")
     assert box.client.explain(job)[0].remedy.startswith("rota show ")
@@ -594,7 +597,8 @@ def test_a_step_is_not_retried_after_its_handler_has_submitted_a_job_because_of_
     box, job = start(async_flow if awaited else flow)
     box.advance("1h")
     assert (outcomes(box), len(ship.calls)) == (["dead"], 1)
-    assert "has acted on this error, beginning with a submit" in reason(box, job)
+    error = "this error" if way == "inside" else "the error of step 'ship'"
+    assert f"on {error}, beginning with a submit" in reason(box, job)
 
 
 @pytest.mark.parametrize("way", ["signal", "portion", "own transaction"])
@@ -620,22 +624,27 @@ def test_a_step_is_not_retried_after_its_handler_has_changed_the_store_because_o
     assert "outside the steps" in reason(box, job)
 
 
-def undoing(between, effects, *, child=False, awaited=False):
-    """A saga whose `ship` fails once, and which calls `between(ctx)` outside the steps in the middle of its undoing."""
+def undoing(between, effects, *, cause="step", awaited=False):
+    """A saga that calls `between(ctx)` outside the steps in the middle of its undoing, and its `ship`, which fails once."""
     ship = failing(NoRetry("no truck"))
+
+    def forward(ctx, call, step):
+        if cause == "refusal":
+            raise LookupError("not approved")
+        return call("ship", ctx.app.handlers["ship"].call()) if cause == "child" else step("ship", ship)
 
     def flow(ctx: Context):
         try:
-            ctx.call("ship", ctx.app.handlers["ship"].call()) if child else ctx.step("ship", ship)
-        except (NoRetry, rota.ChildFailed):
+            forward(ctx, ctx.call, ctx.step)
+        except (NoRetry, rota.ChildFailed, LookupError):
             ctx.step("refund", effects.append, "refund")
             between(ctx)
             ctx.step("release", effects.append, "release")
 
     async def async_flow(ctx: Context):
         try:
-            await (ctx.acall("ship", ctx.app.handlers["ship"].call()) if child else ctx.astep("ship", ship))
-        except (NoRetry, rota.ChildFailed):
+            await forward(ctx, ctx.acall, ctx.astep)
+        except (NoRetry, rota.ChildFailed, LookupError):
             await ctx.astep("refund", effects.append, "refund")
             between(ctx)
             await ctx.astep("release", effects.append, "release")
@@ -644,32 +653,49 @@ def undoing(between, effects, *, child=False, awaited=False):
 
 
 @pytest.mark.parametrize("awaited", [False, True])
-@pytest.mark.parametrize("child", [False, True])
-def test_an_outage_in_the_middle_of_an_undoing_is_retried(child, awaited):
+@pytest.mark.parametrize("cause", ["step", "child", "refusal"])
+def test_an_outage_in_the_middle_of_an_undoing_is_retried(cause, awaited):
     app, effects, blip = App("shop"), [], failing(ConnectionError("blip"))
-    flow, ship = undoing(lambda _: blip(), effects, child=child, awaited=awaited)
+    flow, ship = undoing(lambda _: blip(), effects, cause=cause, awaited=awaited)
     app.handler(name="ship")(ship)
     call = app.handler(name="flow")(flow).call()
     with Sandbox(app) as box:
         job = box.client.submit(call)
         box.advance("1h")
-        assert (box.client.get(job).state, effects, len(ship.calls)) == ("succeeded", ["refund", "release"], 1)
+        assert (box.client.get(job).state, effects, None in ship.calls) == ("succeeded", ["refund", "release"], False)
 
 
+def test_the_retry_of_an_undoing_takes_no_other_path_if_its_cause_has_gone(start):
+    effects, check, blip = [], failing(KeyError("once")), failing(ConnectionError("blip"))
+
+    def flow(ctx: Context):
+        try:
+            check()
+            ctx.step("ship", effects.append, "ship")
+        except KeyError:
+            ctx.step("refund", effects.append, "refund")
+            blip()
+
+    box, job = start(flow)
+    box.advance("1h")
+    assert (outcomes(box), effects, "takes another path" in reason(box, job)) == (["retry", "dead"], ["refund"], True)
+
+
+@pytest.mark.parametrize("cause", ["step", "refusal"])
 @pytest.mark.parametrize("errors", [[ValueError("bug")], [ConnectionError("down")] * 30], ids=["other", "lasting"])
-def test_a_new_error_in_an_undoing_is_not_blamed_on_the_step_and_a_plain_redrive_finishes_it(start, errors):
+def test_a_new_error_in_an_undoing_is_not_taken_for_the_first_and_a_plain_redrive_finishes_it(start, errors, cause):
     effects, fail = [], [failing(*errors)]
-    flow, ship = undoing(lambda _: fail[0](), effects)
+    flow, ship = undoing(lambda _: fail[0](), effects, cause=cause)
     box, job = start(flow)
     box.advance("1d")
-    why, remedy = reason(box, job), box.client.explain(job)[0].remedy
-    assert (outcomes(box)[-1], effects, why.startswith("step 'ship'")) == ("dead", ["refund"], False)
+    why, remedy, (run,) = reason(box, job), box.client.explain(job)[0].remedy, box.client.dead()
+    assert (effects, "this error" in why, "step" in run["errors"][-1]) == (["refund"], False, False)
     assert remedy.startswith("rota redrive") or "a plain `rota redrive" in why
     assert "--from-step" not in remedy
     fail[0] = failing()
     box.client.redrive(job)
     box.advance("1h")
-    assert (outcomes(box)[-1], effects, len(ship.calls)) == ("succeeded", ["refund", "release"], 1)
+    assert (outcomes(box)[-1], effects, None in ship.calls) == ("succeeded", ["refund", "release"], False)
 
 
 @pytest.mark.parametrize("way", ["submit", "detour"])

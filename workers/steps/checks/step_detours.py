@@ -96,12 +96,14 @@ class Detours:
             if not (replayed or id(error) in self._begun):
                 yield from self._refuse_if_passed(call, error)
                 self._begun.setdefault(id(error), (call.name, error))
-                failures.repeatable = False
             if not (follows_step or failures.of(error)):
                 failures.add(Failure(error, FailedStep(then=call.name)))
         if error is not None:
             self._warn_of_gather(call, error)
             yield from self.go_on(call, error)
+
+    def has_begun(self, error: BaseException | None) -> bool:
+        return id(error) in self._begun
 
     def _warn_of_gather(self, call: Call, error: BaseException) -> None:
         if not call.order or call.stored or call.row or error is self._warned_of:
