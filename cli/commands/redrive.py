@@ -195,7 +195,8 @@ class _Report:
     def end(self, result: DeadResult, rate: float | None = None) -> None:
         """Prints the runs that are still dead, and the counts. Exits with code 1 if a named run is still dead."""
         for key, why in result.left.items() if self.each else ():
-            output.report({**key._asdict(), "error": why}, f"{output.run_id(*key)}: {why}", write=output.complain)
+            row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
+            output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
         if output.scripted.get():
             kinds = Counter(map(result.kinds.get, result.left))
             alone, elsewhere = kinds.pop("spared", 0), kinds.pop("elsewhere", 0)

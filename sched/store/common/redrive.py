@@ -25,7 +25,7 @@ from rota.sched.model.names import find_handler
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.step_redrives import repeated, winners_over
-from rota.sched.store.common.children import cancel_given_up, reopen_calls, unfit_for_redrive
+from rota.sched.store.common.children import cancel_given_up, is_awaited, reopen_calls, unfit_for_redrive
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
@@ -160,10 +160,7 @@ def _take(
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
     _choose(rows, which, batch, misfits, replaced, alive=alive, first=how.first if how else None)
-    yield from _leave_unfit(store, batch, how)
-    forgotten = (yield from _steps_to_repeat(store, batch, how.from_step)) if how and how.from_step else {}
-    ids = [] if alive else sorted({key.job_id for key in batch.runs})
-    back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)) if ids else {})
+    forgotten, back = yield from _up_to_limit(store, which, batch, how)
     if how and how.args:
         chosen = set(batch.runs)
         stored = {name for row in rows if row[:2] in chosen for name in loads(row.args)}
@@ -190,17 +187,39 @@ def _take(
     return batch, written
 
 
+def _up_to_limit(
+    store: DeadStatements, which: DeadFilter, batch: DeadResult, how: Redrive | None
+) -> Steps[tuple[dict[RunKey, list[str]], set[RunKey]]]:
+    """Applies the rules that need further reads, and the limit. A refused run leaves its place to the next one.
+
+    Returns the steps that each run repeats, and the runs whose jobs get their key back.
+    """
+    others, batch.runs = batch.runs, []
+    forgotten, back = dict[RunKey, list[str]](), set[RunKey]()
+    while others and (room := which.limit - len(batch)) > 0:
+        batch.runs, others = batch.runs + others[:room], others[room:]
+        if how:
+            yield from _leave_unfit(store, batch, how)
+            forgotten = (yield from _steps_to_repeat(store, batch, how)) if how.from_step else {}
+            ids = sorted({key.job_id for key in batch.runs})
+            back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)) if ids else {})
+    if which.keys:
+        _leave(batch, others, refusal("over_limit"))
+    elif others:
+        batch.more, batch.rest = True, None
+    return forgotten, back
+
+
 def _leave(batch: DeadResult, keys: Sequence[RunKey], why: Refusal) -> None:
     batch.left |= dict.fromkeys(keys, why.text)
     batch.kinds |= dict.fromkeys(keys, why.kind)
 
 
-def _leave_unfit(store: Any, batch: DeadResult, how: Redrive | None) -> Steps[None]:
-    if how:
-        new_args = bool((how.args or how.arg) and not how.from_step)
-        for key, why in (yield from unfit_for_redrive(store, set(batch.runs), new_args=new_args)).items():
-            _leave(batch, [key], why)
-        batch.runs = [key for key in batch.runs if key not in batch.left]
+def _leave_unfit(store: Any, batch: DeadResult, how: Redrive) -> Steps[None]:
+    new_args = bool((how.args or how.arg) and not how.from_step)
+    for key, why in (yield from unfit_for_redrive(store, set(batch.runs), new_args=new_args)).items():
+        _leave(batch, [key], why)
+    batch.runs = [key for key in batch.runs if key not in batch.left]
 
 
 def _forget(store: Any, key: RunKey, names: Sequence[str]) -> Steps[None]:
@@ -221,20 +240,21 @@ def _after_redrive(store: Any, runs: Collection[RunKey], how: Redrive | None) ->
         which = (yield from store.redrive(which, Redrive(how.by, first=how.first)).steps()).rest
 
 
-def _steps_to_repeat(store: DeadStatements, batch: DeadResult, name: str) -> Steps[dict[RunKey, list[str]]]:
-    """The steps that a redrive from the step `name` repeats in each run.
-
-    Moves the runs without such a step to `batch.left`, so they stay dead.
-    """
-    found = {}
+def _steps_to_repeat(store: DeadStatements, batch: DeadResult, how: Redrive) -> Steps[dict[RunKey, list[str]]]:
+    """The steps that a redrive from a step repeats in each run. Moves the runs that have to stay dead to `batch.left`."""
+    found, name = {}, str(how.from_step)
     for key in batch.runs:
         steps = yield from keeping_steps(store).steps_of(key)
+        names = repeated(steps, name)
+        kept = (row for row in steps if row.call_id and not row.ended_at and row.step_name not in names)
         if winners := " or ".join(map(repr, winners_over(steps, name)[-3:])):
             _leave(batch, [key], refusal("lost_race", step=name, winners=winners))
-        elif names := repeated(steps, name):
+        elif not names:
+            _leave(batch, [key], refusal("no_step", step=name))
+        elif (how.args or how.arg) and (call := next((row for row in kept if is_awaited(row, steps)), None)):
+            _leave(batch, [key], refusal("children_beside", step=call.name))
+        else:
             found[key] = names
-    why = refusal("no_step", step=name)
-    _leave(batch, [key for key in batch.runs if key not in found and key not in batch.left], why)
     batch.runs = list(found)
     return found
 
@@ -301,12 +321,8 @@ def _choose(  # noqa: PLR0913 - the reasons to leave a run
             batch.misfits.add(misfits[row].text)
         elif (row.revived or row.failed_after_commit) and not alive:
             _leave(batch, [key], refusal("alive" if row.revived else "took_effect"))
-        elif len(batch) < which.limit:
-            batch.runs.append(key)
-        elif which.keys:
-            _leave(batch, [key], refusal("over_limit"))
         else:
-            batch.more, batch.rest = True, None
+            batch.runs.append(key)
 
 
 def _resolved(store: DeadStatements, which: DeadFilter, batch: DeadResult) -> Steps[list[RunKey]]:

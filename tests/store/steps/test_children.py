@@ -575,6 +575,41 @@ def test_a_redrive_with_new_arguments_does_not_run_a_child_with_the_old_ones(sho
 
 
 @on_two
+def test_new_arguments_are_refused_if_a_child_beside_the_repeated_step_would_keep_the_old_ones(shop, day):
+    async def flow(ctx: Context, n: int = 1):
+        await ctx.astep("begin", int)
+        await asyncio.gather(ctx.acall("a", day.call(n)), ctx.acall("b", day.call(n + 10)))
+
+    shop.failing = {1, 11}
+    job = shop.submit(flow)
+    settle(shop)
+    for step in ("a", "b"):
+        done = shop.client.redrive(job, args={"n": 2}, from_step=step)
+        assert (done.runs, [*done.kinds.values()]) == ([], ["children_beside"])
+    shop.client.redrive(job, args={"n": 2}, from_step="begin")
+    settle(shop)
+    assert (shop.client.get(job).state, sorted(shop.calls)) == ("succeeded", [1, 2, 11, 12])
+
+
+@on_every_store
+def test_a_refused_run_does_not_use_up_the_limit_of_a_redrive(shop, day):
+    def flow(ctx: Context):
+        with suppress(ChildFailed):
+            ctx.call("day", day.call(1))
+
+    shop.failing = {1, 2, 3}
+    shop.submit(flow)
+    settle(shop)
+    later = []
+    for n in (2, 3):
+        later.append(shop.client.submit(day.call(n)).id)
+        settle(shop)
+    for job, more in zip(later, (True, False), strict=True):
+        done = shop.client.redrive(handler="day", limit=1)
+        assert ([key.job_id for key in done.runs], [*done.kinds.values()], done.more) == ([job], ["given_up"], more)
+
+
+@on_two
 def test_a_redrive_of_the_parent_leaves_out_the_other_child_of_a_gather_that_it_has_undone(shop, day):
     async def flow(ctx: Context):
         with suppress(ChildFailed):
