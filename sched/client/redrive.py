@@ -209,11 +209,16 @@ def _walk(
     """Processes one batch after the other, until the end, the limit, or an exception of `progress`."""
     check_flags(dry_run=dry_run)
     check_callback(progress, "progress")
-    result = DeadResult()
+    result, taken = DeadResult(), set[RunKey]()
     rest: DeadFilter | None = which
     while rest is not None:
         portion = take(rest)
         batch: DeadResult = yield replace(portion, dry=True) if dry_run else portion
+        batch.runs = [key for key in batch.runs if key not in taken]  # the user may have named a run twice
+        for key in taken.intersection(batch.left):
+            del batch.left[key]
+            batch.kinds.pop(key, None)
+        taken.update(batch.runs)
         result.duplicate |= batch.duplicate and rest is which
         rest, result.total = batch.rest, result.total or batch.total
         result.runs += batch.runs

@@ -165,7 +165,9 @@ def off_path(step: str, why: str) -> NoRetry:
 def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
     """The reason for the death of a run whose handler has acted on an error, and has then raised it."""
     summary, then = summary_of(error), OUTSIDE if step.then == OUTSIDE else f"step {step.then!r}"
-    retries = " To retry the step before its handler sees the error, use @step(retry=...). A child has its own retries."
+    retries = (
+        " To retry the step before its handler sees the error, use @step(retry=...), or give a child more attempts."
+    )
     retries = retries if step.stored and not (step.retry or isinstance(error, NoRetry)) else ""
     if step.earlier:
         earlier = f"the error of step {step.name!r}" if step.name else step.earlier

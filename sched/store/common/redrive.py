@@ -194,15 +194,16 @@ def _up_to_limit(
 
     Returns the steps that each run repeats, and the runs whose jobs get their key back.
     """
-    others, batch.runs = batch.runs, []
+    others, fit, batch.runs = batch.runs, list[RunKey](), []
     forgotten, back = dict[RunKey, list[str]](), set[RunKey]()
     while others and (room := which.limit - len(batch)) > 0:
-        batch.runs, others = batch.runs + others[:room], others[room:]
+        batch.runs, others = others[:room], others[room:]
         if how:
             yield from _leave_unfit(store, batch, how)
-            forgotten = (yield from _steps_to_repeat(store, batch, how)) if how.from_step else {}
-            ids = sorted({key.job_id for key in batch.runs})
-            back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)) if ids else {})
+            forgotten |= (yield from _steps_to_repeat(store, batch, how)) if how.from_step else {}
+        batch.runs = fit = fit + batch.runs  # a later run can take the key from an earlier one
+        if how and (ids := sorted({key.job_id for key in fit})):
+            back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)))
     if which.keys:
         _leave(batch, others, refusal("over_limit"))
     elif others:
@@ -246,12 +247,13 @@ def _steps_to_repeat(store: DeadStatements, batch: DeadResult, how: Redrive) -> 
     for key in batch.runs:
         steps = yield from keeping_steps(store).steps_of(key)
         names = repeated(steps, name)
-        kept = (row for row in steps if row.call_id and not row.ended_at and row.step_name not in names)
+        kept = [row for row in steps if row.step_name not in names] if how.args or how.arg else []
+        calls = (row for row in kept if row.call_id and not row.ended_at and is_awaited(row, kept))
         if winners := " or ".join(map(repr, winners_over(steps, name)[-3:])):
             _leave(batch, [key], refusal("lost_race", step=name, winners=winners))
         elif not names:
             _leave(batch, [key], refusal("no_step", step=name))
-        elif (how.args or how.arg) and (call := next((row for row in kept if is_awaited(row, steps)), None)):
+        elif call := next(calls, None):
             _leave(batch, [key], refusal("children_beside", step=call.name))
         else:
             found[key] = names

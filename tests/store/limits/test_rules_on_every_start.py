@@ -79,9 +79,10 @@ def test_a_cancelled_attempt_can_die_and_its_redrive_has_all_attempts(way):
 
 @pytest.mark.tier("core")
 @on_every_store
-def test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives(way):
+@pytest.mark.parametrize("which", [{"everything": True}, {"limit": 2}], ids=min)
+def test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives(way, which):
     first, second, third = (way.die(key="k", on_conflict="keep") for _ in range(3))
-    done = way.client.redrive(everything=True)
+    done = way.client.redrive(**which)
     assert [key.job_id for key in done.runs] == [third.id]
     assert {*done.left.values()} == {
         f"job {third.id} now has the same key: redrive this run after that job has ended, or discard it"

@@ -575,6 +575,21 @@ def test_a_redrive_with_new_arguments_does_not_run_a_child_with_the_old_ones(sho
 
 
 @on_two
+def test_new_arguments_are_refused_if_the_redrive_would_make_the_parent_want_an_old_child_again(shop, day):
+    async def flow(ctx: Context, n: int = 1):
+        try:
+            await asyncio.gather(ctx.acall("a", day.call(n)), ctx.acall("b", day.call(n + 10), after("1h")))
+        except ChildFailed:
+            await ctx.astep("notify", int)
+            raise
+
+    shop.failing = {1}
+    job = shop.submit(flow)
+    settle(shop)
+    assert [*shop.client.redrive(job, args={"n": 2}, from_step="a").kinds.values()] == ["children_beside"]
+
+
+@on_two
 def test_new_arguments_are_refused_if_a_child_beside_the_repeated_step_would_keep_the_old_ones(shop, day):
     async def flow(ctx: Context, n: int = 1):
         await ctx.astep("begin", int)

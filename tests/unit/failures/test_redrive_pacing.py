@@ -2,7 +2,7 @@
 
 import pytest
 from rota.sched.base.errors import UsageError
-from rota.sched.base.ids import RunKey
+from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.client.redrive import redriving
 from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
 
@@ -12,7 +12,7 @@ MAIL = DeadFilter(queue="mail")
 
 
 def batch(n, rest=None):
-    return DeadResult(runs=[RunKey(f"job-{each}", "tick") for each in range(n)], rest=rest)
+    return DeadResult(runs=[RunKey(new_job_id(), "tick") for _ in range(n)], rest=rest)
 
 
 @pytest.mark.parametrize(
@@ -40,3 +40,14 @@ def test_new_arguments_that_fit_no_run_are_a_usage_error():
         next(plan)
         with pytest.raises(StopIteration if redriven else UsageError):
             plan.send(DeadResult(redriven, {key: misfit}, {misfit}))
+
+
+@pytest.mark.parametrize("dry", [False, True])
+def test_a_run_that_is_named_again_in_a_later_batch_counts_once(dry):
+    key = RunKey("job", "tick")
+    plan = redriving(AnyStore(), MAIL, Redrive("ann@here"))
+    next(plan)
+    plan.send(DeadResult([key], rest=MAIL))
+    with pytest.raises(StopIteration) as done:
+        plan.send(DeadResult([key]) if dry else DeadResult([], {key: "it is not dead"}, kinds={key: "live"}))
+    assert (done.value.value.runs, done.value.value.left, done.value.value.kinds) == ([key], {}, {})
