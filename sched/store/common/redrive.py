@@ -160,7 +160,7 @@ def _take(
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
     _choose(rows, which, batch, misfits, replaced, alive=alive, first=how.first if how else None)
-    forgotten, back = yield from _up_to_limit(store, which, batch, how)
+    forgotten, back, others = yield from _up_to_limit(store, which, batch, how)
     if how and how.args:
         chosen = set(batch.runs)
         stored = {name for row in rows if row[:2] in chosen for name in loads(row.args)}
@@ -177,6 +177,7 @@ def _take(
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from (pass_on_end if alive else cancel_given_up)(store, ids)
     yield from _after_redrive(store, written, how)
+    _note_others(which, batch, (yield from _still_dead(store, batch, rows, others)) if written else others)
     _leave(batch, [key for key in batch.runs if key not in written], refusal("elsewhere"))
     batch.runs = [key for key in batch.runs if key in written]
     for key in keys:
@@ -189,10 +190,10 @@ def _take(
 
 def _up_to_limit(
     store: DeadStatements, which: DeadFilter, batch: DeadResult, how: Redrive | None
-) -> Steps[tuple[dict[RunKey, list[str]], set[RunKey]]]:
+) -> Steps[tuple[dict[RunKey, list[str]], set[RunKey], list[RunKey]]]:
     """Applies the rules that need further reads, and the limit. A refused run leaves its place to the next one.
 
-    Returns the steps that each run repeats, and the runs whose jobs get their key back.
+    Returns the steps that each run repeats, the runs whose jobs get their key back, and the runs beyond the limit.
     """
     others, fit, batch.runs = batch.runs, list[RunKey](), []
     forgotten, back = dict[RunKey, list[str]](), set[RunKey]()
@@ -204,11 +205,26 @@ def _up_to_limit(
         batch.runs = fit = fit + batch.runs  # a later run can take the key from an earlier one
         if how and (ids := sorted({key.job_id for key in fit})):
             back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)))
+    return forgotten, back, others
+
+
+def _note_others(which: DeadFilter, batch: DeadResult, others: Sequence[RunKey]) -> None:
     if which.keys:
         _leave(batch, others, refusal("over_limit"))
     elif others:
         batch.more, batch.rest = True, None
-    return forgotten, back
+
+
+def _still_dead(
+    store: DeadStatements, batch: DeadResult, rows: Sequence[DeadRow], others: list[RunKey]
+) -> Steps[list[RunKey]]:
+    """A parent's redrive also redrives or discards its dead children. Removes these from `batch.left`, and from `others`."""
+    keys = [*others, *(batch.left.keys() & {RunKey(*row[:2]) for row in rows})]
+    dead = {row[:2] for row in (yield from store.named_dead(keys, DeadFilter()))} if keys else set()
+    for key in set(keys) - dead:
+        batch.left.pop(key, None)
+        batch.kinds.pop(key, None)
+    return [key for key in others if key in dead]
 
 
 def _leave(batch: DeadResult, keys: Sequence[RunKey], why: Refusal) -> None:

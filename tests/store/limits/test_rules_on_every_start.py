@@ -79,10 +79,10 @@ def test_a_cancelled_attempt_can_die_and_its_redrive_has_all_attempts(way):
 
 @pytest.mark.tier("core")
 @on_every_store
-@pytest.mark.parametrize("which", [{"everything": True}, {"limit": 2}], ids=min)
+@pytest.mark.parametrize("which", [{}, {"limit": 2}], ids=["all", "limit"])
 def test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives(way, which):
     first, second, third = (way.die(key="k", on_conflict="keep") for _ in range(3))
-    done = way.client.redrive(**which)
+    done = way.client.redrive(everything=True, **which)
     assert [key.job_id for key in done.runs] == [third.id]
     assert {*done.left.values()} == {
         f"job {third.id} now has the same key: redrive this run after that job has ended, or discard it"

@@ -7,7 +7,9 @@ from datetime import date
 import pytest
 from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
 from rota.cli.commands.changes import _of_members
+from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
+from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.values import NewMember
 
@@ -604,6 +606,29 @@ def test_new_arguments_are_refused_if_a_child_beside_the_repeated_step_would_kee
     shop.client.redrive(job, args={"n": 2}, from_step="begin")
     settle(shop)
     assert (shop.client.get(job).state, sorted(shop.calls)) == ("succeeded", [1, 2, 11, 12])
+
+
+@on_two
+@pytest.mark.parametrize("way", ["max_redrives", "named", "limit", "from_step"])
+def test_a_redrive_reports_no_child_as_dead_that_it_has_taken_with_its_parent(shop, day, way):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1))
+
+    job = shop.submit(flow)
+    shop.failing = {1}
+    settle(shop)
+    shop.client.redrive(*children(shop, job))
+    shop.failing = {1}
+    settle(shop)
+    assert len([*shop.client.dead()]) == 2
+    which = {"max_redrives": {"max_redrives": 1}, "from_step": {"from_step": "day"}}
+    if way == "named":
+        keys = [RunKey(run["job_id"], run["scheduled_for"]) for run in shop.client.dead()]
+        done = shop.house.run(shop.house.store.redrive(DeadFilter(keys=keys, limit=1), Redrive("ann")))
+    else:
+        done = shop.client.redrive(everything=True, **which.get(way, {"limit": 1}))
+    assert ([key.job_id for key in done.runs], done.more, [*shop.client.dead()]) == ([job.id], False, [])
+    assert [done.kinds[key] for key in done.left] == ["live"] * (way == "named")
 
 
 @on_every_store
