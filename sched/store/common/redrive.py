@@ -36,7 +36,7 @@ from rota.sched.store.optional import Needs, StartSignals, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
+    from collections.abc import Callable, Sequence
 
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
@@ -107,8 +107,7 @@ def redrive(store: DeadStatements, which: DeadFilter, how: Redrive, write: Write
     batch.duplicate = bool(receipt)
     yield from write_receipt(store, how.id, str(first), which.limit - len(written), how.delivery)
     if batch.rest is not None and written:
-        pause = timedelta(seconds=1 / how.per_second if how.per_second else 0.0)
-        batch.rest = replace(batch.rest, ready_from=max(written.values()) + pause)
+        batch.rest = replace(batch.rest, ready_from=batch.ready_from)
     return batch
 
 
@@ -161,6 +160,8 @@ def _take(
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
     _choose(rows, which, batch, misfits, replaced, alive=alive, first=how.first if how else None)
     forgotten, back, others = yield from _up_to_limit(store, which, batch, how)
+    for key in sorted({*keys} - {*batch.runs, *batch.left, *others}, key=keys.index):
+        _leave(batch, [key], _where(key, (yield from store.place_of(key))))
     if how and how.args:
         chosen = set(batch.runs)
         stored = {name for row in rows if row[:2] in chosen for name in loads(row.args)}
@@ -176,13 +177,11 @@ def _take(
     if written and not lacks(store, Needs):
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from (pass_on_end if alive else cancel_given_up)(store, ids)
-    yield from _after_redrive(store, written, how)
+    batch.ready_from = (yield from _after_redrive(store, written, how)) if written and how else None
     _note_others(which, batch, (yield from _still_dead(store, batch, rows, others)) if written else others)
     _leave(batch, [key for key in batch.runs if key not in written], refusal("elsewhere"))
-    batch.runs = [key for key in batch.runs if key in written]
-    for key in keys:
-        if key not in written and key not in batch.left:
-            _leave(batch, [key], _where(key, (yield from store.place_of(key))))
+    cancelled = yield from _cancelled(store, written.keys() & forgotten.keys())
+    batch.runs = [key for key in batch.runs if key in written and key not in cancelled]
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
@@ -206,6 +205,15 @@ def _up_to_limit(
         if how and (ids := sorted({key.job_id for key in fit})):
             back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)))
     return forgotten, back, others
+
+
+def _cancelled(store: DeadStatements, runs: set[RunKey]) -> Steps[set[RunKey]]:
+    """Those of some redriven runs that have ended at once, because their parents repeat the steps that have called them."""
+    found = set()
+    for key in runs:
+        if (yield from store.place_of(key)) not in LISTED_STATES:
+            found.add(key)
+    return found
 
 
 def _note_others(which: DeadFilter, batch: DeadResult, others: Sequence[RunKey]) -> None:
@@ -246,15 +254,19 @@ def _forget(store: Any, key: RunKey, names: Sequence[str]) -> Steps[None]:
     yield from store.forget_steps(key, names, give_back=False)
 
 
-def _after_redrive(store: Any, runs: Collection[RunKey], how: Redrive | None) -> Steps[None]:
-    """Lets the start signals of redriven runs follow their keys again, and redrives the dead children that they wait for."""
-    if not (runs and how):
-        return
+def _after_redrive(store: Any, runs: dict[RunKey, datetime], how: Redrive) -> Steps[datetime]:
+    """Lets the start signals of redriven runs follow their keys again, and redrives the dead children that they wait for.
+
+    Returns the time at which the rate allows the next run.
+    """
     yield from store.revive_signals(sorted({key.job_id for key in runs}))
     dead = yield from reopen_calls(store, runs)
-    which = DeadFilter(keys=dead, limit=len(dead)) if dead else None
+    ready = max(runs.values()) + timedelta(seconds=1 / how.per_second if how.per_second else 0.0)
+    which = DeadFilter(keys=dead, limit=len(dead), ready_from=ready) if dead else None
     while which:
-        which = (yield from store.redrive(which, Redrive(how.by, first=how.first)).steps()).rest
+        done = yield from store.redrive(which, Redrive(how.by, per_second=how.per_second, first=how.first)).steps()
+        which, ready = done.rest, done.ready_from or ready
+    return ready
 
 
 def _steps_to_repeat(store: DeadStatements, batch: DeadResult, how: Redrive) -> Steps[dict[RunKey, list[str]]]:

@@ -2,7 +2,8 @@
 
 import asyncio
 from contextlib import suppress
-from datetime import date
+from datetime import date, datetime
+from itertools import pairwise
 
 import pytest
 from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
@@ -627,8 +628,38 @@ def test_a_redrive_reports_no_child_as_dead_that_it_has_taken_with_its_parent(sh
         done = shop.house.run(shop.house.store.redrive(DeadFilter(keys=keys, limit=1), Redrive("ann")))
     else:
         done = shop.client.redrive(everything=True, **which.get(way, {"limit": 1}))
-    assert ([key.job_id for key in done.runs], done.more, [*shop.client.dead()]) == ([job.id], False, [])
-    assert [done.kinds[key] for key in done.left] == ["live"] * (way == "named")
+    assert ([key.job_id for key in done.runs], done.left, done.more, [*shop.client.dead()]) == ([job.id], {}, False, [])
+
+
+@on_two
+def test_a_run_does_not_count_as_redriven_if_its_parent_repeats_its_call_in_the_same_command(shop, day):
+    def middle(ctx: Context):
+        ctx.call("kids", day.call(1))
+
+    def flow(ctx: Context):
+        ctx.call("kids", inner.call())
+
+    inner, shop.failing = child(shop, middle), {1}
+    job = shop.submit(flow)
+    settle(shop)
+    done = shop.client.redrive(everything=True, from_step="kids")
+    assert ([key.job_id for key in done.runs], done.left) == ([job.id], {})
+
+
+@on_two
+def test_the_rate_of_a_redrive_includes_the_children_and_goes_on_after_them(shop, day):
+    def flow(ctx: Context, n: int = 1):
+        ctx.call_all("days", [day.call(n), day.call(n + 1)])
+
+    shop.failing = {1, 2, 3, 4}
+    shop.submit(flow)
+    shop.client.submit(shop.app.handlers["flow"].call(3))
+    settle(shop)
+    which = DeadFilter(handler="flow", portion=1)
+    while which:
+        which = shop.house.run(shop.house.store.redrive(which, Redrive("ann", per_second=0.01))).rest
+    times = sorted(datetime.fromisoformat(run["ready_at"]) for run in shop.client.runs())
+    assert [round((later - earlier).total_seconds()) for earlier, later in pairwise(times)] == [100] * 5
 
 
 @on_every_store
