@@ -31,6 +31,7 @@ from rota.cli.options import (
     text,
 )
 from rota.cli.render import output
+from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.model.filters import split_pairs
 
@@ -197,6 +198,11 @@ class _Report:
         for key, why in result.left.items() if self.each else ():
             row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
             output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
+        if rate and result.children:
+            children = count_text(result.children, "dead child goes", "dead children go")
+            output.complain(
+                f"{children} with these runs, and --rate does not delay them: to pace children, redrive them first"
+            )
         if output.scripted.get():
             kinds = Counter(map(result.kinds.get, result.left))
             alone, elsewhere = kinds.pop("spared", 0), kinds.pop("elsewhere", 0)

@@ -224,6 +224,7 @@ def _walk(
         result.runs += batch.runs
         result.left |= batch.left
         result.kinds |= batch.kinds
+        result.children += batch.children
         result.more = result.more or batch.more
         result.misfits |= batch.misfits
         result.dropped |= batch.dropped

@@ -187,8 +187,8 @@ class DeadResult:
     """Whether Rota has seen this AMQP command before."""
     kinds: dict[RunKey, str] = field(default_factory=dict)
     """For scripts, the kind of each reason in `left`, such as `spared` for a run that has reached `max_redrives`."""
-    ready_from: datetime | None = None
-    """In a batch of a redrive, the time at which the rate allows the next run, after this batch and its children."""
+    children: int = 0
+    """The number of further dead runs that were redriven as children of these runs. A rate does not delay them."""
 
     def __len__(self) -> int:
         return len(self.runs)

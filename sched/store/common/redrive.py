@@ -36,7 +36,7 @@ from rota.sched.store.optional import Needs, StartSignals, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
@@ -107,7 +107,8 @@ def redrive(store: DeadStatements, which: DeadFilter, how: Redrive, write: Write
     batch.duplicate = bool(receipt)
     yield from write_receipt(store, how.id, str(first), which.limit - len(written), how.delivery)
     if batch.rest is not None and written:
-        batch.rest = replace(batch.rest, ready_from=batch.ready_from)
+        pause = timedelta(seconds=1 / how.per_second if how.per_second else 0.0)
+        batch.rest = replace(batch.rest, ready_from=max(written.values()) + pause)
     return batch
 
 
@@ -177,7 +178,7 @@ def _take(
     if written and not lacks(store, Needs):
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from (pass_on_end if alive else cancel_given_up)(store, ids)
-    batch.ready_from = (yield from _after_redrive(store, written, how)) if written and how else None
+    batch.children = (yield from _after_redrive(store, written, how)) if written and how else 0
     _note_others(which, batch, (yield from _still_dead(store, batch, rows, others)) if written else others)
     _leave(batch, [key for key in batch.runs if key not in written], refusal("elsewhere"))
     cancelled = yield from _cancelled(store, written.keys() & forgotten.keys())
@@ -254,19 +255,18 @@ def _forget(store: Any, key: RunKey, names: Sequence[str]) -> Steps[None]:
     yield from store.forget_steps(key, names, give_back=False)
 
 
-def _after_redrive(store: Any, runs: dict[RunKey, datetime], how: Redrive) -> Steps[datetime]:
-    """Lets the start signals of redriven runs follow their keys again, and redrives the dead children that they wait for.
+def _after_redrive(store: Any, runs: Collection[RunKey], how: Redrive) -> Steps[int]:
+    """Lets the start signals of redriven runs follow their keys again, and redrives and counts the dead children that they wait for.
 
-    Returns the time at which the rate allows the next run.
+    The children get no rate. The timeouts of their calls count from now, and would cancel them while they wait.
     """
     yield from store.revive_signals(sorted({key.job_id for key in runs}))
-    dead = yield from reopen_calls(store, runs)
-    ready = max(runs.values()) + timedelta(seconds=1 / how.per_second if how.per_second else 0.0)
-    which = DeadFilter(keys=dead, limit=len(dead), ready_from=ready) if dead else None
+    dead, count = (yield from reopen_calls(store, runs)), 0
+    which = DeadFilter(keys=dead, limit=len(dead)) if dead else None
     while which:
-        done = yield from store.redrive(which, Redrive(how.by, per_second=how.per_second, first=how.first)).steps()
-        which, ready = done.rest, done.ready_from or ready
-    return ready
+        done = yield from store.redrive(which, Redrive(how.by, first=how.first)).steps()
+        which, count = done.rest, count + len(done) + done.children
+    return count
 
 
 def _steps_to_repeat(store: DeadStatements, batch: DeadResult, how: Redrive) -> Steps[dict[RunKey, list[str]]]:

@@ -2,12 +2,13 @@
 
 import asyncio
 from contextlib import suppress
-from datetime import date, datetime
-from itertools import pairwise
+from datetime import date
+from types import SimpleNamespace
 
 import pytest
 from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
 from rota.cli.commands.changes import _of_members
+from rota.cli.commands.redrive import _Report
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
@@ -647,19 +648,19 @@ def test_a_run_does_not_count_as_redriven_if_its_parent_repeats_its_call_in_the_
 
 
 @on_two
-def test_the_rate_of_a_redrive_includes_the_children_and_goes_on_after_them(shop, day):
-    def flow(ctx: Context, n: int = 1):
-        ctx.call_all("days", [day.call(n), day.call(n + 1)])
+def test_a_rate_does_not_delay_children_beyond_their_timeout_and_the_command_says_so(shop, day, capsys):
+    def flow(ctx: Context):
+        return [each.day for each in ctx.call_all("days", [day.call(1), day.call(2)], timeout="1m")]
 
-    shop.failing = {1, 2, 3, 4}
-    shop.submit(flow)
-    shop.client.submit(shop.app.handlers["flow"].call(3))
+    shop.failing = {1, 2}
+    job = shop.submit(flow)
     settle(shop)
-    which = DeadFilter(handler="flow", portion=1)
-    while which:
-        which = shop.house.run(shop.house.store.redrive(which, Redrive("ann", per_second=0.01))).rest
-    times = sorted(datetime.fromisoformat(run["ready_at"]) for run in shop.client.runs())
-    assert [round((later - earlier).total_seconds()) for earlier, later in pairwise(times)] == [100] * 5
+    shop.failing = set()
+    done = shop.client.redrive(job, per_second=0.01)
+    settle(shop)
+    assert (done.children, shop.client.wait(job, 0)) == (2, [1, 2])
+    _Report.end(SimpleNamespace(each=False, named=True), done, 0.01)
+    assert "2 dead children go with these runs, and --rate does not delay them" in capsys.readouterr().err
 
 
 @on_every_store
