@@ -198,10 +198,10 @@ class _Report:
         for key, why in result.left.items() if self.each else ():
             row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
             output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
-        if rate and result.children:
-            children = count_text(result.children, "dead child goes", "dead children go")
+        if result.children:
+            pace = ", and --rate does not delay them: to pace children, redrive them first" * bool(rate)
             output.complain(
-                f"{children} with these runs, and --rate does not delay them: to pace children, redrive them first"
+                f"{count_text(result.children, 'dead child goes', 'dead children go')} with these runs{pace}"
             )
         if output.scripted.get():
             kinds = Counter(map(result.kinds.get, result.left))

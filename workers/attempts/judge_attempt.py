@@ -198,7 +198,7 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
 
 def _or_repeat(attempt: Attempt, step: FailedStep) -> str:
     return (
-        ". Otherwise, if the step, its children and all later steps may take effect again, use "
+        ". Otherwise, if all that the step, its children and the later steps have committed may happen again, use "
         f"`rota redrive {attempt.run.key} --from-step={word(str(step.name))}`"
     )
 

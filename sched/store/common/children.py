@@ -258,6 +258,17 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
     return found | {key: refusal("given_up", parent=gone[key.job_id]) for key in runs if key.job_id in gone}
 
 
+def with_their_parents(store: Any, runs: Sequence[RunKey]) -> Steps[dict[RunKey, str]]:
+    """Those of some dead runs for which another of them waits in an open call, each with that parent."""
+    if len(runs) < 2 or lacks(store, Children):
+        return {}
+    ids, parents = sorted({key.job_id for key in runs}), {*runs}
+    calls = {call.id: call.run.job_id for call in (yield from store.calls_of(ids)) if call.open and call.run in parents}
+    edges = (yield from store.edges_to(ids)) if calls else []
+    found = {edge.member: calls[edge.waiter] for edge in edges if edge.waiter in calls}
+    return {key: found[key.job_id] for key in runs if key.job_id in found}
+
+
 def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[None]:
     """Cancels the children that have counted as dead because they need these jobs, if their parents have gone on."""
     for call_id, parent in (yield from _blocked_calls(store, redriven)):

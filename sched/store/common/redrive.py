@@ -25,7 +25,13 @@ from rota.sched.model.names import find_handler
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.step_redrives import repeated, winners_over
-from rota.sched.store.common.children import cancel_given_up, is_awaited, reopen_calls, unfit_for_redrive
+from rota.sched.store.common.children import (
+    cancel_given_up,
+    is_awaited,
+    reopen_calls,
+    unfit_for_redrive,
+    with_their_parents,
+)
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
@@ -181,8 +187,7 @@ def _take(
     batch.children = (yield from _after_redrive(store, written, how)) if written and how else 0
     _note_others(which, batch, (yield from _still_dead(store, batch, rows, others)) if written else others)
     _leave(batch, [key for key in batch.runs if key not in written], refusal("elsewhere"))
-    cancelled = yield from _cancelled(store, written.keys() & forgotten.keys())
-    batch.runs = [key for key in batch.runs if key in written and key not in cancelled]
+    batch.runs = [key for key in batch.runs if key in written]
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
@@ -195,6 +200,8 @@ def _up_to_limit(
 
     Returns the steps that each run repeats, the runs whose jobs get their key back, and the runs beyond the limit.
     """
+    if how:
+        yield from _leave_to_parents(store, batch)
     others, fit, batch.runs = batch.runs, list[RunKey](), []
     forgotten, back = dict[RunKey, list[str]](), set[RunKey]()
     while others and (room := which.limit - len(batch)) > 0:
@@ -208,13 +215,17 @@ def _up_to_limit(
     return forgotten, back, others
 
 
-def _cancelled(store: DeadStatements, runs: set[RunKey]) -> Steps[set[RunKey]]:
-    """Those of some redriven runs that have ended at once, because their parents repeat the steps that have called them."""
-    found = set()
-    for key in runs:
-        if (yield from store.place_of(key)) not in LISTED_STATES:
-            found.add(key)
-    return found
+def _leave_to_parents(store: DeadStatements, batch: DeadResult) -> Steps[None]:
+    """Lets only its parent redrive a child if both are selected. `_still_dead` takes the refusal back once the parent has.
+
+    On its own, the child could get other arguments than its call has, wait for the rate until its call times out, or run
+    just before its parent calls it anew.
+    """
+    children = yield from with_their_parents(store, batch.runs)
+    given_up = yield from unfit_for_redrive(store, children)
+    for key, parent in children.items():
+        _leave(batch, [key], given_up.get(key) or refusal("with_parent", parent=parent))
+    batch.runs = [key for key in batch.runs if key not in batch.left]
 
 
 def _note_others(which: DeadFilter, batch: DeadResult, others: Sequence[RunKey]) -> None:

@@ -643,8 +643,8 @@ def test_a_run_does_not_count_as_redriven_if_its_parent_repeats_its_call_in_the_
     inner, shop.failing = child(shop, middle), {1}
     job = shop.submit(flow)
     settle(shop)
-    done = shop.client.redrive(everything=True, from_step="kids")
-    assert ([key.job_id for key in done.runs], done.left) == ([job.id], {})
+    done = shop.client.redrive(everything=True, from_step="kids", limit=1)
+    assert ([key.job_id for key in done.runs], done.left, done.more) == ([job.id], {}, False)
 
 
 @on_two
@@ -661,6 +661,24 @@ def test_a_rate_does_not_delay_children_beyond_their_timeout_and_the_command_say
     assert (done.children, shop.client.wait(job, 0)) == (2, [1, 2])
     _Report.end(SimpleNamespace(each=False, named=True), done, 0.01)
     assert "2 dead children go with these runs, and --rate does not delay them" in capsys.readouterr().err
+
+
+@on_every_store
+def test_children_that_are_selected_with_their_parent_share_its_fate(shop, day):
+    def flow(ctx: Context, n: int = 1):
+        return [each.day for each in ctx.call_all("days", [day.call(n), day.call(n + 1)], timeout="1m")]
+
+    shop.failing = {1, 2}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.client.redrive(handler="day")
+    settle(shop)
+    shop.failing = set()
+    done = shop.client.redrive(everything=True, set_arg={"n": 5})
+    assert (done.runs, sorted(done.kinds.values())) == ([], ["old_children", "with_parent", "with_parent"])
+    done = shop.client.redrive(everything=True, per_second=0.01)
+    settle(shop)
+    assert (len(done.runs), done.children, done.left, shop.client.wait(job, 0)) == (1, 2, {}, [1, 2])
 
 
 @on_every_store
