@@ -259,13 +259,21 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
 
 
 def with_their_parents(store: Any, runs: Sequence[RunKey]) -> Steps[dict[RunKey, str]]:
-    """Those of some dead runs for which another of them waits in an open call, each with that parent."""
-    if len(runs) < 2 or lacks(store, Children):
+    """Those of some dead runs for which another of them waits through open calls, at any depth, each with that job."""
+    ids, parents, found = sorted({key.job_id for key in runs}), {*runs}, dict[str, str]()
+    if len(runs) < 2 or lacks(store, Children) or not (yield from store.calls_of(ids)):
         return {}
-    ids, parents = sorted({key.job_id for key in runs}), {*runs}
-    calls = {call.id: call.run.job_id for call in (yield from store.calls_of(ids)) if call.open and call.run in parents}
-    edges = (yield from store.edges_to(ids)) if calls else []
-    found = {edge.member: calls[edge.waiter] for edge in edges if edge.waiter in calls}
+    below = {job_id: {job_id} for job_id in ids}
+    while below:
+        members = defaultdict[str, set[str]](set)
+        for edge in (yield from store.edges_to(sorted(below))):
+            members[edge.waiter] |= below[edge.member]
+        below = defaultdict[str, set[str]](set)
+        for call in (yield from store.callers(sorted(members))) if members else ():
+            if call.open and call.run in parents:
+                found |= dict.fromkeys(members[call.id], call.run.job_id)
+            elif call.open and (yield from _list_with(store, call.run)) == "dead":
+                below[call.run.job_id] |= members[call.id]
     return {key: found[key.job_id] for key in runs if key.job_id in found}
 
 

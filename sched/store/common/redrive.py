@@ -233,6 +233,8 @@ def _note_others(which: DeadFilter, batch: DeadResult, others: Sequence[RunKey])
         _leave(batch, others, refusal("over_limit"))
     elif others:
         batch.more, batch.rest = True, None
+        for key in [key for key, kind in batch.kinds.items() if kind == "with_parent"]:  # they go with a later command
+            del batch.left[key], batch.kinds[key]
 
 
 def _still_dead(

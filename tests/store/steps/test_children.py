@@ -682,6 +682,38 @@ def test_children_that_are_selected_with_their_parent_share_its_fate(shop, day):
 
 
 @on_every_store
+def test_a_grandchild_goes_with_its_grandparent_even_if_the_job_between_is_not_selected(shop, day):
+    def middle(ctx: Context):
+        ctx.call("day", day.call(1))
+
+    def flow(ctx: Context, n: int = 1):
+        ctx.call("middle", inner.call())
+
+    inner, shop.failing = child(shop, middle), {1}
+    job = shop.submit(flow)
+    settle(shop)
+    (leaf,) = (run["job_id"] for run in shop.client.dead(handler="day"))
+    done = shop.client.redrive(job, leaf, set_arg={"n": 5})
+    assert (done.runs, sorted(done.kinds.values())) == ([], ["old_children", "with_parent"])
+    done = shop.client.redrive(job, leaf, per_second=0.01)
+    assert ([key.job_id for key in done.runs], done.children, done.left) == ([job.id], 2, {})
+
+
+@on_two
+def test_the_children_of_a_parent_beyond_the_limit_are_not_refused(shop, day):
+    def flow(ctx: Context, n: int = 1):
+        ctx.call("day", day.call(n))
+
+    shop.failing = {1, 2}
+    shop.submit(flow)
+    shop.client.submit(shop.app.handlers["flow"].call(2))
+    settle(shop)
+    for more in (True, False):
+        done = shop.client.redrive(everything=True, limit=1)
+        assert (len(done), done.children, done.left, done.more) == (1, 1, {}, more)
+
+
+@on_every_store
 def test_a_refused_run_does_not_use_up_the_limit_of_a_redrive(shop, day):
     def flow(ctx: Context):
         with suppress(ChildFailed):
