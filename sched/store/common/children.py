@@ -258,8 +258,11 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
     return found | {key: refusal("given_up", parent=gone[key.job_id]) for key in runs if key.job_id in gone}
 
 
-def with_their_parents(store: Any, runs: Sequence[RunKey]) -> Steps[dict[RunKey, str]]:
-    """Those of some dead runs for which another of them waits through open calls, at any depth, each with that job."""
+def with_their_parents(store: Any, runs: Sequence[RunKey], *, needs: bool = False) -> Steps[dict[RunKey, str]]:
+    """Those of some dead runs for which another of them waits through open calls, at any depth, each with that job.
+
+    needs: the way to that job may also lead through jobs that need others.
+    """
     ids, parents, found = sorted({key.job_id for key in runs}), {*runs}, dict[str, str]()
     if len(runs) < 2 or lacks(store, Children) or not (yield from store.calls_of(ids)):
         return {}
@@ -268,8 +271,9 @@ def with_their_parents(store: Any, runs: Sequence[RunKey]) -> Steps[dict[RunKey,
         members = defaultdict[str, set[str]](set)
         for edge in (yield from store.edges_to(sorted(below))):
             members[edge.waiter] |= below[edge.member]
-        below = defaultdict[str, set[str]](set)
+        below = defaultdict[str, set[str]](set, members if needs else {})
         for call in (yield from store.callers(sorted(members))) if members else ():
+            below.pop(call.id, None)
             if call.open and call.run in parents:
                 found |= dict.fromkeys(members[call.id], call.run.job_id)
             elif call.open and (yield from _list_with(store, call.run)) == "dead":

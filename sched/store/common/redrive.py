@@ -187,7 +187,8 @@ def _take(
     batch.children = (yield from _after_redrive(store, written, how)) if written and how else 0
     _note_others(which, batch, (yield from _still_dead(store, batch, rows, others)) if written else others)
     _leave(batch, [key for key in batch.runs if key not in written], refusal("elsewhere"))
-    batch.runs = [key for key in batch.runs if key in written]
+    cancelled = yield from _cancelled(store, written.keys() & forgotten.keys())
+    batch.runs = [key for key in batch.runs if key in written and key not in cancelled]
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
@@ -201,7 +202,7 @@ def _up_to_limit(
     Returns the steps that each run repeats, the runs whose jobs get their key back, and the runs beyond the limit.
     """
     if how:
-        yield from _leave_to_parents(store, batch)
+        yield from _leave_to_parents(store, batch, how)
     others, fit, batch.runs = batch.runs, list[RunKey](), []
     forgotten, back = dict[RunKey, list[str]](), set[RunKey]()
     while others and (room := which.limit - len(batch)) > 0:
@@ -215,7 +216,7 @@ def _up_to_limit(
     return forgotten, back, others
 
 
-def _leave_to_parents(store: DeadStatements, batch: DeadResult) -> Steps[None]:
+def _leave_to_parents(store: DeadStatements, batch: DeadResult, how: Redrive) -> Steps[None]:
     """Lets only its parent redrive a child if both are selected. `_still_dead` takes the refusal back once the parent has.
 
     On its own, the child could get other arguments than its call has, wait for the rate until its call times out, or run
@@ -225,7 +226,20 @@ def _leave_to_parents(store: DeadStatements, batch: DeadResult) -> Steps[None]:
     given_up = yield from unfit_for_redrive(store, children)
     for key, parent in children.items():
         _leave(batch, [key], given_up.get(key) or refusal("with_parent", parent=parent))
+    if how.per_second and not how.from_step:  # a parent's redrive does not include the jobs that its children need
+        rest = [key for key in batch.runs if key not in children]
+        waiting = {*(yield from with_their_parents(store, rest, needs=True)).values()}
+        _leave(batch, [key for key in rest if key.job_id in waiting], refusal("paced_below"))
     batch.runs = [key for key in batch.runs if key not in batch.left]
+
+
+def _cancelled(store: DeadStatements, runs: set[RunKey]) -> Steps[set[RunKey]]:
+    """Those of some redriven runs that have ended at once, because another run repeats the call that has submitted them."""
+    found = set()
+    for key in runs:
+        if (yield from store.place_of(key)) not in LISTED_STATES:
+            found.add(key)
+    return found
 
 
 def _note_others(which: DeadFilter, batch: DeadResult, others: Sequence[RunKey]) -> None:

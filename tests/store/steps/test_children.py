@@ -713,6 +713,29 @@ def test_the_children_of_a_parent_beyond_the_limit_are_not_refused(shop, day):
         assert (len(done), done.children, done.left, done.more) == (1, 1, {}, more)
 
 
+@on_two
+@pytest.mark.parametrize("way", ["rate", "from_step"])
+def test_a_parent_and_a_job_that_its_child_needs_are_selected_together(shop, day, way):
+    def first(ctx: Context):
+        ctx.step("c", int)
+        assert not shop.failing
+
+    def flow(ctx: Context):
+        return ctx.call("c", day.call(2), needs=[needed.call()], timeout="1m").day
+
+    needed, shop.failing = child(shop, first), {1}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.failing = set()
+    done = shop.client.redrive(everything=True, **({"per_second": 0.01} if way == "rate" else {"from_step": "c"}))
+    assert (len(done), [*done.kinds.values()]) == (1, ["paced_below"] * (way == "rate"))
+    settle(shop)
+    if way == "rate":
+        shop.client.redrive(job)
+        settle(shop)
+    assert shop.client.wait(job, 0) == 2
+
+
 @on_every_store
 def test_a_refused_run_does_not_use_up_the_limit_of_a_redrive(shop, day):
     def flow(ctx: Context):
