@@ -42,6 +42,11 @@ if TYPE_CHECKING:
     from rota.sched.client.client import Client
     from rota.sched.model.dead import DeadResult
 
+_PACED_CHILDREN = (
+    ", and --rate does not delay them, except behind a delayed run of their order key. The timeouts of their calls count "
+    "from now. To pace children, redrive them first"
+)
+
 WHICH = {
     "runs": several(
         "RUN",
@@ -199,7 +204,7 @@ class _Report:
             row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
             output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
         if result.children:
-            pace = ", and --rate does not delay them: to pace children, redrive them first" * bool(rate)
+            pace = _PACED_CHILDREN if rate else ""
             output.complain(
                 f"{count_text(result.children, 'dead child goes', 'dead children go')} with these runs{pace}"
             )
