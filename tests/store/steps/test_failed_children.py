@@ -233,9 +233,10 @@ def test_explain_names_what_holds_back_the_failure_of_a_dead_child(shop, middle)
 def test_a_repeated_redrive_does_not_run_a_child_again_through_its_parent(shop, day):
     shop.failing = {2}
     shop.submit(lambda ctx: ctx.call("order", day.call(2)), handler={"name": "flow"})
-    for copy in "ab":
+    for copy, handler in (("a", "day"), ("b", "flow")):
         settle(shop)
-        assert shop.client.run(shop.client.store.redrive(DeadFilter(limit=1), Redrive("ann", id="m", delivery=copy)))
+        which = DeadFilter(handler=handler, limit=1)
+        assert shop.client.run(shop.client.store.redrive(which, Redrive("ann", id="m", delivery=copy)))
     assert finish(shop) == [2, 2]
 
 
