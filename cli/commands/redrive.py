@@ -42,11 +42,6 @@ if TYPE_CHECKING:
     from rota.sched.client.client import Client
     from rota.sched.model.dead import DeadResult
 
-_PACED_CHILDREN = (
-    ", and --rate does not delay them, except behind a delayed run of their order key. The timeouts of their calls count "
-    "from now. To pace children, redrive them first"
-)
-
 WHICH = {
     "runs": several(
         "RUN",
@@ -204,14 +199,14 @@ class _Report:
             row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
             output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
         if result.children:
-            pace = _PACED_CHILDREN if rate else ""
-            output.complain(
-                f"{count_text(result.children, 'dead child goes', 'dead children go')} with these runs{pace}"
-            )
+            pace = ": each is due with its parent, so select them, too, if --rate is to space them" if rate else ""
+            children = count_text(len(result.children), "dead child goes", "dead children go")
+            output.complain(f"{children} with these runs{pace}")
         if output.scripted.get():
             kinds = Counter(map(result.kinds.get, result.left))
             alone, elsewhere = kinds.pop("spared", 0), kinds.pop("elsewhere", 0)
             counts = {"refused": kinds.total(), "left_alone": alone, "elsewhere": elsewhere, "more": result.more}
+            counts |= {"children": len(result.children)} if result.children else {}
             output.emit({self.verb: len(result), **counts, "dry_run": self.dry_run})
         elif not self.named:
             last = f", the last one in {output.duration(len(result) / rate)}" if rate and result.runs else ""

@@ -19,17 +19,17 @@ from rota.sched.client.members import dead_below
 from rota.sched.client.plans import Plan, named
 from rota.sched.client.show import naming
 from rota.sched.model import request as requests
-from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
+from rota.sched.model.dead import LEAST_PORTION, PORTION, DeadFilter, DeadResult, Earlier, Redrive
 from rota.sched.model.edits import check_new_args
 from rota.sched.model.filters import RUN_FILTERS, Which, checked
 from rota.sched.model.steps import check_name
-from rota.sched.store.common.redrive import with_refusals
+from rota.sched.store.common.redrive_rules import with_refusals
 from rota.sched.store.optional import RedriveArguments, lacks
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from datetime import datetime
     from typing import Unpack
 
@@ -181,9 +181,9 @@ def redriving(
         return DeadResult()
     if how.arg and lacks(store, RedriveArguments):
         raise UsageError("this store cannot change single arguments in a redrive: give all of them, with args")
-    rate = how.per_second
-    if rate:
-        which = replace(which, portion=max(100, min(PORTION, round(rate * PAUSE))))
+    how = replace(how, per_second=None) if dry_run is True else how
+    if rate := how.per_second:
+        which = replace(which, portion=max(LEAST_PORTION, min(PORTION, round(rate * PAUSE))))
     return (yield from _walk(lambda portion: store.redrive(portion, how), which, progress, rate, dry_run=dry_run))
 
 
@@ -209,16 +209,16 @@ def _walk(
     """Processes one batch after the other, until the end, the limit, or an exception of `progress`."""
     check_flags(dry_run=dry_run)
     check_callback(progress, "progress")
-    result, taken = DeadResult(), set[RunKey]()
-    rest: DeadFilter | None = which
+    result, earlier = DeadResult(), Earlier()
+    rest: DeadFilter | None = (which := replace(which, earlier=earlier))
     while rest is not None:
         portion = take(rest)
         batch: DeadResult = yield replace(portion, dry=True) if dry_run else portion
-        batch.runs = [key for key in batch.runs if key not in taken]  # the user may have named a run twice
-        for key in taken.intersection(batch.left):
-            del batch.left[key]
-            batch.kinds.pop(key, None)
-        taken.update(batch.runs)
+        batch.runs = [key for key in batch.runs if key not in earlier.taken]  # a user's own store may ignore `earlier`
+        batch.children = [key for key in batch.children if key not in earlier.taken]
+        earlier.add(batch)
+        _unrefuse(batch, earlier.taken.intersection(batch.left))
+        _unrefuse(result, batch.children)
         result.duplicate |= batch.duplicate and rest is which
         rest, result.total = batch.rest, result.total or batch.total
         result.runs += batch.runs
@@ -232,6 +232,14 @@ def _walk(
             progress(batch, result.total)
         if rest is not None and rate:
             yield min(PAUSE, len(batch) / rate / 2)
+    if result.more:  # their parents may be beyond the limit, and then take them along in a later request
+        _unrefuse(result, [key for key, kind in result.kinds.items() if kind == "with_parent"])
     if result.misfits and not result.runs and result.misfits.issuperset(result.left.values()):
         raise UsageError("; ".join(sorted(result.misfits)))
     return result
+
+
+def _unrefuse(result: DeadResult, keys: Iterable[RunKey]) -> None:
+    for key in keys:
+        result.left.pop(key, None)
+        result.kinds.pop(key, None)

@@ -410,6 +410,7 @@ def redriven(done: DeadResult) -> dict[str, Any]:
         "refused": refused[:REDRIVE_LIMIT],
         "left_alone": len(done.left) - len(refused),
         "more": done.more,
+        **({"children": len(done.children)} if done.children else {}),
         **({"duplicate": True} if done.duplicate else {}),
     }
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from dataclasses import KW_ONLY, dataclass, field
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST
+from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
 from rota.sched.model.edits import with_args
 from rota.sched.model.filters import Selection, by_position, one_line
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from datetime import datetime
 
-    from rota.sched.base.ids import RunKey
     from rota.sched.model.access import Sender
 
 
@@ -102,8 +102,8 @@ def has_cause(reason: str, cause: str) -> bool:
     return cause_of(reason) == cause.replace(EXACT, "") or numbered(reason) == cause
 
 
-PORTION = 500
-"""The most dead runs that one transaction reads."""
+PORTION, LEAST_PORTION = 500, 100
+"""The most dead runs that one transaction reads, without a rate and with a low one."""
 
 ALIVE, TOOK_EFFECT, SPARED, ELSEWHERE = (WORDS[kind] for kind in ("alive", "took_effect", "spared", "elsewhere"))
 
@@ -113,6 +113,57 @@ def mentions(text: str, reason: str | None, errors: object) -> bool:
     entries = [each for each in errors if isinstance(each, dict)] if isinstance(errors, list) else []
     values = (value for entry in entries for value in entry.values())
     return any(isinstance(each, str) and text.lower() in each.lower() for each in (reason, *values))
+
+
+class DeadRow(NamedTuple):
+    """A dead run.
+
+    matches: whether its reason or errors contain the text of the filter.
+    redrives: how often it was redriven.
+    revived: whether a live run exists again for the same job and scheduled time (tick).
+    failed_after_commit: whether its handler failed after `ctx.transaction()` had committed, so that the run has taken effect.
+    args: its arguments, as JSON text. A store may replace large ones by LEFT_OUT_JSON.
+    """
+
+    job_id: str
+    scheduled_for: str
+    died_at: datetime
+    handler: str
+    matches: bool
+    redrives: int
+    revived: bool
+    failed_after_commit: bool = False
+    args: str = "{}"
+    order_key: str | None = None
+
+    @property
+    def key(self) -> RunKey:
+        return RunKey(self.job_id, self.scheduled_for)
+
+
+FormerKeys = dict[str, tuple[object, str | None]]
+"""For each dead job that has lost its idempotency key to `on_conflict="keep"`, that key and the job that has it now."""
+
+
+@dataclass(slots=True)
+class Earlier:
+    """What the earlier batches of a request have decided. A batch cannot read that, because refusals and dry runs store nothing."""
+
+    taken: set[RunKey] = field(default_factory=set)
+    """The runs that they have redriven or discarded, including the children."""
+    jobs: set[str] = field(default_factory=set)
+    """The jobs of these runs."""
+    left: set[RunKey] = field(default_factory=set)
+    keys_back: FormerKeys = field(default_factory=dict)
+
+    def __contains__(self, key: RunKey) -> bool:
+        return key in self.taken or key in self.left
+
+    def add(self, batch: DeadResult) -> None:
+        self.taken.update(batch.runs, batch.children)
+        self.jobs.update(key.job_id for key in (*batch.runs, *batch.children))
+        self.left.update(batch.left)
+        self.keys_back |= batch.keys_back
 
 
 @by_position("keys queue handler tenant error cause since until max_redrives limit sender portion after ready_from")
@@ -135,6 +186,8 @@ class DeadFilter(Selection):
     """The time of death and the key of the last run in the previous batch."""
     ready_from: datetime | None = None
     """The earliest time at which to publish this batch's first run, so that a redrive keeps its rate across batches."""
+    earlier: Earlier = field(default_factory=Earlier, repr=False, compare=False)
+    """The client adds each batch to this after its commit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,8 +240,10 @@ class DeadResult:
     """Whether Rota has seen this AMQP command before."""
     kinds: dict[RunKey, str] = field(default_factory=dict)
     """For scripts, the kind of each reason in `left`, such as `spared` for a run that has reached `max_redrives`."""
-    children: int = 0
-    """The number of further dead runs that were redriven as children of these runs. A rate does not delay them."""
+    children: list[RunKey] = field(default_factory=list)
+    """The further dead runs that went with their parents. The redrive has redriven them, or has discarded them with their call."""
+    keys_back: FormerKeys = field(default_factory=dict, repr=False)
+    """The jobs that got their idempotency keys back in this batch. Empty in the final result."""
 
     def __len__(self) -> int:
         return len(self.runs)

@@ -1188,7 +1188,7 @@ MUTATIONS = (
     Mutation(
         "redrive-repeats-a-completed-run",
         0,
-        (Edit("sched/store/common/redrive.py", "(row.revived or row.failed_after_commit)", "row.revived"),),
+        (Edit("sched/store/common/redrive_rules.py", "(row.revived or row.failed_after_commit)", "row.revived"),),
         (
             "tests/store/writes/test_handover.py::test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats_it[sqlite]",
         ),
@@ -1420,7 +1420,7 @@ MUTATIONS = (
     Mutation(
         "redrive-ignores-the-key",
         0,
-        (Edit("sched/store/common/redrive.py", "if going[its_key] != key.job_id:", "if False:"),),
+        (Edit("sched/store/common/redrive_rules.py", "if going[its_key] != key.job_id:", "if False:"),),
         (
             "tests/store/limits/test_rules_on_every_start.py::test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives",
         ),
@@ -1504,7 +1504,7 @@ MUTATIONS = (
     Mutation(
         "crossing-redrive-ignores-the-key",
         0,
-        (Edit("sched/store/common/redrive.py", "if going[its_key] != key.job_id:", "if False:"),),
+        (Edit("sched/store/common/redrive_rules.py", "if going[its_key] != key.job_id:", "if False:"),),
         (f"{CROSSINGS}[400110]",),
     ),
     Mutation(

@@ -10,7 +10,7 @@ from rota.sched.model.children import outcomes_of
 from rota.sched.model.needs import OPEN
 from rota.sched.model.step_redrives import repeated
 from rota.sched.store.common.children import is_awaited, rows_of
-from rota.sched.store.common.redrive import with_refusals
+from rota.sched.store.common.redrive_rules import with_refusals
 from rota.sched.store.optional import Children, lacks
 
 if TYPE_CHECKING:

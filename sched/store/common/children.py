@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from rota.sched.base.durations import rfc3339, seconds_between
+from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.base.shell import word
@@ -258,33 +258,37 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
     return found | {key: refusal("given_up", parent=gone[key.job_id]) for key in runs if key.job_id in gone}
 
 
-def with_their_parents(store: Any, runs: Sequence[RunKey], *, needs: bool = False) -> Steps[dict[RunKey, str]]:
-    """Those of some dead runs for which another of them waits through open calls, at any depth, each with that job.
+def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKey]]]:
+    """For each of some jobs, the runs that wait for it through open calls, at any depth.
 
-    needs: the way to that job may also lead through jobs that need others.
+    The way may also lead through a job that needs it, if it exists only for that job.
     """
-    ids, parents, found = sorted({key.job_id for key in runs}), {*runs}, dict[str, str]()
-    if len(runs) < 2 or lacks(store, Children) or not (yield from store.calls_of(ids)):
-        return {}
-    below = {job_id: {job_id} for job_id in ids}
+    found, seen = defaultdict[str, set[RunKey]](set), set[tuple[str, str]]()
+    below = {} if lacks(store, Children) else {job_id: {job_id} for job_id in ids}
     while below:
-        members = defaultdict[str, set[str]](set)
-        for edge in (yield from store.edges_to(sorted(below))):
-            members[edge.waiter] |= below[edge.member]
-        below = defaultdict[str, set[str]](set, members if needs else {})
-        for call in (yield from store.callers(sorted(members))) if members else ():
-            below.pop(call.id, None)
-            if call.open and call.run in parents:
-                found |= dict.fromkeys(members[call.id], call.run.job_id)
-            elif call.open and (yield from _list_with(store, call.run)) == "dead":
-                below[call.run.job_id] |= members[call.id]
-    return {key: found[key.job_id] for key in runs if key.job_id in found}
+        edges = yield from store.edges_to(sorted(below))
+        waiters = sorted({edge.waiter for edge in edges})
+        calls = {call.id: call for call in (yield from store.callers(waiters))} if waiters else {}
+        members, below = below, defaultdict[str, set[str]](set)
+        for edge in edges:
+            call = calls.get(edge.waiter)
+            for job_id in members[edge.member] if (call.open if call else edge.own) else ():
+                if (edge.waiter, job_id) not in seen:  # earlier releases could store a cycle
+                    seen.add((edge.waiter, job_id))
+                    found[job_id] |= {call.run} if call else set()
+                    below[call.run.job_id if call else edge.waiter].add(job_id)
+    return found
 
 
-def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[None]:
-    """Cancels the children that have counted as dead because they need these jobs, if their parents have gone on."""
+def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[list[RunKey]]:
+    """Cancels the children that have counted as dead because they need these jobs, if their parents have gone on.
+
+    Returns the dead runs that it discards with them.
+    """
+    discarded = []
     for call_id, parent in (yield from _blocked_calls(store, redriven)):
-        yield from drop_children(store, call_id, parent)
+        discarded += yield from drop_children(store, call_id, parent)
+    return discarded
 
 
 def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[list[tuple[str, str]]]:
@@ -333,22 +337,24 @@ def is_awaited(call: Step, rows: Sequence[Step]) -> bool:
     return bool(call.error) or not any(row.error and (row.ended_at or "") >= call.begun_at for row in rows)
 
 
-def reopen_calls(store: Any, runs: Collection[RunKey]) -> Steps[list[RunKey]]:
-    """Lets redriven runs wait again for the calls whose failures they have not acted on. Returns the dead children of these."""
+def reopen_calls(store: Any, runs: Collection[RunKey], due: str) -> Steps[list[RunKey]]:
+    """Lets redriven runs wait again for the calls whose failures they have not acted on. Returns the dead children of these.
+
+    The timeouts of these calls count from `due`.
+    """
     dead: list[RunKey] = []
     for call in (yield from store.calls_of(sorted({key.job_id for key in runs}))):
         if call.open and call.run in runs:
-            dead += yield from _reopen(store, call.run, call.id)
+            dead += yield from _reopen(store, call.run, call.id, due)
     return dead
 
 
-def _reopen(store: Any, parent: RunKey, call_id: str) -> Steps[list[RunKey]]:
+def _reopen(store: Any, parent: RunKey, call_id: str, due: str) -> Steps[list[RunKey]]:
     row = next(row for row in (yield from store.steps_of(parent)) if row.call_id == call_id)
     if row.error:
-        now = rfc3339((yield from store.clock()))
-        until = wait_end(now, seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None)
+        until = wait_end(due, seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None)
         yield from store.write_wait(
-            parent, row._replace(error=None, attempts=None, begun_at=now, until=until), renews=False
+            parent, row._replace(error=None, attempts=None, begun_at=due, until=until), renews=False
         )
     _, ids = (yield from store.member_states(call_id, 2**31 - 1)).get("dead", (0, []))
     return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", ids))]

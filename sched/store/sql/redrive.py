@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.access import covered
-from rota.sched.model.dead import has_cause, mentions
+from rota.sched.model.dead import DeadRow, has_cause, mentions
 from rota.sched.model.filters import escaped, has_args
 from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
@@ -19,7 +19,6 @@ from rota.sched.model.on_dead import job_for
 from rota.sched.model.run import Run, expiry
 from rota.sched.model.states import SLEEPING
 from rota.sched.store.common import redrive as dead
-from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
 from rota.sched.store.sql.handlers import served

@@ -6,7 +6,10 @@ from datetime import UTC, datetime, timedelta
 import psycopg
 import pytest
 from rota import App, Client, Limit, Submission, UsageError
+from rota.sched.base.ids import RunKey
+from rota.sched.client.redrive import redriving
 from rota.sched.model.attempts import End
+from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.job import Call
 from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.model.request import new_jobs
@@ -93,6 +96,17 @@ def test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives(way, wh
     assert way.client.redrive(third).runs == []
     way.end(*way.begin(), "succeeded")
     assert len(way.client.redrive(third)) == 1
+
+
+@on_every_store
+@pytest.mark.parametrize("order", [(0, 1, 2), (2, 0, 1)])
+def test_a_dry_run_counts_one_job_of_a_key_in_all_its_batches(way, order):
+    jobs = [way.die(key="k", on_conflict="keep") for _ in range(3)]
+    keys = [RunKey(jobs[n].id, way.client.get(jobs[n]).dead[0]["scheduled_for"]) for n in order]
+    for dry_run in (True, False):
+        plan = redriving(way.client.store, DeadFilter(keys, portion=1), Redrive("ann"), dry_run=dry_run)
+        done = way.client._do(plan)
+        assert (done.runs, done.kinds) == (keys[:1], dict.fromkeys(keys[1:], "key_taken"))
 
 
 @pytest.mark.tier("core")

@@ -10,8 +10,9 @@ from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, Result
 from rota.cli.commands.changes import _of_members
 from rota.cli.commands.redrive import _Report
 from rota.sched.base.ids import RunKey
+from rota.sched.client.redrive import how_to_redrive, redriving
 from rota.sched.model.attempts import End
-from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.model.dead import DeadFilter
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.values import NewMember
 
@@ -610,9 +611,20 @@ def test_new_arguments_are_refused_if_a_child_beside_the_repeated_step_would_kee
     assert (shop.client.get(job).state, sorted(shop.calls)) == ("succeeded", [1, 2, 11, 12])
 
 
+def in_batches(shop, portion, *runs, args=None, rate=None, from_step=None, dry_run=False, **which):
+    """Redrives all dead runs, or the named ones, in batches of this size."""
+    which, how = DeadFilter(runs, portion=portion, **which), how_to_redrive("ann", None, rate, args, from_step)
+    return shop.client._do(redriving(shop.client.store, which, how, dry_run=dry_run))
+
+
+def dead_runs(shop, **which):
+    return [RunKey(run["job_id"], run["scheduled_for"]) for run in shop.client.dead(**which)]
+
+
 @on_two
+@pytest.mark.parametrize("portion", [1, 500])
 @pytest.mark.parametrize("way", ["max_redrives", "named", "limit", "from_step"])
-def test_a_redrive_reports_no_child_as_dead_that_it_has_taken_with_its_parent(shop, day, way):
+def test_a_redrive_reports_no_child_as_dead_that_it_has_taken_with_its_parent(shop, day, way, portion):
     def flow(ctx: Context):
         ctx.call("day", day.call(1))
 
@@ -624,11 +636,8 @@ def test_a_redrive_reports_no_child_as_dead_that_it_has_taken_with_its_parent(sh
     settle(shop)
     assert len([*shop.client.dead()]) == 2
     which = {"max_redrives": {"max_redrives": 1}, "from_step": {"from_step": "day"}}
-    if way == "named":
-        keys = [RunKey(run["job_id"], run["scheduled_for"]) for run in shop.client.dead()]
-        done = shop.house.run(shop.house.store.redrive(DeadFilter(keys=keys, limit=1), Redrive("ann")))
-    else:
-        done = shop.client.redrive(everything=True, **which.get(way, {"limit": 1}))
+    keys = dead_runs(shop, handler="flow") + dead_runs(shop, handler="day") if way == "named" else []
+    done = in_batches(shop, portion, *keys, **which.get(way, {"limit": 1}))
     assert ([key.job_id for key in done.runs], done.left, done.more, [*shop.client.dead()]) == ([job.id], {}, False, [])
 
 
@@ -648,55 +657,101 @@ def test_a_run_does_not_count_as_redriven_if_its_parent_repeats_its_call_in_the_
 
 
 @on_two
-def test_a_rate_does_not_delay_children_beyond_their_timeout_and_the_command_says_so(shop, day, capsys):
-    def flow(ctx: Context):
-        return [each.day for each in ctx.call_all("days", [day.call(1), day.call(2)], timeout="1m")]
-
-    shop.failing = {1, 2}
-    job = shop.submit(flow)
-    settle(shop)
-    shop.failing = set()
-    done = shop.client.redrive(job, per_second=0.01)
-    settle(shop)
-    assert (done.children, shop.client.wait(job, 0)) == (2, [1, 2])
-    _Report.end(SimpleNamespace(each=False, named=True), done, 0.01)
-    assert "2 dead children go with these runs, and --rate does not delay them" in capsys.readouterr().err
-
-
-@on_every_store
-def test_children_that_are_selected_with_their_parent_share_its_fate(shop, day):
+def test_dead_children_are_due_with_their_parent_and_its_timeout_counts_from_then(shop, day, capsys):
     def flow(ctx: Context, n: int = 1):
         return [each.day for each in ctx.call_all("days", [day.call(n), day.call(n + 1)], timeout="1m")]
 
-    shop.failing = {1, 2}
-    job = shop.submit(flow)
+    shop.failing = {1, 2, 3, 4}
+    jobs = [shop.submit(flow)]
     settle(shop)
-    shop.client.redrive(handler="day")
+    jobs.append(shop.client.submit(shop.app.handlers["flow"].call(3)))
+    settle(shop)
+    shop.failing, shop.calls[:] = set(), []
+    done = shop.client.redrive(handler="flow", per_second=0.001)
+    settle(shop)
+    settle(shop, 900)
+    assert (len(done.children), sorted(shop.calls)) == (4, [1, 2])
+    settle(shop, 101)
+    assert [shop.client.wait(job, 0) for job in jobs] == [[1, 2], [3, 4]]
+    _Report.end(SimpleNamespace(each=False, named=True), done, 0.001)
+    assert "4 dead children go with these runs: each is due with its parent" in capsys.readouterr().err
+
+
+@on_two
+@pytest.mark.parametrize("other", ["earlier", "later", "needed", "sibling"])
+def test_a_rate_lets_no_call_time_out_behind_another_run_of_the_redrive(shop, day, other):
+    def middle(ctx: Context):
+        more = {"needs": [day.call(3)]} if other == "needed" else in_line
+        return ctx.call("day", ordered.call(1), timeout="1m", **more)
+
+    def flow(ctx: Context):
+        return ctx.call("middle", inner.call(), timeout="1m")
+
+    def first():
+        day(4)
+
+    def line(n: int):
+        return day(n).day
+
+    inner, ordered, shop.failing = child(shop, middle), child(shop, line), {1, 2, 3, 4}
+    in_line = {"order_key": "k", "release_on_dead": True}
+    shop.submit(first)
+    settle(shop)
+    if other == "earlier":
+        shop.client.submit(ordered.call(2), **in_line)
+        settle(shop)
+    job = shop.client.submit(child(shop, flow).call())
+    settle(shop)
+    if other == "later":
+        shop.client.submit(ordered.call(2), **in_line)
+    if other == "sibling":  # it dies again, after its parent
+        shop.client.redrive(handler="line")
     settle(shop)
     shop.failing = set()
-    done = shop.client.redrive(everything=True, set_arg={"n": 5})
-    assert (done.runs, sorted(done.kinds.values())) == ([], ["old_children", "with_parent", "with_parent"])
-    done = shop.client.redrive(everything=True, per_second=0.01)
-    settle(shop)
-    assert (len(done.runs), done.children, done.left, shop.client.wait(job, 0)) == (1, 2, {}, [1, 2])
+    done = shop.client.redrive(everything=True, per_second=0.001)
+    for seconds in (0, *[100, 901] * 5):
+        settle(shop, seconds)
+    assert (done.left, shop.client.wait(job, 0), dead_runs(shop)) == ({}, 1, [])
 
 
 @on_every_store
-def test_a_grandchild_goes_with_its_grandparent_even_if_the_job_between_is_not_selected(shop, day):
-    def middle(ctx: Context):
-        ctx.call("day", day.call(1))
+@pytest.mark.parametrize(("portion", "named"), [(500, None), (1, None), (1, "up"), (1, "down")])
+def test_with_new_arguments_all_that_is_selected_below_a_parent_shares_its_fate(shop, day, portion, named):
+    def middle(ctx: Context, n: int):
+        ctx.call_all("days", [day.call(n), Submission(day.call(9), needs=[day.call(n + 1)])])
 
     def flow(ctx: Context, n: int = 1):
-        ctx.call("middle", inner.call())
+        ctx.call("middle", inner.call(n))
 
-    inner, shop.failing = child(shop, middle), {1}
+    inner, shop.failing = child(shop, middle), {1, 2}
     job = shop.submit(flow)
     settle(shop)
-    (leaf,) = (run["job_id"] for run in shop.client.dead(handler="day"))
-    done = shop.client.redrive(job, leaf, set_arg={"n": 5})
-    assert (done.runs, sorted(done.kinds.values())) == ([], ["old_children", "with_parent"])
-    done = shop.client.redrive(job, leaf, per_second=0.01)
-    assert ([key.job_id for key in done.runs], done.children, done.left) == ([job.id], 2, {})
+    keys = dead_runs(shop, handler="day") + dead_runs(shop, handler="flow") if named else []
+    keys = keys[::-1] if named == "down" else keys
+    done = in_batches(shop, portion, *keys, args={"n": 5})
+    assert (done.runs, sorted(done.kinds.values())) == ([], ["old_children", *["with_parent"] * (2 if named else 3)])
+    for dry_run in (True, False):
+        done = in_batches(shop, portion, *keys, args={"n": 5}, from_step="middle", dry_run=dry_run)
+        assert ([key.job_id for key in done.runs], len(done.children), done.left) == ([job.id], 3, {})
+    settle(shop)
+    assert (shop.client.get(job).state, sorted(shop.calls)) == ("succeeded", [1, 2, 5, 6, 9])
+
+
+@on_two
+@pytest.mark.parametrize("portion", [1, 500])
+def test_a_plain_redrive_takes_each_selected_run_of_a_family_once(shop, day, portion):
+    def flow(ctx: Context):
+        return [each.day for each in ctx.call_all("days", [day.call(1), day.call(2)])]
+
+    shop.failing = {1, 2}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.failing = set()
+    for dry_run in (True, False):
+        done = in_batches(shop, portion, dry_run=dry_run)
+        assert (len(done), done.children, done.left) == (3, [], {})
+    settle(shop)
+    assert shop.client.wait(job, 0) == [1, 2]
 
 
 @on_two
@@ -709,8 +764,8 @@ def test_the_children_of_a_parent_beyond_the_limit_are_not_refused(shop, day):
     shop.client.submit(shop.app.handlers["flow"].call(2))
     settle(shop)
     for more in (True, False):
-        done = shop.client.redrive(everything=True, limit=1)
-        assert (len(done), done.children, done.left, done.more) == (1, 1, {}, more)
+        done = shop.client.redrive(everything=True, limit=1, from_step="day")
+        assert (len(done), len(done.children), done.left, done.more) == (1, 1, {}, more)
 
 
 @on_two
@@ -728,12 +783,26 @@ def test_a_parent_and_a_job_that_its_child_needs_are_selected_together(shop, day
     settle(shop)
     shop.failing = set()
     done = shop.client.redrive(everything=True, **({"per_second": 0.01} if way == "rate" else {"from_step": "c"}))
-    assert (len(done), [*done.kinds.values()]) == (1, ["paced_below"] * (way == "rate"))
+    assert (len(done), done.left) == (2 if way == "rate" else 1, {})
     settle(shop)
-    if way == "rate":
-        shop.client.redrive(job)
-        settle(shop)
+    settle(shop, 101)
     assert shop.client.wait(job, 0) == 2
+
+
+@on_two
+def test_a_redrive_renews_the_timeouts_of_all_calls_of_a_gather(shop, day):
+    async def flow(ctx: Context):
+        calls = (ctx.acall(f"day {n}", day.call(n), after(f"{n}s"), timeout="1h") for n in (1, 20))
+        return [each.day for each in await asyncio.gather(*calls)]
+
+    shop.failing = {1, 20}
+    job = shop.submit(flow)
+    for seconds in (0, 2, 30, DAY):
+        settle(shop, seconds)
+    shop.failing = set()
+    assert len(shop.client.redrive(job).children) == 2
+    settle(shop)
+    assert shop.client.wait(job, 0) == [1, 20]
 
 
 @on_every_store

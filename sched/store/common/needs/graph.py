@@ -173,12 +173,12 @@ def _unshared(store: Edges, top: str, parts: set[str], calls: Mapping[str, str])
     return sorted(parts.difference(reached(others, pairs)))
 
 
-def drop_children(store: Any, call_id: str, parent: str, *, cancel: bool = False) -> Steps[None]:
-    """Cancels or discards the jobs that exist only for a call whose parent has gone on without them.
+def drop_children(store: Any, call_id: str, parent: str, *, cancel: bool = False) -> Steps[list[RunKey]]:
+    """Cancels or discards the jobs that exist only for a call whose parent has gone on without them. Returns the discarded runs.
 
     Such a job would do work that its parent has given up, or has given to a new child in a redrive (`cancel`).
     """
-    parts = list((yield from left_of(store, call_id)))
+    parts, discarded = list((yield from left_of(store, call_id))), []
     why = "a redrive repeats its call" if cancel else "its call has failed"
     for n in range(0, len(parts), PORTION):
         runs = yield from store.rows("dead", Filter(jobs=parts[n : n + PORTION], limit=None))
@@ -187,7 +187,10 @@ def drop_children(store: Any, call_id: str, parent: str, *, cancel: bool = False
             yield from store.cancel(part, None, Cancel(f"job {parent}", why, running=True))
         which = DeadFilter(keys=keys, limit=len(keys)) if keys else None
         while which:
-            which = (yield from store.discard(which, f"its parent {parent} has gone on without it").steps()).rest
+            done = yield from store.discard(which, f"its parent {parent} has gone on without it").steps()
+            which = done.rest
+            discarded += done.runs
+    return discarded
 
 
 def pass_on_end(store: Edges, ids: Collection[str]) -> Steps[None]:

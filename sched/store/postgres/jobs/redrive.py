@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import for_jsonb
+from rota.sched.model.dead import DeadRow
 from rota.sched.model.job import INHERITED
 from rota.sched.store.common import redrive as dead
-from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.postgres.causes import HAS_CAUSE
 from rota.sched.store.postgres.filters import conditions, mentions, parameters
 from rota.sched.store.postgres.fragments import (
