@@ -57,7 +57,8 @@ class SqlTestbed:
                 )
 
     def empty(self) -> None:
-        """Removes everything except the store's own rows."""
+        """Removes everything except the store's own rows, and forgets what its scheduler has seen."""
+        vars(self.store).pop("bookmarks", None)
         with self._engine.begin() as connection:
             for table in t.metadata.sorted_tables:
                 if table not in {t.store, t.number, t.migration}:
