@@ -269,7 +269,8 @@ def retimed(job: Any, now: str, ran: Sequence[str], *, back: bool) -> dict[str, 
     tick, due, ahead = rfc3339(new), rfc3339(new_due), job.ahead
     if (first := next((each for each in ran if each > tick), None)) and tick != job.scheduled_for:
         low, high = json.loads(ahead or "null") or (first, job.scheduled_for)
-        ahead = json.dumps([min(first, low), max(job.scheduled_for, high)])
+        low = min(first, low) if high > tick else first  # the schedule may have passed the range of an earlier jump
+        ahead = json.dumps([low, max(job.scheduled_for, high)])
     created_at = min(job.created_at, now)
     return {"scheduled_for": tick, "next_run_at": due, "zone_data": mark, "ahead": ahead, "created_at": created_at}
 

@@ -254,6 +254,19 @@ async def test_an_outage_catches_up_no_tick_that_ran_while_the_clock_was_ahead(y
     assert sorted(year.ran(job)) == [BEFORE + n * MINUTE for n in (100, 110, 120, 130)]
 
 
+async def test_an_earlier_jump_of_the_clock_costs_no_tick_after_the_next_one(year):
+    await year.begin()
+    job = year.submit(cron("*/10 * * * *"))
+    for begin in (BEFORE, BEFORE + 61 * MINUTE):
+        year.clock.set(begin + 35 * MINUTE)
+        await year.until(year.clock.now + 6 * MINUTE)
+        await mend(year.house)
+        year.clock.set(begin + MINUTE)
+        await mend(year.house)
+        await year.until(begin + 61 * MINUTE)
+    assert sorted(year.ran(job)) == [BEFORE + n * 10 * MINUTE for n in range(1, 13)]
+
+
 def test_a_member_that_died_while_the_clock_was_ahead_is_declared_dead(year):
     house = year.house
     worker = house.join("worker")

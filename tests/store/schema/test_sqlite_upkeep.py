@@ -107,6 +107,7 @@ def test_each_tick_runs_once_after_the_clock_was_days_ahead(bed, house, misfire)
 
     fire_after(0)
     house.submit(house.job(when=cron("0 3 * * *", misfire=misfire)))
-    for days in (4, *range(6)):
+    for days in (4, *range(6), 9, *range(5, 11)):
         fire_after(days)
-    assert sorted(run["scheduled_for"][:10] for run in house.find("run")) == [f"2040-01-0{n}" for n in range(2, 7)]
+    ticks = sorted(run["scheduled_for"][:10] for run in house.find("run"))
+    assert ticks == [f"2040-01-{n:02}" for n in range(2, 12)]

@@ -59,9 +59,11 @@ select x.id::text, array_agg(o.tick) from unnest(%(ids)s::uuid[]) x(id) cross jo
 group by x.id
 """
 
+# A range of early ticks that the schedule has passed gives way to the new one, as in `retimed`.
 MOVE = """
 update rota.job set scheduled_for = %(tick)s, next_run_at = %(due)s, zone_data = %(zone_data)s,
   ahead = case when %(ran)s::timestamptz is null then ahead
+    when ahead[2] <= %(tick)s then array[%(ran)s::timestamptz, scheduled_for]
     else array[least(%(ran)s::timestamptz, ahead[1]), greatest(scheduled_for, ahead[2])] end,
   created_at = least(created_at, clock_timestamp())
 where id = %(id)s
