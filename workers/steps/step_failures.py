@@ -264,7 +264,7 @@ class Failures:
         return max(found, key=lambda step: (bool(step.then), bool(step.retry)), default=None)
 
     def blame_last(self, error: BaseException | None, *, has_steps: bool) -> FailedStep | None:
-        """Like `blame`, but tells the error on which a handler has acted from a new one that has interrupted its block.
+        """Like `blame`, but distinguishes the error on which a handler has acted from a new one that has interrupted its block.
 
         A retry continues that block, as it does after a crash. But a handler may also raise an error of its own on purpose,
         so only an outage is retried. `has_steps` says that the handler has begun steps for the new error, too.

@@ -136,6 +136,8 @@ def test_a_removed_zone_pauses_only_its_own_schedules(year, withdrawn):
     ((was_paused, reason),) = year.clock.sql(paused, gone)
     assert was_paused
     assert "'Mars/Base' does not exist" in reason
+    with closing(Client(house.store, "ann")) as client:
+        assert client.explain(gone)[0].text.startswith(f"Rota paused it: {reason}")
 
 
 async def mend(house):
