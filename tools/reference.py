@@ -28,9 +28,8 @@ from rota.sched.apps.app import ScheduleOptions
 from rota.sched.base.durations import duration_text
 from rota.sched.base.ids import RunKey
 from rota.sched.base.private_parts import PARTS, Part
-from rota.sched.client.explain.codes import CODES
 from rota.sched.client.explain.findings import TROUBLE
-from rota.sched.client.explain.reasons import Reason
+from rota.sched.client.explain.reasons import CODES, Reason
 from rota.sched.gateway.client import TIMEOUT
 from rota.sched.handlers.handler import Handler, HandlerOptions
 from rota.sched.member.settings import Settings

@@ -79,9 +79,14 @@ def due_waits_for(due: str | None) -> WaitsFor:
 
 
 def check_unreserved(time: datetime | None, what: str) -> None:
-    """Raises UsageError if a job with this due time would seem to wait for something else."""
-    if time and time.year == 9999 and (awaited := AWAITED.get(due_waits_for(due := rfc3339(time)))):
-        raise UsageError(f"{what} is {due}, which Rota reserves for a job that waits for {awaited}: give another time")
+    """Raises UsageError if a job with this due time would seem to wait for something else.
+
+    The whole second of each time in DUE is reserved, so a new kind can take one of its microseconds, which `rota.submit` refuses, too.
+    """
+    if time and time.year == 9999 and rfc3339(time.replace(microsecond=0)) in DUE.values():
+        raise UsageError(
+            f"{what} is {rfc3339(time)}, which Rota reserves for jobs that wait for others: give another time"
+        )
 
 
 def waiting_due(*, needs: object, order_key: str | None) -> str | None:

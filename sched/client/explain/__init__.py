@@ -66,7 +66,6 @@ def _findings(view: JobView, status: StatusView, target: str, schedule: Row | No
     schedule: the row of the job. Pass it if `view` has only one run of the job, and so lacks that row.
     """
     job = view.job
-    behind = view.order is not None and "turn" in map(waits_for, (job or {}, *view.runs))
     found = [
         reason
         for run in sorted(view.runs, key=lambda run: run["state"] == "held")[:MOST]  # held ones may wait for the others
@@ -86,17 +85,22 @@ def _findings(view: JobView, status: StatusView, target: str, schedule: Row | No
     if view.order and view.dead:
         found.append(of_blocker(view, found[-1]))
     found += past(view, status, job or schedule)
-    if view.needs:
-        found.append(of_waiter(view, status))
-    if view.order and (behind or (view.needs and view.order["ahead"])):
-        found.append(of_turn(view.order, status))
-    elif job and not (stopped or view.needs):
-        found.append(not_due(job, status.now, live=bool(view.runs)))
+    found += _of_waits(view, status, stopped=bool(stopped))
     found += own_time(job, status.now)
     if job and job["overdue"]:
         found.insert(0, Finding("overdue", say("overdue", expected=job["overdue"])))
     explained = view.runs or view.dead or view.needs or stopped
     return [*(found or [forgotten(status, target)]), *(() if explained else _key_used(view, target))]
+
+
+def _of_waits(view: JobView, status: StatusView, *, stopped: bool) -> list[Finding]:
+    """Finds what a job waits for. `stopped`: another finding already says why it does not start at its time."""
+    found = [of_waiter(view, status)] if view.needs else []
+    if view.order and ("turn" in map(waits_for, (view.job or {}, *view.runs)) or (view.needs and view.order["ahead"])):
+        return [*found, of_turn(view.order, status)]
+    if view.job and not (stopped or view.needs):
+        return [not_due(view.job, status.now, live=bool(view.runs))]
+    return found
 
 
 def _needs_others(run: Row, status: StatusView) -> bool:

@@ -28,7 +28,7 @@ Facts = tuple[Fact, ...]
 
 
 class Finding(NamedTuple):
-    """A reason why a job has not run. `code` is one of `codes.py`."""
+    """A reason why a job has not run. `code` is one of `reasons.CODES`."""
 
     code: str
     facts: Facts

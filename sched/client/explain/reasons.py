@@ -22,6 +22,50 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
     from rota.sched.timing.ticks import Fire
 
+CODES = {
+    "overdue": "a schedule has not succeeded as often as it expects. The other reasons say why",
+    "too_late": "a run has passed its `expires` before its next attempt has started",
+    "paused": "the job or its queue is paused",
+    "worker_gone": "the worker of a running run sends no heartbeats",
+    "no_scheduler": "no scheduler is running",
+    "no_worker": "no worker serves the queue",
+    "no_handler": "a worker has received the run, but lacks its handler",
+    "unknown_argument": "a worker's code cannot read the run's arguments or steps, or a child's handler is unknown",
+    "not_due": "the time of the next run has not come",
+    "due": "a scheduler takes it next",
+    "queue_full": "its queue has reached its cap",
+    "waits_for_worker": "the run is published, and no worker of its queue has started it yet",
+    "suspect": "the run may have crashed workers, and waits until one can run it alone",
+    "held": "a limit or a breaker holds the run back",
+    "works_on": "the code of another run has not stopped, and still counts toward that limit",
+    "overlap": "an earlier run of the schedule has not ended",
+    "replaces": "the job that it replaces is finishing its attempt",
+    "order": "it waits for its turn among the jobs of its order key",
+    "order_blocked": "a dead job blocks the order key",
+    "needs": "it waits for other jobs",
+    "dead_member": "a job that it needs is dead",
+    "running": "a worker is running it",
+    "retrying": "an attempt or a step has failed or snoozed, and waits for its retry",
+    "sleeping": "the run is in `ctx.sleep`",
+    "waits_for_signal": "the run is in `ctx.wait_for`",
+    "waits_for_children": "the run is in `ctx.call` or `ctx.call_all`",
+    "woken": "a wait has ended, and the run resumes next, unless a pause holds it up",
+    "more_runs": "the job has more live runs than the explanation covers",
+    "succeeded": "the latest run in history has succeeded",
+    "ran_late": "the latest run in history has succeeded, but its last attempt began at least 10 seconds after the run was due",
+    "dead": "a run has failed for good",
+    "cancelled": "the latest run in history was cancelled",
+    "expired": "the latest run in history did not start an attempt or a retry before its `expires`",
+    "discarded": "the latest run in history was dead, and was discarded",
+    "skipped": "the schedule has skipped a tick",
+    "missed": "a backfill can run a tick that did not succeed",
+    "unread_signal": "the run has ended without taking a signal",
+    "key_used": "a hint, because you have named the job by its key, or an ended schedule by its name. Rota does not record whether you have submitted it again. For 7 days, a submit with a used key stores nothing, except with `keep` or `replace`",
+    "unknown": "the store has no job with this id",
+}
+"""The meaning of each code. An explanation can also have the problems of the status that are in `TROUBLE`."""
+"""The codes of reasons, from which `make reference` writes docs/reference/explain.md."""
+
 FACTS = {
     # What jobs and runs share.
     "paused": "{row:who_paused} paused it at {row[paused_at]:time}{row:why_paused}.",

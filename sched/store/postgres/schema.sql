@@ -899,7 +899,7 @@ begin
   elsif (delay is not null and due < moment) or due < '0001-01-01 00:00+00' or due >= '10000-01-01 00:00+00' then
     raise exception using errcode = 'invalid_parameter_value',
       message = concat('the job would run at ', due, ': give a time from the year 1 to 9999, or a delay that is not negative');
-  elsif due in ('9999-12-29 00:00+00', '9999-12-30 00:00+00') then  -- as `check_unreserved` in sched/model/waits.py
+  elsif date_trunc('second', due) in ('9999-12-29 00:00+00', '9999-12-30 00:00+00') then  -- as `check_unreserved` in sched/model/waits.py
     raise exception using errcode = 'invalid_parameter_value',
       message = concat('the job would run at ', due, ', which Rota reserves for jobs that wait for others: give another time');
   elsif submit.tenant !~ '^[A-Za-z0-9_-]{1,100}$' then
@@ -1296,7 +1296,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0610');
+insert into rota.migration values ('0611');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

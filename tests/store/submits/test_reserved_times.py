@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from rota import UsageError, after, at, cron, every
 from rota.sched.model.request import new_job
-from rota.sched.model.waits import DUE
+from rota.sched.model.waits import BEHIND, DUE, NEEDS
 
 from tests.store.order.test_order import Line, event
 from tests.store.stores import POSTGRES, on
@@ -23,7 +23,7 @@ def client(place):
         yield client
 
 
-@pytest.mark.parametrize("time", RESERVED)
+@pytest.mark.parametrize("time", [*RESERVED, RESERVED[0].replace(microsecond=999_999)])
 def test_submits_and_updates_refuse_a_reserved_time(client, time):
     job, schedule = client.submit(CALL, after("1h")), client.submit(CALL, every("1d"))
     for request in (
@@ -48,9 +48,10 @@ def test_other_late_times_are_ordinary(client, time):
     assert client.update(job, after(0)).due < "9999"
 
 
-@pytest.mark.parametrize("time", RESERVED)
+@pytest.mark.parametrize("time", [NEEDS, BEHIND])
 def test_a_job_that_is_stored_with_a_reserved_time_can_be_explained_and_cancelled(client, time):
-    job = new_job(CALL, after(0))._replace(when=at(time))
+    """Earlier releases have accepted these two times."""
+    job = new_job(CALL, after(0))._replace(when=at(datetime.fromisoformat(time)))
     client.run(client.store.submit([job]))
     assert client.explain(job.id)[0].code == "not_due"
     client.update(job.id, timeout="1m")

@@ -12,7 +12,7 @@ from rota.cli.web.charts import Bar, bars
 from rota.sched.base import stored_words
 from rota.sched.base.stored_words import Skip
 from rota.sched.client.explain import reasons
-from rota.sched.client.explain.codes import CODES
+from rota.sched.client.explain.reasons import CODES
 from rota.sched.gateway.commands import redriven
 from rota.sched.model import refusals
 from rota.sched.model.limits import PauseLimit, gauge
@@ -141,7 +141,7 @@ def test_only_one_module_of_explain_has_words():
     docstrings = {node.value for _, node in found if isinstance(node, ast.Expr)}
     constants = ((path, node) for path, node in found if isinstance(node, ast.Constant) and node not in docstrings)
     with_words = {Path(path).name for path, node in constants if re.search(r"\w \w", str(node.value))}
-    assert with_words == {"reasons.py", "codes.py"}
+    assert with_words == {"reasons.py"}
 
 
 @pytest.fixture
