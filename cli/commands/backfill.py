@@ -73,7 +73,7 @@ def _print_counts(result: Backfilled, verb: str, rate: float | None, *, dry_run:
         more = {"unfired": result.unfired, "paused": result.paused, "dry_run": dry_run}
         output.emit({"backfilled": runs, "ticks": result.ticks, **left, **more})
         return
-    last = f", the last one in {output.duration(runs / rate)}" if rate and runs else ""
+    last = f", the last one in {output.duration((runs - 1) / rate)}" if rate and runs > 1 else ""
     output.say(f"{runs} of {count_text(result.ticks, 'tick')} {verb}{last}")
     remedies = {"dead": f": `rota redrive {job}` runs them again", "unknown": ": --unknown runs them, too"}
     for name, n in left.items():

@@ -55,6 +55,8 @@ WHICH = {
     **DRY_RUN,
 }
 
+_UNSPACED = ": each is due with its parent. To let --rate space the children, redrive them before their parents"
+
 FEW_JOBS = 100
 """For a selection of more jobs, one pass through all dead runs replaces a request for each job."""
 
@@ -143,7 +145,7 @@ def _carry_out(request: Callable[..., DeadResult], verb: str, runs: Sequence[str
             report.named = report.each = True
         done = request(*runs, progress=report.portion, **which)
         report.named = report.named and bool(done.runs or done.left)
-        report.end(done, which.get("per_second"))
+        report.end(done, which.get("per_second"), from_step=bool(which.get("from_step")))
 
 
 @dataclass
@@ -193,15 +195,15 @@ class _Report:
         if self.interrupted:
             raise KeyboardInterrupt
 
-    def end(self, result: DeadResult, rate: float | None = None) -> None:
+    def end(self, result: DeadResult, rate: float | None = None, *, from_step: bool = False) -> None:
         """Prints the runs that are still dead, and the counts. Exits with code 1 if a named run is still dead."""
         for key, why in result.left.items() if self.each else ():
             row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
             output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
         if result.children:
-            pace = ": each is due with its parent, so select them, too, if --rate is to space them" if rate else ""
+            how = ": a repeated call replaces its children" if from_step else _UNSPACED if rate else ""
             children = count_text(len(result.children), "dead child goes", "dead children go")
-            output.complain(f"{children} with these runs{pace}")
+            output.complain(f"{children} with these runs{how}")
         if output.scripted.get():
             kinds = Counter(map(result.kinds.get, result.left))
             alone, elsewhere = kinds.pop("spared", 0), kinds.pop("elsewhere", 0)
@@ -209,7 +211,7 @@ class _Report:
             counts |= {"children": len(result.children)} if result.children else {}
             output.emit({self.verb: len(result), **counts, "dry_run": self.dry_run})
         elif not self.named:
-            last = f", the last one in {output.duration(len(result) / rate)}" if rate and result.runs else ""
+            last = f", the last one in {output.duration((len(result) - 1) / rate)}" if rate and len(result) > 1 else ""
             output.say(f"{len(result) or 'no'} {'run' if len(result) == 1 else 'runs'} {self.done}{last}")
             for why, n in Counter(result.left.values()).items():
                 output.say(f"{n} still dead: {why}")

@@ -104,7 +104,8 @@ def left_out(view: JobView) -> list[str]:
 def step_lines(steps: Sequence[Row]) -> Iterator[str]:
     for step in steps:
         took = f", took {step_took(step)}" if step_took(step) else ""
-        yield f"  step {step['step_name']!r} began at {when(step['begun_at'])} UTC{took}: {step_text(step)}"
+        began = "counts from" if "children" in step and not step["ended_at"] else "began at"  # a redrive moves it
+        yield f"  step {step['step_name']!r} {began} {when(step['begun_at'])} UTC{took}: {step_text(step)}"
         yield from (
             f"    child {each['job_id']}: {each['state']}" for each in step.get("children", {}).get("listed", ())
         )

@@ -181,7 +181,6 @@ def redriving(
         return DeadResult()
     if how.arg and lacks(store, RedriveArguments):
         raise UsageError("this store cannot change single arguments in a redrive: give all of them, with args")
-    how = replace(how, per_second=None) if dry_run is True else how
     if rate := how.per_second:
         which = replace(which, portion=max(LEAST_PORTION, min(PORTION, round(rate * PAUSE))))
     return (yield from _walk(lambda portion: store.redrive(portion, how), which, progress, rate, dry_run=dry_run))

@@ -314,8 +314,8 @@ class Context(Protocol):
     def result(self, value: Any) -> None:
         """Sets the run's result, in place of the return value. It can have the same types as an argument, or else raises UsageError.
 
-        A result of more than 64 KiB of JSON is not stored, and `Client.wait` raises ResultLost. A call inside a step makes the run
-        dead.
+        A result of more than 64 KiB of JSON, or with a NUL character, is not stored, and `Client.wait` raises ResultLost. A call
+        inside a step makes the run dead.
         """
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:

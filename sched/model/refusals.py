@@ -17,7 +17,7 @@ WORDS = {
     "replaced": "job {job} has replaced it, so it never runs again: discard the dead run",
     "key_taken": "job {job} now has the same key: redrive this run after that job has ended, or discard it",
     "given_up": "job {parent} has gone on without it: discard the dead run",
-    "with_parent": "job {parent}, which waits for it, is selected, too, and has not taken it along: see why that job stays dead, or name this run alone",
+    "with_parent": "job {parent}, which waits for it, is selected, too, and has not taken it along: to redrive this run by itself, name only this run",
     "old_children": "its children would keep their old arguments: to call new ones, add --from-step={step}, or name an earlier step if several calls are open. That also repeats the children that have succeeded. If there is no such step, or a child has a key, discard this run and submit a new job",
     "children_beside": "the children of step {step!r} would keep their old arguments, because this redrive does not repeat that step: redrive from a step before it, or discard this run and submit a new job",
     "no_step": "it has no stored step {step!r}: `rota show` lists its steps, and a redrive runs an unfinished step anyway",

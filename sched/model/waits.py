@@ -59,9 +59,14 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
         return "turn"
     if row.get("state") in {SLEEPING, "retrying"}:
         return "signal" if row["retry_at"] == FOREVER else "time"
-    if row.get("state") == "waiting" and row.get("ready_at") and row.get("lineage"):  # a redrive may be paced
+    if is_just_redriven(row):  # a rate may delay it
         return "time"
     return "limit" if row.get("state") == "held" and NO_QUEUE not in (row.get("limits") or ())[:1] else "nothing"
+
+
+def is_just_redriven(run: Mapping[str, Any]) -> bool:
+    """Whether a live run was redriven, and no scheduler has published it since."""
+    return bool(run.get("state") == "waiting" and run.get("ready_at") and run.get("lineage"))
 
 
 def is_waiting(row: Mapping[str, Any]) -> bool:

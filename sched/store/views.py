@@ -260,8 +260,8 @@ class JobView:
     needs: None unless the job waits for other jobs. It then has the number of its `members` at all depths, and their numbers by state
         in `states`. `direct` has both for the first level. `left` counts those that it waits for, and `blocking` the dead ones among
         these. `dead` has up to five ids, the blocking ones first. `open` has the id of one direct member in each state that is open.
-    steps: the latest 100 steps of these runs, with the keys scheduled_for, step_name, number, begun_at, ended_at, result and bytes. A
-        wait also has `signals`, `until` if it has an end, and the `signal_name` that has ended it. A result over 2,000 bytes is None.
+    steps: the latest 100 steps of these runs, with the keys scheduled_for, step_name, number, begun_at, ended_at, result and bytes. For
+        a wait, `signals` has the names, `until` its end if it has one, and `signal_name` the signal that has ended it. A result over 2,000 bytes is None.
         A step that has failed has its latest `error` and its `attempts`. It has an `ended_at` once the handler has acted on the error.
         A `ctx.call` has `children`: their number in `members`, their numbers by state in `states`, and a few in `listed`.
     signals: the latest 100 signals, with signal_name, value, bytes, key, sent_at, sent_by, and the wait that it was `taken_by`.

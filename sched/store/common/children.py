@@ -19,7 +19,7 @@ from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
 from rota.sched.model.refusals import Refusal, refusal
-from rota.sched.model.waits import deadline_of, wait_end
+from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
 from rota.sched.store.common.needs.graph import above, drop_children, left_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, blocked_by_dead, summary
 from rota.sched.store.common.older_members import CHILDREN, refuse_older
@@ -340,7 +340,7 @@ def is_awaited(call: Step, rows: Sequence[Step]) -> bool:
 def reopen_calls(store: Any, runs: Collection[RunKey], due: str) -> Steps[list[RunKey]]:
     """Lets redriven runs wait again for the calls whose failures they have not acted on. Returns the dead children of these.
 
-    The timeouts of these calls count from `due`.
+    The timeouts of these calls count from `due`, or from later if the rate of an earlier redrive still delays a job below them.
     """
     dead: list[RunKey] = []
     for call in (yield from store.calls_of(sorted({key.job_id for key in runs}))):
@@ -350,13 +350,21 @@ def reopen_calls(store: Any, runs: Collection[RunKey], due: str) -> Steps[list[R
 
 
 def _reopen(store: Any, parent: RunKey, call_id: str, due: str) -> Steps[list[RunKey]]:
-    row = next(row for row in (yield from store.steps_of(parent)) if row.call_id == call_id)
-    if row.error:
-        until = wait_end(due, seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None)
+    rows = yield from store.steps_of(parent)
+    row, states = (
+        next(row for row in rows if row.call_id == call_id),
+        (yield from store.member_states(call_id, 2**31 - 1)),
+    )
+    timeout = seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None
+    if row.error or (timeout is not None and not row.timed_out and is_awaited(row, rows)):
+        live = [job_id for state, (_, ids) in states.items() if state in OPEN for job_id in ids] if timeout else []
+        live += (yield from left_of(store, call_id, OPEN)) if timeout else ()
+        paced = (run["due_at"] for run in (yield from rows_of(store, "run", sorted({*live}))) if is_just_redriven(run))
+        until = wait_end(max([due, *paced]), timeout)
         yield from store.write_wait(
             parent, row._replace(error=None, attempts=None, begun_at=due, until=until), renews=False
         )
-    _, ids = (yield from store.member_states(call_id, 2**31 - 1)).get("dead", (0, []))
+    _, ids = states.get("dead", (0, []))
     return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", ids))]
 
 

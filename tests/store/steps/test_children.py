@@ -791,18 +791,58 @@ def test_a_parent_and_a_job_that_its_child_needs_are_selected_together(shop, day
 
 @on_two
 def test_a_redrive_renews_the_timeouts_of_all_calls_of_a_gather(shop, day):
-    async def flow(ctx: Context):
-        calls = (ctx.acall(f"day {n}", day.call(n), after(f"{n}s"), timeout="1h") for n in (1, 20))
-        return [each.day for each in await asyncio.gather(*calls)]
+    def slow(ctx: Context, n: int):
+        ctx.step("day", lambda: day(n).day)
+        ctx.sleep("work", "1m")
+        return n
 
-    shop.failing = {1, 20}
+    async def flow(ctx: Context):
+        calls = (ctx.acall(f"day {n}", inner.call(n), after(f"{n}s"), timeout="1h") for n in (1, 20))
+        return await asyncio.gather(*calls)
+
+    inner, shop.failing = child(shop, slow), {1, 20}
     job = shop.submit(flow)
     for seconds in (0, 2, 30, DAY):
         settle(shop, seconds)
     shop.failing = set()
     assert len(shop.client.redrive(job).children) == 2
     settle(shop)
+    settle(shop, 61)
     assert shop.client.wait(job, 0) == [1, 20]
+
+
+@on_every_store
+def test_a_call_does_not_time_out_while_the_rate_of_an_earlier_redrive_delays_its_children(shop, day):
+    def middle(ctx: Context):
+        return [each.day for each in ctx.call_all("days", [day.call(1), day.call(2)], timeout="1m")]
+
+    def flow(ctx: Context):
+        return ctx.call("middle", inner.call(), timeout="1m")
+
+    inner, shop.failing = child(shop, middle), {1, 2}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.failing = set()
+    shop.client.redrive(handler="day", per_second=0.001)
+    shop.client.redrive(job)
+    for seconds in (0, 100, 901):
+        settle(shop, seconds)
+    assert shop.client.wait(job, 0) == [1, 2]
+
+
+@on_two
+def test_a_dry_run_with_a_rate_counts_a_child_that_died_after_its_parent_as_the_redrive_does(shop, day):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1))
+
+    shop.failing = {1}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.client.redrive(handler="day")
+    settle(shop)
+    for dry_run in (True, False):
+        done = shop.client.redrive(everything=True, per_second=1, dry_run=dry_run)
+        assert ([key.job_id for key in done.runs], len(done.children), done.left) == ([job.id], 1, {})
 
 
 @on_every_store
