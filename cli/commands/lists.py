@@ -90,6 +90,10 @@ def _print(kind: RowKind, found: Iterable[Mapping[str, Any]], limit: int | None)
     """Prints the rows. Without a `limit`, `found` has one row more than SHOWN if the list goes on."""
     listed = [{name: value for name, value in row.items() if name != "state" or kind == "run"} for row in found]
     shown = [with_waits_for(row) if kind in {"job", "run"} else row for row in listed[: limit or SHOWN]]
-    output.listing(shown, rows.columns(kind, shown), "no jobs" if kind == "job" else "no runs")
+    output.listing(
+        shown,
+        rows.columns(kind, shown),
+        "no jobs: those that a scheduler has claimed are in `rota runs`" if kind == "job" else "no runs",
+    )
     if len(shown) < len(listed):
         output.complain(f"these are only the first {SHOWN}: pass --limit to list more")

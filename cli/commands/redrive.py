@@ -55,7 +55,7 @@ WHICH = {
     **DRY_RUN,
 }
 
-_UNSPACED = ": each is due with its parent. To let --rate space the children, redrive them before their parents"
+_UNSPACED = ": each is due with its parent. To let the rate space the children, redrive them before their parents"
 
 FEW_JOBS = 100
 """For a selection of more jobs, one pass through all dead runs replaces a request for each job."""
@@ -145,7 +145,7 @@ def _carry_out(request: Callable[..., DeadResult], verb: str, runs: Sequence[str
             report.named = report.each = True
         done = request(*runs, progress=report.portion, **which)
         report.named = report.named and bool(done.runs or done.left)
-        report.end(done, which.get("per_second"), from_step=bool(which.get("from_step")))
+        report.end(done, which.get("per_second"))
 
 
 @dataclass
@@ -195,20 +195,26 @@ class _Report:
         if self.interrupted:
             raise KeyboardInterrupt
 
-    def end(self, result: DeadResult, rate: float | None = None, *, from_step: bool = False) -> None:
+    def end(self, result: DeadResult, rate: float | None = None) -> None:
         """Prints the runs that are still dead, and the counts. Exits with code 1 if a named run is still dead."""
         for key, why in result.left.items() if self.each else ():
             row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
             output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
-        if result.children:
-            how = ": a repeated call replaces its children" if from_step else _UNSPACED if rate else ""
-            children = count_text(len(result.children), "dead child goes", "dead children go")
-            output.complain(f"{children} with these runs{how}")
+        below = {"children": len(result.children), "discarded_children": len(result.discarded)}
+        if n := below["children"]:
+            output.complain(
+                f"{count_text(n, 'more dead child goes', 'more dead children go')} with these runs{_UNSPACED if rate else ''}"
+            )
+        if n := below["discarded_children"]:
+            done = "would be discarded" if self.dry_run else "discarded"
+            output.complain(
+                f"{count_text(n, 'dead child', 'dead children')} {done} with calls that are repeated or have failed"
+            )
         if output.scripted.get():
             kinds = Counter(map(result.kinds.get, result.left))
             alone, elsewhere = kinds.pop("spared", 0), kinds.pop("elsewhere", 0)
             counts = {"refused": kinds.total(), "left_alone": alone, "elsewhere": elsewhere, "more": result.more}
-            counts |= {"children": len(result.children)} if result.children else {}
+            counts |= {name: n for name, n in below.items() if n}
             output.emit({self.verb: len(result), **counts, "dry_run": self.dry_run})
         elif not self.named:
             last = f", the last one in {output.duration((len(result) - 1) / rate)}" if rate and len(result) > 1 else ""

@@ -213,24 +213,27 @@ def _walk(
     while rest is not None:
         portion = take(rest)
         batch: DeadResult = yield replace(portion, dry=True) if dry_run else portion
-        batch.runs = [key for key in batch.runs if key not in earlier.taken]  # a user's own store may ignore `earlier`
+        batch.runs = [key for key in batch.runs if key not in earlier.runs]  # a user's own store may ignore `earlier`
         batch.children = [key for key in batch.children if key not in earlier.taken]
+        batch.discarded = [key for key in batch.discarded if key not in earlier.taken]
         earlier.add(batch)
         _unrefuse(batch, earlier.taken.intersection(batch.left))
-        _unrefuse(result, batch.children)
+        _unrefuse(result, [*batch.children, *batch.discarded])
         result.duplicate |= batch.duplicate and rest is which
         rest, result.total = batch.rest, result.total or batch.total
         result.runs += batch.runs
         result.left |= batch.left
         result.kinds |= batch.kinds
         result.children += batch.children
+        result.discarded += batch.discarded
         result.more = result.more or batch.more
         result.misfits |= batch.misfits
         result.dropped |= batch.dropped
         if progress is not None:
             progress(batch, result.total)
         if rest is not None and rate:
-            yield min(PAUSE, len(batch) / rate / 2)
+            yield min(PAUSE, len(batch) / rate / 2, PAUSE * len(batch) / LEAST_PORTION)
+    result.children = [key for key in result.children if key not in earlier.runs]
     if result.more:  # their parents may be beyond the limit, and then take them along in a later request
         _unrefuse(result, [key for key, kind in result.kinds.items() if kind == "with_parent"])
     if result.misfits and not result.runs and result.misfits.issuperset(result.left.values()):

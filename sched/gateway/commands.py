@@ -411,6 +411,7 @@ def redriven(done: DeadResult) -> dict[str, Any]:
         "left_alone": len(done.left) - len(refused),
         "more": done.more,
         **({"children": len(done.children)} if done.children else {}),
+        **({"discarded_children": len(done.discarded)} if done.discarded else {}),
         **({"duplicate": True} if done.duplicate else {}),
     }
 

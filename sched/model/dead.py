@@ -149,10 +149,12 @@ FormerKeys = dict[str, tuple[object, str | None]]
 class Earlier:
     """What the earlier batches of a request have decided. A batch cannot read that, because refusals and dry runs store nothing."""
 
+    runs: set[RunKey] = field(default_factory=set)
+    children: set[RunKey] = field(default_factory=set)
     taken: set[RunKey] = field(default_factory=set)
-    """The runs that they have redriven or discarded, including the children."""
+    """These two, and the discarded children."""
     jobs: set[str] = field(default_factory=set)
-    """The jobs of these runs."""
+    """The jobs of `runs` and `children`."""
     left: set[RunKey] = field(default_factory=set)
     keys_back: FormerKeys = field(default_factory=dict)
 
@@ -160,7 +162,9 @@ class Earlier:
         return key in self.taken or key in self.left
 
     def add(self, batch: DeadResult) -> None:
-        self.taken.update(batch.runs, batch.children)
+        self.runs.update(batch.runs)
+        self.children.update(batch.children)
+        self.taken.update(batch.runs, batch.children, batch.discarded)
         self.jobs.update(key.job_id for key in (*batch.runs, *batch.children))
         self.left.update(batch.left)
         self.keys_back |= batch.keys_back
@@ -241,7 +245,9 @@ class DeadResult:
     kinds: dict[RunKey, str] = field(default_factory=dict)
     """For scripts, the kind of each reason in `left`, such as `spared` for a run that has reached `max_redrives`."""
     children: list[RunKey] = field(default_factory=list)
-    """The further dead runs that went with their parents. The redrive has redriven them, or has discarded them with their call."""
+    """The further dead runs that were redriven with their parents."""
+    discarded: list[RunKey] = field(default_factory=list)
+    """The dead children that a redrive has discarded, because it repeats their call, or because their parent has gone on."""
     keys_back: FormerKeys = field(default_factory=dict, repr=False)
     """The jobs that got their idempotency keys back in this batch. Empty in the final result."""
 

@@ -153,7 +153,7 @@ FACTS = {
     "settled_next": "Once their results are stored, a scheduler will start or cancel it.",
     "the_member": "It needs job {job:short}:",
     "the_child": "It waits for its child {job:short} ({handler}):",
-    "dead_parent": "Job {job:short} needs it, and is dead, too. A redrive of that job includes it.",
+    "dead_parent": "Job {job:short} has called it or its parent, and is dead, too. A redrive of that job includes it.",
     # Dead runs.
     "dead": "{run:The} failed for good at {run[died_at]:time}: {run[reason]}.",
     "in_chord": "If its group is the header of a chord, a redrive does not run the body: send the chord again.",

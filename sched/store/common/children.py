@@ -280,6 +280,19 @@ def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKe
     return found
 
 
+def undoing_below(store: Any, calls: Sequence[Step]) -> Steps[str | None]:
+    """A job that exists only for one of these calls, has acted on the error of a step, and has not finished what it began then."""
+    for call in calls:
+        ids = list((yield from left_of(store, str(call.call_id))))
+        for kind in ("dead", "run"):
+            for run in (yield from rows_of(store, kind, ids)):
+                rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
+                acted_on = [bool(row.ended_at) for row in rows if row.error]
+                if any(acted_on) and (kind == "run" or not all(acted_on)):
+                    return str(run["job_id"])
+    return None
+
+
 def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[list[RunKey]]:
     """Cancels the children that have counted as dead because they need these jobs, if their parents have gone on.
 

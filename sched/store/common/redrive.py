@@ -100,7 +100,8 @@ def _take(
 ) -> Steps[tuple[DeadResult, dict[RunKey, datetime]]]:
     """Reads a batch, selects runs from it, and writes them. `how` is None for a discard."""
     batch = DeadResult()
-    rows = yield from _read(store, which, how, batch)
+    keys = yield from _resolved(store, which, batch)
+    rows = yield from _read(store, [key for key in keys if key not in which.earlier], which, how, batch)
     repeats, others = yield from choose(store, rows, which, how, batch)
     if how and how.args:
         chosen = set(batch.runs)
@@ -111,7 +112,7 @@ def _take(
     ids = sorted({key.job_id for key in written})
     batch.keys_back = {job_id: batch.keys_back[job_id] for job_id in ids if job_id in batch.keys_back}
     for key in written.keys() & repeats.keys():
-        batch.children += yield from _forget(keeping_steps(store), key, repeats[key])
+        batch.discarded += yield from _forget(keeping_steps(store), key, repeats[key])
     for job_id in batch.keys_back:
         yield from store.give_key_back(job_id)
     yield from after_redrive(
@@ -119,17 +120,20 @@ def _take(
     )
     if written and not lacks(store, Needs):
         yield from after_death(store, ids)
-        batch.children += (yield from (cancel_given_up if how else pass_on_end)(store, ids)) or ()
+        batch.discarded += (yield from (cancel_given_up if how else pass_on_end)(store, ids)) or ()
     if written and how:
         yield from store.revive_signals(ids)
         batch.children += yield from _redrive_children(store, written, how)
-    if others := [key for key in others if key not in batch.children]:
+    gone = {*batch.children, *batch.discarded}
+    if others := [key for key in others if key not in gone]:
         if which.keys:
             leave(batch, others, refusal("over_limit"))
         else:
             batch.more, batch.rest = True, None
+    along = [key for key in keys if key in which.earlier.children and key not in which.earlier.runs]
+    batch.runs += along[: which.limit - len(batch)]  # a named child is reported, in whichever batch it was redriven
     if batch.rest is not None:
-        batch.rest = replace(batch.rest, limit=which.limit - len(written))
+        batch.rest = replace(batch.rest, limit=which.limit - len(batch))
     return batch, written
 
 
@@ -158,9 +162,10 @@ def _redrive_children(store: Any, written: dict[RunKey, datetime], how: Redrive)
     return taken
 
 
-def _read(store: DeadStatements, which: DeadFilter, how: Redrive | None, batch: DeadResult) -> Steps[list[DeadRow]]:
+def _read(
+    store: DeadStatements, keys: Sequence[RunKey], which: DeadFilter, how: Redrive | None, batch: DeadResult
+) -> Steps[list[DeadRow]]:
     """The selected dead runs of this batch. Sets `batch.rest`, and refuses the named runs that are not dead."""
-    keys = yield from _resolved(store, which, batch)
     if not which.keys and which.after is None:
         which = yield from _begin(store, which, batch)
     found = yield from (store.named_dead(keys, which) if which.keys else store.next_dead(which))
@@ -213,7 +218,7 @@ def _resolved(store: DeadStatements, which: DeadFilter, batch: DeadResult) -> St
             found.append(RunKey((yield from find_job(store, key.job_id, which.sender)), key.scheduled_for))
         except Refused as error:
             leave(batch, [key], refusal("no_job", error=str(error)))
-    return [key for key in dict.fromkeys(found) if key not in which.earlier]
+    return list(dict.fromkeys(found))
 
 
 def _begin(store: DeadStatements, which: DeadFilter, batch: DeadResult) -> Steps[DeadFilter]:

@@ -193,7 +193,10 @@ def test_queues_and_the_jobs_of_a_handler_can_be_paused_and_resumed(rota):
     assert "its queue is paused" in rota("jobs").output
     assert "its queue is paused" in rota("show", ids[0]).output
     assert rota("jobs", "--state", "paused").output.count("its queue is paused") == 3
-    assert rota("jobs", "--state", "scheduled").output == "no jobs\n"
+    assert (
+        rota("jobs", "--state", "scheduled").output
+        == "no jobs: those that a scheduler has claimed are in `rota runs`\n"
+    )
     assert rota("resume", "--queue", "mail").exit_code == 0
     assert rota("pause", "--queue", "nothere").exit_code == 1
     assert rota("pause").exit_code == rota("pause", "x", "--queue", "mail").exit_code == 2

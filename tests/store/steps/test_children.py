@@ -673,8 +673,8 @@ def test_dead_children_are_due_with_their_parent_and_its_timeout_counts_from_the
     assert (len(done.children), sorted(shop.calls)) == (4, [1, 2])
     settle(shop, 101)
     assert [shop.client.wait(job, 0) for job in jobs] == [[1, 2], [3, 4]]
-    _Report.end(SimpleNamespace(each=False, named=True), done, 0.001)
-    assert "4 dead children go with these runs: each is due with its parent" in capsys.readouterr().err
+    _Report.end(SimpleNamespace(each=False, named=True, dry_run=False), done, 0.001)
+    assert "4 more dead children go with these runs: each is due with its parent" in capsys.readouterr().err
 
 
 @on_two
@@ -732,7 +732,7 @@ def test_with_new_arguments_all_that_is_selected_below_a_parent_shares_its_fate(
     assert (done.runs, sorted(done.kinds.values())) == ([], ["old_children", *["with_parent"] * (2 if named else 3)])
     for dry_run in (True, False):
         done = in_batches(shop, portion, *keys, args={"n": 5}, from_step="middle", dry_run=dry_run)
-        assert ([key.job_id for key in done.runs], len(done.children), done.left) == ([job.id], 3, {})
+        assert ([key.job_id for key in done.runs], len(done.discarded), done.left) == ([job.id], 3, {})
     settle(shop)
     assert (shop.client.get(job).state, sorted(shop.calls)) == ("succeeded", [1, 2, 5, 6, 9])
 
@@ -765,7 +765,7 @@ def test_the_children_of_a_parent_beyond_the_limit_are_not_refused(shop, day):
     settle(shop)
     for more in (True, False):
         done = shop.client.redrive(everything=True, limit=1, from_step="day")
-        assert (len(done), len(done.children), done.left, done.more) == (1, 1, {}, more)
+        assert (len(done), len(done.discarded), done.left, done.more) == (1, 1, {}, more)
 
 
 @on_two
@@ -840,9 +840,37 @@ def test_a_dry_run_with_a_rate_counts_a_child_that_died_after_its_parent_as_the_
     settle(shop)
     shop.client.redrive(handler="day")
     settle(shop)
+    keys = dead_runs(shop)
+    named = shop.client.redrive(*keys, per_second=1, dry_run=True)
+    assert (sorted(named.runs), named.children, named.left) == (sorted(keys), [], {})
     for dry_run in (True, False):
         done = shop.client.redrive(everything=True, per_second=1, dry_run=dry_run)
         assert ([key.job_id for key in done.runs], len(done.children), done.left) == ([job.id], 1, {})
+
+
+@on_two
+def test_a_redrive_from_a_step_does_not_drop_the_undoing_that_a_child_owes(shop, day):
+    def saga(ctx: Context):
+        try:
+            ctx.call("ship", day.call(1))
+        except ChildFailed:
+            ctx.call("refund", day.call(2))
+            raise
+
+    def flow(ctx: Context):
+        ctx.call("order", inner.call())
+
+    inner, shop.failing = child(shop, saga), {1, 2}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.failing = set()
+    done = shop.client.redrive(job, from_step="order")
+    assert (done.runs, [*done.kinds.values()], len(dead_runs(shop))) == ([], ["undoing_below"], 3)
+    shop.client.redrive(job)
+    settle(shop)
+    assert len(shop.client.redrive(job, from_step="order").discarded) == 1
+    settle(shop)
+    assert (shop.client.get(job).state, shop.calls) == ("succeeded", [1, 2, 2, 1])
 
 
 @on_every_store

@@ -142,7 +142,8 @@ def _schedules(celery: Any) -> Iterator[Check]:
         times = (
             f"every {duration_text(when.every)}, from its first start" if when.every else f"{when.cron} in {when.tz}"
         )
-        yield Check(where, "ok", times if name == beat.CLEANUP else f"{times}, as {own}")
+        own = "APP-backend-cleanup, with the name of your App" if name == beat.CLEANUP else own
+        yield Check(where, "ok", f"{times}, as {own}")
         sends = type(task).apply_async if task is not None else Task.apply_async
         if not sends.__module__.startswith("celery.") and sends is not Task.apply_async:
             yield _warn(where, f"{only} a tick does not call the task's own apply_async", _KEEP_BEAT)
