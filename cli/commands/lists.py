@@ -29,7 +29,9 @@ LIMIT = {"limit": count(f"List at most this many entries. Default: {SHOWN}.")}
     options={
         **OF_JOBS,
         **LIMIT,
-        "state": text("Only jobs in this state: scheduled, paused, or waiting behind an order key.", "STATE"),
+        "state": text(
+            "Only jobs in this state: paused, scheduled (all others), or waiting behind an order key.", "STATE"
+        ),
         "schedules": flag("--schedules", "Only schedules, without the jobs that run once."),
     },
 )

@@ -33,6 +33,7 @@ from rota.cli.options import (
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Unreachable, UsageError
+from rota.sched.model.dead import DeadResult
 from rota.sched.model.filters import split_pairs
 
 if TYPE_CHECKING:
@@ -40,7 +41,6 @@ if TYPE_CHECKING:
     from typing import Self
 
     from rota.sched.client.client import Client
-    from rota.sched.model.dead import DeadResult
 
 WHICH = {
     "runs": several(
@@ -56,6 +56,7 @@ WHICH = {
 }
 
 _UNSPACED = ": each is due with its parent. To let the rate space the children, redrive them before their parents"
+_OWN_RATE = ". The rates of two commands add up, so first wait until these runs have started"
 
 FEW_JOBS = 100
 """For a selection of more jobs, one pass through all dead runs replaces a request for each job."""
@@ -140,12 +141,13 @@ def _read_for(client: Client, runs: Iterable[Any], args: dict[str, Any] | None, 
 
 
 def _carry_out(request: Callable[..., DeadResult], verb: str, runs: Sequence[str], **which: Any) -> None:
-    with _Report(verb, bool(runs), which["dry_run"]) as report:
+    again = "repeat the command without these runs" if runs else "the same command continues with the rest"
+    with _Report(verb, bool(runs), which["dry_run"], again, which.get("per_second")) as report:
         if which.get("members_of") is not None:
             report.named = report.each = True
         done = request(*runs, progress=report.portion, **which)
         report.named = report.named and bool(done.runs or done.left)
-        report.end(done, which.get("per_second"))
+        report.end(done)
 
 
 @dataclass
@@ -158,11 +160,14 @@ class _Report:
     verb: str
     named: bool
     dry_run: bool
+    again: str = ""
+    rate: float | None = None
     taken: int = 0
     interrupted: bool = False
 
     def __post_init__(self) -> None:
-        self.bar = output.Progress("dead runs")
+        self.bar, self.so_far = output.Progress("dead runs"), DeadResult()
+        self.wait = _OWN_RATE if self.rate and not self.dry_run else ""
         self.each = self.named or output.scripted.get()
         self.done = f"would be {self.verb}" if self.dry_run else self.verb
 
@@ -174,9 +179,10 @@ class _Report:
         signal.signal(signal.SIGINT, self.before)
         self.bar.close()
         if isinstance(error, KeyboardInterrupt) or (isinstance(error, Unreachable) and self.taken):
+            below = self._below(self.so_far)
             if output.scripted.get():
-                output.emit({self.verb: self.taken, "interrupted": True})
-            output.complain(f"interrupted: {self.taken} {self.done}; the same command continues with the rest")
+                output.emit({self.verb: self.taken, **below, "interrupted": True})
+            output.complain(f"interrupted: {self.taken} {self.done}; {self.again}{self.wait}")
 
     def _interrupt(self, *_: object) -> None:
         if self.interrupted:
@@ -187,6 +193,8 @@ class _Report:
     def portion(self, batch: DeadResult, total: int) -> None:
         """Prints the runs of a batch, or updates the progress bar. `total` counts the dead runs of all batches."""
         self.taken += len(batch.runs)
+        self.so_far.children += batch.children
+        self.so_far.discarded += batch.discarded
         if self.each:
             for key in batch.runs:
                 output.report({**key._asdict(), "done": self.done}, f"{output.run_id(*key)} {self.done}")
@@ -195,33 +203,37 @@ class _Report:
         if self.interrupted:
             raise KeyboardInterrupt
 
-    def end(self, result: DeadResult, rate: float | None = None) -> None:
-        """Prints the runs that are still dead, and the counts. Exits with code 1 if a named run is still dead."""
-        for key, why in result.left.items() if self.each else ():
-            row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
-            output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
+    def _below(self, result: DeadResult) -> dict[str, int]:
+        """Says what has happened to the dead children of the runs. Returns their counts for scripts."""
         below = {"children": len(result.children), "discarded_children": len(result.discarded)}
         if n := below["children"]:
             output.complain(
-                f"{count_text(n, 'more dead child goes', 'more dead children go')} with these runs{_UNSPACED if rate else ''}"
+                f"{count_text(n, 'more dead child goes', 'more dead children go')} with these runs{_UNSPACED if self.rate else ''}"
             )
         if n := below["discarded_children"]:
             done = "would be discarded" if self.dry_run else "discarded"
             output.complain(
                 f"{count_text(n, 'dead child', 'dead children')} {done} with calls that are repeated or have failed"
             )
+        return {name: n for name, n in below.items() if n}
+
+    def end(self, result: DeadResult) -> None:
+        """Prints the runs that are still dead, and the counts. Exits with code 1 if a named run is still dead."""
+        for key, why in result.left.items() if self.each else ():
+            row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
+            output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
+        below, rate = self._below(result), self.rate
         if output.scripted.get():
             kinds = Counter(map(result.kinds.get, result.left))
             alone, elsewhere = kinds.pop("spared", 0), kinds.pop("elsewhere", 0)
             counts = {"refused": kinds.total(), "left_alone": alone, "elsewhere": elsewhere, "more": result.more}
-            counts |= {name: n for name, n in below.items() if n}
-            output.emit({self.verb: len(result), **counts, "dry_run": self.dry_run})
+            output.emit({self.verb: len(result), **counts, **below, "dry_run": self.dry_run})
         elif not self.named:
             last = f", the last one in {output.duration((len(result) - 1) / rate)}" if rate and len(result) > 1 else ""
             output.say(f"{len(result) or 'no'} {'run' if len(result) == 1 else 'runs'} {self.done}{last}")
             for why, n in Counter(result.left.values()).items():
                 output.say(f"{n} still dead: {why}")
             if result.more:
-                output.say("more dead runs match: repeat the command, or give a higher --limit")
+                output.say(f"more dead runs match: repeat the command, or give a higher --limit{self.wait}")
         if self.named and result.left:
             raise typer.Exit(1)

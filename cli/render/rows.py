@@ -20,7 +20,7 @@ from rota.sched.model.edits import change_text
 from rota.sched.model.limits.held import is_paused, waits_for_resume
 from rota.sched.model.order import COUNTED
 from rota.sched.model.policy import stored_field
-from rota.sched.model.waits import AWAITED, is_waiting, waits_for
+from rota.sched.model.waits import AWAITED, is_just_redriven, is_waiting, waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -98,7 +98,8 @@ def reason(run: Row) -> str:
         case [*_, last] if is_sleep(last):
             return str(last["message"]) if run.get("state") == "sleeping" else ""
         case [*_, {"type": kind, "message": message}]:
-            return f"{kind}: {message}"
+            due = f"redriven, due at {output.when(run['due_at'])}, after " if is_just_redriven(run) else ""
+            return f"{due}{kind}: {message}"
     return ""
 
 

@@ -210,7 +210,7 @@ def utc(value: datetime, what: str) -> datetime:
     try:
         return value.astimezone(UTC)
     except OverflowError as error:
-        raise UsageError(f"{what} is {quoted(value)}, outside the years 1 to 9999 in UTC") from error
+        raise UsageError(f"{what} is {value.isoformat()}, outside the years 1 to 9999 in UTC") from error
 
 
 def rfc3339(value: datetime) -> str:

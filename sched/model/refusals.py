@@ -20,7 +20,7 @@ WORDS = {
     "with_parent": "job {parent}, which waits for it, is selected, too, and has not taken it along: to redrive this run by itself, name only this run",
     "old_children": "its children would keep their old arguments: to call new ones, add --from-step={step}, or name an earlier step if several calls are open. That also repeats the children that have succeeded. If there is no such step, or a child has a key, discard this run and submit a new job",
     "children_beside": "the children of step {step!r} would keep their old arguments, because this redrive does not repeat that step: redrive from a step before it, or discard this run and submit a new job",
-    "undoing_below": "its child {job} has caught an error, and has not finished its undoing or fallback, which this redrive would drop: let that job finish, with a redrive without --from-step if it is dead, or else cancel or discard it",
+    "half_done_below": "job {job} below it has finished only some of its steps, and this redrive would drop the others, including any undoing: to finish them, redrive without --from-step. To drop them, first discard that job, or cancel it if it is live",
     "no_step": "it has no stored step {step!r}: `rota show` lists its steps, and a redrive runs an unfinished step anyway",
     "lost_race": "the task of step {step!r} has probably lost a race to {winners}, or was cancelled together with it: to repeat them all, redrive from the winner, or from a step before them",
     "no_run": "there is no such run, or its history was dropped: `rota dead` lists dead runs",

@@ -280,16 +280,14 @@ def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKe
     return found
 
 
-def undoing_below(store: Any, calls: Sequence[Step]) -> Steps[str | None]:
-    """A job that exists only for one of these calls, has acted on the error of a step, and has not finished what it began then."""
+def half_done_below(store: Any, calls: Sequence[Step]) -> Steps[str | None]:
+    """A live or dead job that exists only for one of these calls, and has finished a step. Only a person knows if it owes an undoing."""
     for call in calls:
         ids = list((yield from left_of(store, str(call.call_id))))
-        for kind in ("dead", "run"):
-            for run in (yield from rows_of(store, kind, ids)):
-                rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
-                acted_on = [bool(row.ended_at) for row in rows if row.error]
-                if any(acted_on) and (kind == "run" or not all(acted_on)):
-                    return str(run["job_id"])
+        for run in (*(yield from rows_of(store, "dead", ids)), *(yield from rows_of(store, "run", ids))):
+            rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
+            if any(row.ended_at and not row.is_timer for row in rows):
+                return str(run["job_id"])
     return None
 
 

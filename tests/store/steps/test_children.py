@@ -3,12 +3,12 @@
 import asyncio
 from contextlib import suppress
 from datetime import date
-from types import SimpleNamespace
 
 import pytest
 from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
 from rota.cli.commands.changes import _of_members
 from rota.cli.commands.redrive import _Report
+from rota.cli.render.rows import reason
 from rota.sched.base.ids import RunKey
 from rota.sched.client.redrive import how_to_redrive, redriving
 from rota.sched.model.attempts import End
@@ -671,9 +671,10 @@ def test_dead_children_are_due_with_their_parent_and_its_timeout_counts_from_the
     settle(shop)
     settle(shop, 900)
     assert (len(done.children), sorted(shop.calls)) == (4, [1, 2])
+    assert [reason(run).startswith("redriven, due at 2") for run in shop.client.runs()] == [True] * 3
     settle(shop, 101)
     assert [shop.client.wait(job, 0) for job in jobs] == [[1, 2], [3, 4]]
-    _Report.end(SimpleNamespace(each=False, named=True, dry_run=False), done, 0.001)
+    _Report("redriven", named=True, dry_run=False, rate=0.001).end(done)
     assert "4 more dead children go with these runs: each is due with its parent" in capsys.readouterr().err
 
 
@@ -783,7 +784,10 @@ def test_a_parent_and_a_job_that_its_child_needs_are_selected_together(shop, day
     settle(shop)
     shop.failing = set()
     done = shop.client.redrive(everything=True, **({"per_second": 0.01} if way == "rate" else {"from_step": "c"}))
-    assert (len(done), done.left) == (2 if way == "rate" else 1, {})
+    if way == "from_step":  # the needed job does not repeat its step of the same name by itself
+        assert (done.runs, sorted(done.kinds.values())) == ([], ["half_done_below", "with_parent"])
+        done = shop.client.redrive(everything=True)
+    assert (len(done), done.left) == (2, {})
     settle(shop)
     settle(shop, 101)
     assert shop.client.wait(job, 0) == 2
@@ -849,13 +853,18 @@ def test_a_dry_run_with_a_rate_counts_a_child_that_died_after_its_parent_as_the_
 
 
 @on_two
-def test_a_redrive_from_a_step_does_not_drop_the_undoing_that_a_child_owes(shop, day):
+@pytest.mark.parametrize("way", ["caught", "returned", "outside"])
+def test_a_redrive_from_a_step_does_not_drop_the_undoing_that_a_child_owes(shop, day, way):
     def saga(ctx: Context):
         try:
-            ctx.call("ship", day.call(1))
-        except ChildFailed:
+            (failed,) = ctx.call_all("ship", [day.call(1)], return_exceptions=way == "returned")
+        except ChildFailed as error:
+            failed = error
+        if isinstance(failed, ChildFailed):
+            ctx.step("unbook", int)
+            assert not (way == "outside" and shop.failing)
             ctx.call("refund", day.call(2))
-            raise
+            raise failed
 
     def flow(ctx: Context):
         ctx.call("order", inner.call())
@@ -865,12 +874,14 @@ def test_a_redrive_from_a_step_does_not_drop_the_undoing_that_a_child_owes(shop,
     settle(shop)
     shop.failing = set()
     done = shop.client.redrive(job, from_step="order")
-    assert (done.runs, [*done.kinds.values()], len(dead_runs(shop))) == ([], ["undoing_below"], 3)
+    assert (done.runs, done.discarded, [*done.kinds.values()]) == ([], [], ["half_done_below"])
+    shop.calls.clear()
     shop.client.redrive(job)
     settle(shop)
-    assert len(shop.client.redrive(job, from_step="order").discarded) == 1
+    shop.client.discard(handler="saga")
+    shop.client.redrive(job, from_step="order")
     settle(shop)
-    assert (shop.client.get(job).state, shop.calls) == ("succeeded", [1, 2, 2, 1])
+    assert (shop.client.get(job).state, shop.calls) == ("succeeded", [2, 1])
 
 
 @on_every_store
