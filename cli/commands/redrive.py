@@ -219,7 +219,8 @@ class _Report:
 
     def end(self, result: DeadResult) -> None:
         """Prints the runs that are still dead, and the counts. Exits with code 1 if a named run is still dead."""
-        for key, why in result.left.items() if self.each else ():
+        left = sorted(result.left.items(), key=lambda each: result.kinds.get(each[0]) == "with_parent")  # causes first
+        for key, why in left if self.each else ():
             row = {**key._asdict(), "error": why, "kind": result.kinds.get(key)}
             output.report(row, f"{output.run_id(*key)}: {why}", write=output.complain)
         below, rate = self._below(result), self.rate
@@ -231,7 +232,7 @@ class _Report:
         elif not self.named:
             last = f", the last one in {output.duration((len(result) - 1) / rate)}" if rate and len(result) > 1 else ""
             output.say(f"{len(result) or 'no'} {'run' if len(result) == 1 else 'runs'} {self.done}{last}")
-            for why, n in Counter(result.left.values()).items():
+            for why, n in Counter(why for _, why in left).items():
                 output.say(f"{n} still dead: {why}")
             if result.more:
                 output.say(f"more dead runs match: repeat the command, or give a higher --limit{self.wait}")

@@ -9,7 +9,8 @@ from rota.sched.client.explain.ended import PLAIN, final_step, has_acted, redriv
 from rota.sched.model.children import outcomes_of
 from rota.sched.model.needs import OPEN
 from rota.sched.model.step_redrives import repeated
-from rota.sched.store.common.children import is_awaited, rows_of
+from rota.sched.store.common.children import rows_of
+from rota.sched.store.common.dead_children import is_awaited
 from rota.sched.store.common.redrive_rules import with_refusals
 from rota.sched.store.optional import Children, lacks
 

@@ -8,18 +8,14 @@ under the same lock before it sleeps. So it either sees that the call is over, o
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey, new_job_id
-from rota.sched.base.shell import word
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT
 from rota.sched.model.children import MOST_CHILDREN, TIMED_OUT, outcome_text
 from rota.sched.model.needs import ADDED, OPEN, Edge
-from rota.sched.model.refusals import Refusal, refusal
-from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
+from rota.sched.model.waits import wait_end
 from rota.sched.store.common.needs.graph import above, drop_children, left_of
 from rota.sched.store.common.needs.waiters import PAGE, RESULT_PAGE, START, Waiting, blocked_by_dead, summary
 from rota.sched.store.common.older_members import CHILDREN, refuse_older
@@ -31,7 +27,7 @@ from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Sequence
 
     from rota.sched.model.job import NewJob
     from rota.sched.model.steps import Step, Wait
@@ -242,141 +238,6 @@ def rows_of(store: Any, kind: str, ids: Sequence[str]) -> Steps[list[Row]]:
     for n in range(0, len(ids), PAGE):
         found += yield from store.rows(kind, Filter(jobs=ids[n : n + PAGE], limit=None))
     return found
-
-
-def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = False) -> Steps[dict[RunKey, Refusal]]:
-    """Says why dead runs must stay dead because of their parents, or because of their own calls."""
-    if not runs or lacks(store, Children):
-        return {}
-    found, ids = {}, sorted({key.job_id for key in runs})
-    for call in (yield from store.calls_of(ids)) if new_args else ():
-        if call.open and call.run in runs:
-            found[call.run] = refusal("old_children", step=word(call.name))
-    gone = yield from _given_up(store, ids)
-    for call_id, parent in (yield from _blocked_calls(store, ids)):
-        gone |= dict.fromkeys((yield from left_of(store, call_id)), parent)
-    return found | {key: refusal("given_up", parent=gone[key.job_id]) for key in runs if key.job_id in gone}
-
-
-def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKey]]]:
-    """For each of some jobs, the runs that wait for it through open calls, at any depth.
-
-    The way may also lead through a job that needs it, if it exists only for that job.
-    """
-    found, seen = defaultdict[str, set[RunKey]](set), set[tuple[str, str]]()
-    below = {} if lacks(store, Children) else {job_id: {job_id} for job_id in ids}
-    while below:
-        edges = yield from store.edges_to(sorted(below))
-        waiters = sorted({edge.waiter for edge in edges})
-        calls = {call.id: call for call in (yield from store.callers(waiters))} if waiters else {}
-        members, below = below, defaultdict[str, set[str]](set)
-        for edge in edges:
-            call = calls.get(edge.waiter)
-            for job_id in members[edge.member] if (call.open if call else edge.own) else ():
-                if (edge.waiter, job_id) not in seen:  # earlier releases could store a cycle
-                    seen.add((edge.waiter, job_id))
-                    found[job_id] |= {call.run} if call else set()
-                    below[call.run.job_id if call else edge.waiter].add(job_id)
-    return found
-
-
-def half_done_below(store: Any, calls: Sequence[Step]) -> Steps[str | None]:
-    """A live or dead job that exists only for one of these calls, and has finished a step. Only a person knows if it owes an undoing."""
-    for call in calls:
-        ids = list((yield from left_of(store, str(call.call_id))))
-        for run in (*(yield from rows_of(store, "dead", ids)), *(yield from rows_of(store, "run", ids))):
-            rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
-            if any(row.ended_at and not row.is_timer for row in rows):
-                return str(run["job_id"])
-    return None
-
-
-def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[list[RunKey]]:
-    """Cancels the children that have counted as dead because they need these jobs, if their parents have gone on.
-
-    Returns the dead runs that it discards with them.
-    """
-    discarded = []
-    for call_id, parent in (yield from _blocked_calls(store, redriven)):
-        discarded += yield from drop_children(store, call_id, parent)
-    return discarded
-
-
-def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[list[tuple[str, str]]]:
-    """The failed calls whose children need these jobs, each with the parent that has gone on without it."""
-    own, failed = defaultdict[str, set[str]](set), dict[str, str]()
-    for edge in (yield from above(store, ids)):
-        if edge.own and edge.regardless and edge.member not in ids:
-            own[edge.waiter].add(edge.member)
-    for call in (yield from store.callers(sorted(own))) if own else ():
-        if any(row.call_id == call.id and row.error for row in (yield from store.steps_of(call.run))):
-            failed |= dict.fromkeys(own[call.id], call.id)
-    gone = yield from _given_up(store, failed)
-    return sorted({(failed[child], parent) for child, parent in gone.items()})
-
-
-def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, str]]:
-    """Those of some dead jobs that exist only for a parent which has gone on, each with that parent."""
-    found, below = dict[str, str](), {job_id: {job_id} for job_id in ids}
-    while below:
-        edges = yield from store.edges_to(sorted(below))
-        waiters = Counter(member for _, member in {(edge.waiter, edge.member) for edge in edges})
-        own, blocked = defaultdict[str, set[str]](set), defaultdict[str, set[str]](set)
-        for edge in (edge for edge in edges if edge.own and waiters[edge.member] == 1):
-            (own if edge.regardless else blocked)[edge.waiter] |= below[edge.member]
-        for call in (yield from store.callers(sorted(own))) if own else ():
-            kind = call.open and (yield from _list_with(store, call.run))
-            rows = (yield from store.steps_of(call.run)) if kind else []
-            if not any(row.call_id == call.id and is_awaited(row, rows) for row in rows):
-                found |= dict.fromkeys(own[call.id], call.run.job_id)
-            elif kind == "dead":
-                blocked[call.run.job_id] |= own[call.id]
-        below = blocked
-    return found
-
-
-def _list_with(store: Any, run: RunKey) -> Steps[str | None]:
-    """The list that has a run, unless the run has ended. A redrive and a pause can make it a job again."""
-    for kind in ("dead", "run", "job") * 2:  # it may move between two reads
-        if (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
-            return kind
-    return None
-
-
-def is_awaited(call: Step, rows: Sequence[Step]) -> bool:
-    """Whether a parent may still want an open call. It may not if it has acted on another failure, as of the same `gather`."""
-    return bool(call.error) or not any(row.error and (row.ended_at or "") >= call.begun_at for row in rows)
-
-
-def reopen_calls(store: Any, runs: Collection[RunKey], due: str) -> Steps[list[RunKey]]:
-    """Lets redriven runs wait again for the calls whose failures they have not acted on. Returns the dead children of these.
-
-    The timeouts of these calls count from `due`, or from later if the rate of an earlier redrive still delays a job below them.
-    """
-    dead: list[RunKey] = []
-    for call in (yield from store.calls_of(sorted({key.job_id for key in runs}))):
-        if call.open and call.run in runs:
-            dead += yield from _reopen(store, call.run, call.id, due)
-    return dead
-
-
-def _reopen(store: Any, parent: RunKey, call_id: str, due: str) -> Steps[list[RunKey]]:
-    rows = yield from store.steps_of(parent)
-    row, states = (
-        next(row for row in rows if row.call_id == call_id),
-        (yield from store.member_states(call_id, 2**31 - 1)),
-    )
-    timeout = seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None
-    if row.error or (timeout is not None and not row.timed_out and is_awaited(row, rows)):
-        live = [job_id for state, (_, ids) in states.items() if state in OPEN for job_id in ids] if timeout else []
-        live += (yield from left_of(store, call_id, OPEN)) if timeout else ()
-        paced = (run["due_at"] for run in (yield from rows_of(store, "run", sorted({*live}))) if is_just_redriven(run))
-        until = wait_end(max([due, *paced]), timeout)
-        yield from store.write_wait(
-            parent, row._replace(error=None, attempts=None, begun_at=due, until=until), renews=False
-        )
-    _, ids = states.get("dead", (0, []))
-    return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", ids))]
 
 
 @transaction(reads=True)

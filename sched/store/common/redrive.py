@@ -20,11 +20,11 @@ from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LEFT_OUT_JSON, up_to_few
 from rota.sched.base.storable import loads
-from rota.sched.model.dead import LEAST_PORTION, DeadFilter, DeadResult, DeadRow, Redrive
+from rota.sched.model.dead import LEAST_PORTION, DeadFilter, DeadResult, DeadRow, Earlier, Redrive
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.refusals import refusal
-from rota.sched.store.common.children import cancel_given_up, reopen_calls
+from rota.sched.store.common.dead_children import cancel_given_up, reopen_calls
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
@@ -123,7 +123,7 @@ def _take(
         batch.discarded += (yield from (cancel_given_up if how else pass_on_end)(store, ids)) or ()
     if written and how:
         yield from store.revive_signals(ids)
-        batch.children += yield from _redrive_children(store, written, how)
+        yield from _redrive_children(store, written, how, which.earlier, batch)
     gone = {*batch.children, *batch.discarded}
     if others := [key for key in others if key not in gone]:
         if which.keys:
@@ -147,19 +147,24 @@ def _forget(store: Any, key: RunKey, names: Sequence[str]) -> Steps[list[RunKey]
     return discarded
 
 
-def _redrive_children(store: Any, written: dict[RunKey, datetime], how: Redrive) -> Steps[list[RunKey]]:
-    """Redrives and returns the dead children that redriven runs wait for, at all depths.
+def _redrive_children(
+    store: Any, written: dict[RunKey, datetime], how: Redrive, earlier: Earlier, batch: DeadResult
+) -> Steps[None]:
+    """Redrives the dead children that redriven runs wait for, at all depths, and reports those that have to stay dead.
 
     They are due with their parent, which is the last run of its batch if there is a rate.
     """
-    due, taken = max(written.values()), []
+    due, keys = max(written.values()), Earlier(jobs=earlier.jobs, keys_back=earlier.keys_back)
     dead = yield from reopen_calls(store, written, rfc3339(due))
-    which = DeadFilter(keys=dead, limit=len(dead), ready_from=due) if dead else None
+    which = DeadFilter(keys=dead, limit=len(dead), ready_from=due, earlier=keys) if dead else None
     while which:
         done = yield from store.redrive(which, Redrive(how.by, first=how.first)).steps()
         which = done.rest
-        taken += [*done.runs, *done.children]
-    return taken
+        batch.children += [*done.runs, *done.children]
+        batch.discarded += done.discarded
+        batch.keys_back |= done.keys_back
+        for key in [key for key, kind in done.kinds.items() if kind != "given_up"]:  # no parent waits for those
+            batch.left[key], batch.kinds[key] = done.left[key], done.kinds[key]
 
 
 def _read(

@@ -16,7 +16,7 @@ from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, DeadRow, Form
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.step_redrives import repeated, winners_over
-from rota.sched.store.common.children import callers_above, half_done_below, is_awaited, unfit_for_redrive
+from rota.sched.store.common.dead_children import callers_above, is_awaited, unfit_for_redrive, unfit_to_repeat
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.order import is_ahead
 from rota.sched.store.common.steps import keeping_steps
@@ -179,10 +179,10 @@ def _steps_to_repeat(store: Any, batch: DeadResult, how: Redrive) -> Steps[dict[
             leave(batch, [key], refusal("no_step", step=name))
         elif call := next(calls, None):
             leave(batch, [key], refusal("children_beside", step=call.name))
-        elif job := (
-            yield from half_done_below(store, [row for row in steps if row.call_id and row.step_name in names])
+        elif why := (
+            yield from unfit_to_repeat(store, [row for row in steps if row.call_id and row.step_name in names])
         ):
-            leave(batch, [key], refusal("half_done_below", job=job))
+            leave(batch, [key], why)
         else:
             found[key] = names
     return found

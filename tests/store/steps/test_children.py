@@ -884,6 +884,74 @@ def test_a_redrive_from_a_step_does_not_drop_the_undoing_that_a_child_owes(shop,
     assert (shop.client.get(job).state, shop.calls) == ("succeeded", [2, 1])
 
 
+@on_two
+def test_a_redrive_from_a_step_does_not_drop_a_child_whose_open_call_has_done_work(shop, day):
+    def saga(ctx: Context):
+        ctx.call_all("book", [day.call(1), day.call(2)])
+
+    def flow(ctx: Context):
+        ctx.call("order", inner.call())
+
+    inner, shop.failing = child(shop, saga), {2}
+    job = shop.submit(flow)
+    settle(shop)
+    assert [*shop.client.redrive(job, from_step="order").kinds.values()] == ["half_done_below"]
+
+
+@on_every_store
+@pytest.mark.parametrize("live", [False, True])
+def test_a_redrive_from_a_step_does_not_end_the_child_that_the_key_of_its_call_returns(shop, day, live):
+    def flow(ctx: Context):
+        return ctx.call("day", day.call(1), key="k").day
+
+    shop.failing = {1}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.failing = set()
+    if live:
+        shop.client.redrive(handler="day")
+    assert [*shop.client.redrive(job, from_step="day").kinds.values()] == ["key_below"]
+    shop.client.redrive(job)
+    settle(shop)
+    assert shop.client.wait(job, 0) == 1
+
+
+@on_two
+@pytest.mark.parametrize("rate", [None, 1])
+def test_a_redrive_reports_the_children_that_have_to_stay_dead(shop, day, rate):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1), key="k", on_conflict="keep")
+
+    shop.failing = {1}
+    shop.submit(flow)
+    for _ in range(2):
+        settle(shop)
+        shop.client.submit(shop.app.handlers["flow"].call())
+    settle(shop)
+    for dry_run in (True, False):
+        done = shop.client.redrive(handler="flow", per_second=rate, dry_run=dry_run)
+        assert (len(done), len(done.children), [*done.kinds.values()]) == (3, 1, ["key_taken"] * 2)
+
+
+@on_two
+def test_a_call_does_not_time_out_while_a_rate_delays_a_shared_job_that_its_child_needs(shop, day):
+    def flow(ctx: Context):
+        return ctx.call("day", day.call(3), needs=[Submission(day.call(2), key="k")], timeout="1m").day
+
+    shop.failing = {1, 2}
+    job = shop.submit(flow)
+    shop.client.submit(day.call(1))
+    settle(shop)
+    shop.failing = set()
+    first, needed = sorted(shop.client.dead(handler="day"), key=lambda run: run["args"]["n"])
+    assert first["died_at"] < needed["died_at"]
+    shop.client.redrive(handler="day", per_second=0.001)
+    shop.client.redrive(job)
+    for seconds in (0, 100, 901):
+        settle(shop, seconds)
+    assert shop.client.wait(job, 0) == 3
+
+
 @on_every_store
 def test_a_refused_run_does_not_use_up_the_limit_of_a_redrive(shop, day):
     def flow(ctx: Context):

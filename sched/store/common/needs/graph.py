@@ -165,6 +165,17 @@ def left_of(store: Any, call_id: str, wanted: Collection[str] = (*OPEN, "dead"))
     return {job: states[job] for job in parts if states[job] in wanted}
 
 
+def unfinished_below(store: Any, call_id: str) -> Steps[set[str]]:
+    """The jobs at all depths that a call waits for, and that have not succeeded. Other jobs may wait for them, too."""
+    found, level = set[str](), {call_id}
+    while level:
+        counted = yield from store.states_of_all(sorted(level), 2**30)
+        level = {job for state, (_, ids) in counted.items() if state != "succeeded" for job in ids} - found
+        found |= level
+        level |= {call.id for call in (yield from store.calls_of(sorted(level)))} if level else set()
+    return found
+
+
 def _unshared(store: Edges, top: str, parts: set[str], calls: Mapping[str, str]) -> Steps[list[str]]:
     """The parts of `top` that no other job waits for, directly or not. `calls` has the parent of each of their calls."""
     pairs = [(calls.get(edge.waiter, edge.waiter), edge.member) for edge in (yield from store.edges_to(sorted(parts)))]

@@ -1,0 +1,170 @@
+"""What a redrive of a parent does to its calls, and when parents and children keep each other dead (`children.py`)."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.durations import seconds_between
+from rota.sched.base.ids import RunKey
+from rota.sched.base.shell import word
+from rota.sched.model.refusals import Refusal, refusal
+from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
+from rota.sched.store.common.children import rows_of
+from rota.sched.store.common.needs.graph import above, drop_children, left_of, unfinished_below
+from rota.sched.store.optional import Children, lacks
+from rota.sched.store.views import Filter
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from rota.sched.model.steps import Step
+    from rota.sched.store.transaction import Steps
+
+
+def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = False) -> Steps[dict[RunKey, Refusal]]:
+    """Says why dead runs must stay dead because of their parents, or because of their own calls."""
+    if not runs or lacks(store, Children):
+        return {}
+    found, ids = {}, sorted({key.job_id for key in runs})
+    for call in (yield from store.calls_of(ids)) if new_args else ():
+        if call.open and call.run in runs:
+            found[call.run] = refusal("old_children", step=word(call.name))
+    gone = yield from _given_up(store, ids)
+    for call_id, parent in (yield from _blocked_calls(store, ids)):
+        gone |= dict.fromkeys((yield from left_of(store, call_id)), parent)
+    return found | {key: refusal("given_up", parent=gone[key.job_id]) for key in runs if key.job_id in gone}
+
+
+def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKey]]]:
+    """For each of some jobs, the runs that wait for it through open calls, at any depth.
+
+    The way may also lead through a job that needs it, if it exists only for that job.
+    """
+    found, seen = defaultdict[str, set[RunKey]](set), set[tuple[str, str]]()
+    below = {} if lacks(store, Children) else {job_id: {job_id} for job_id in ids}
+    while below:
+        edges = yield from store.edges_to(sorted(below))
+        waiters = sorted({edge.waiter for edge in edges})
+        calls = {call.id: call for call in (yield from store.callers(waiters))} if waiters else {}
+        members, below = below, defaultdict[str, set[str]](set)
+        for edge in edges:
+            call = calls.get(edge.waiter)
+            for job_id in members[edge.member] if (call.open if call else edge.own) else ():
+                if (edge.waiter, job_id) not in seen:  # earlier releases could store a cycle
+                    seen.add((edge.waiter, job_id))
+                    found[job_id] |= {call.run} if call else set()
+                    below[call.run.job_id if call else edge.waiter].add(job_id)
+    return found
+
+
+def unfit_to_repeat(store: Any, calls: Sequence[Step]) -> Steps[Refusal | None]:
+    """Says why a redrive must not repeat these calls, which would cancel or discard the jobs that exist only for them."""
+    half_done = []
+    for call in calls:
+        ids = list((yield from left_of(store, str(call.call_id))))
+        dead = yield from rows_of(store, "dead", ids)
+        died = {run["job_id"] for run in dead}
+        for edge in (yield from store.edges_to(ids)) if call.tied and ids else ():
+            if edge.waiter == call.call_id and (
+                edge.leaf or edge.member in died
+            ):  # the others explain the tie by their needs
+                return refusal("key_below", job=edge.member)
+        for run in (*dead, *(yield from rows_of(store, "run", ids))):
+            if (yield from _has_finished_work(store, RunKey(run["job_id"], run["scheduled_for"]))):
+                half_done.append(run["job_id"])  # noqa: PERF401 - a comprehension cannot yield
+    return refusal("half_done_below", number=len(half_done), jobs=" ".join(half_done[:20])) if half_done else None
+
+
+def _has_finished_work(store: Any, run: RunKey) -> Steps[bool]:
+    """Whether a step or a child of a run has finished. Only a person knows whether the run then owes an undoing."""
+    for row in (yield from store.steps_of(run)):
+        if not row.is_timer and (
+            row.ended_at or (row.call_id and "succeeded" in (yield from store.member_states(row.call_id, 1)))
+        ):
+            return True
+    return False
+
+
+def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[list[RunKey]]:
+    """Cancels the children that have counted as dead because they need these jobs, if their parents have gone on.
+
+    Returns the dead runs that it discards with them.
+    """
+    discarded = []
+    for call_id, parent in (yield from _blocked_calls(store, redriven)):
+        discarded += yield from drop_children(store, call_id, parent)
+    return discarded
+
+
+def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[list[tuple[str, str]]]:
+    """The failed calls whose children need these jobs, each with the parent that has gone on without it."""
+    own, failed = defaultdict[str, set[str]](set), dict[str, str]()
+    for edge in (yield from above(store, ids)):
+        if edge.own and edge.regardless and edge.member not in ids:
+            own[edge.waiter].add(edge.member)
+    for call in (yield from store.callers(sorted(own))) if own else ():
+        if any(row.call_id == call.id and row.error for row in (yield from store.steps_of(call.run))):
+            failed |= dict.fromkeys(own[call.id], call.id)
+    gone = yield from _given_up(store, failed)
+    return sorted({(failed[child], parent) for child, parent in gone.items()})
+
+
+def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, str]]:
+    """Those of some dead jobs that exist only for a parent which has gone on, each with that parent."""
+    found, below = dict[str, str](), {job_id: {job_id} for job_id in ids}
+    while below:
+        edges = yield from store.edges_to(sorted(below))
+        waiters = Counter(member for _, member in {(edge.waiter, edge.member) for edge in edges})
+        own, blocked = defaultdict[str, set[str]](set), defaultdict[str, set[str]](set)
+        for edge in (edge for edge in edges if edge.own and waiters[edge.member] == 1):
+            (own if edge.regardless else blocked)[edge.waiter] |= below[edge.member]
+        for call in (yield from store.callers(sorted(own))) if own else ():
+            kind = call.open and (yield from _list_with(store, call.run))
+            rows = (yield from store.steps_of(call.run)) if kind else []
+            if not any(row.call_id == call.id and is_awaited(row, rows) for row in rows):
+                found |= dict.fromkeys(own[call.id], call.run.job_id)
+            elif kind == "dead":
+                blocked[call.run.job_id] |= own[call.id]
+        below = blocked
+    return found
+
+
+def _list_with(store: Any, run: RunKey) -> Steps[str | None]:
+    """The list that has a run, unless the run has ended. A redrive and a pause can make it a job again."""
+    for kind in ("dead", "run", "job") * 2:  # it may move between two reads
+        if (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
+            return kind
+    return None
+
+
+def is_awaited(call: Step, rows: Sequence[Step]) -> bool:
+    """Whether a parent may still want an open call. It may not if it has acted on another failure, as of the same `gather`."""
+    return bool(call.error) or not any(row.error and (row.ended_at or "") >= call.begun_at for row in rows)
+
+
+def reopen_calls(store: Any, runs: Collection[RunKey], due: str) -> Steps[list[RunKey]]:
+    """Lets redriven runs wait again for the calls whose failures they have not acted on. Returns the dead children of these.
+
+    The timeouts of these calls count from `due`, or from later if the rate of an earlier redrive still delays a job below them.
+    """
+    dead: list[RunKey] = []
+    for call in (yield from store.calls_of(sorted({key.job_id for key in runs}))):
+        if call.open and call.run in runs:
+            dead += yield from _reopen(store, call.run, call.id, due)
+    return dead
+
+
+def _reopen(store: Any, parent: RunKey, call_id: str, due: str) -> Steps[list[RunKey]]:
+    rows = yield from store.steps_of(parent)
+    row = next(row for row in rows if row.call_id == call_id)
+    timeout = seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None
+    if row.error or (timeout is not None and not row.timed_out and is_awaited(row, rows)):
+        below = sorted((yield from unfinished_below(store, call_id))) if timeout else []
+        paced = (run["due_at"] for run in (yield from rows_of(store, "run", below)) if is_just_redriven(run))
+        until = wait_end(max([due, *paced]), timeout)
+        yield from store.write_wait(
+            parent, row._replace(error=None, attempts=None, begun_at=due, until=until), renews=False
+        )
+    _, ids = (yield from store.member_states(call_id, 2**31 - 1)).get("dead", (0, []))
+    return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", ids))]
