@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import RunKey
 from rota.sched.base.shell import word
+from rota.sched.model.needs import OPEN
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
 from rota.sched.store.common.children import rows_of
@@ -60,28 +61,25 @@ def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKe
 
 def unfit_to_repeat(store: Any, calls: Sequence[Step]) -> Steps[Refusal | None]:
     """Says why a redrive must not repeat these calls, which would cancel or discard the jobs that exist only for them."""
-    half_done = []
+    ids, half_done, tied = list[str](), [], {call.call_id for call in calls if call.tied}
     for call in calls:
-        ids = list((yield from left_of(store, str(call.call_id))))
-        dead = yield from rows_of(store, "dead", ids)
-        died = {run["job_id"] for run in dead}
-        for edge in (yield from store.edges_to(ids)) if call.tied and ids else ():
-            if edge.waiter == call.call_id and (
-                edge.leaf or edge.member in died
-            ):  # the others explain the tie by their needs
-                return refusal("key_below", job=edge.member)
-        for run in (*dead, *(yield from rows_of(store, "run", ids))):
-            if (yield from _has_finished_work(store, RunKey(run["job_id"], run["scheduled_for"]))):
-                half_done.append(run["job_id"])  # noqa: PERF401 - a comprehension cannot yield
-    return refusal("half_done_below", number=len(half_done), jobs=" ".join(half_done[:20])) if half_done else None
+        ids += yield from left_of(store, str(call.call_id))
+    for run in (*(yield from rows_of(store, "dead", ids)), *(yield from rows_of(store, "run", ids))):
+        rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
+        tied |= {row.call_id for row in rows if row.tied}
+        half_done += [run["job_id"]] if (yield from _has_finished_work(store, rows)) else []
+    if half_done:
+        return refusal("half_done_below", number=len(half_done), jobs=" ".join(half_done[:20]))
+    edges = (yield from store.edges_to(sorted(ids))) if tied and ids else ()
+    keyed = [edge.member for edge in edges if edge.waiter in tied]  # a store cannot find the key of a job
+    return refusal("key_below", number=len(keyed), jobs=" ".join(keyed[:20])) if keyed else None
 
 
-def _has_finished_work(store: Any, run: RunKey) -> Steps[bool]:
+def _has_finished_work(store: Any, rows: Sequence[Step]) -> Steps[bool]:
     """Whether a step or a child of a run has finished. Only a person knows whether the run then owes an undoing."""
-    for row in (yield from store.steps_of(run)):
-        if not row.is_timer and (
-            row.ended_at or (row.call_id and "succeeded" in (yield from store.member_states(row.call_id, 1)))
-        ):
+    for row in rows:
+        states = (yield from store.member_states(row.call_id, 1)) if row.call_id else {}
+        if "succeeded" in states or (row.ended_at and not row.is_timer):
             return True
     return False
 
@@ -166,5 +164,16 @@ def _reopen(store: Any, parent: RunKey, call_id: str, due: str) -> Steps[list[Ru
         yield from store.write_wait(
             parent, row._replace(error=None, attempts=None, begun_at=due, until=until), renews=False
         )
-    _, ids = (yield from store.member_states(call_id, 2**31 - 1)).get("dead", (0, []))
-    return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", ids))]
+    return (yield from _dead_of(store, call_id))
+
+
+def _dead_of(store: Any, call_id: str) -> Steps[list[RunKey]]:
+    """The dead children of a call, and those for which its live children wait, at all depths."""
+    dead, calls = list[str](), [call_id]
+    for each in calls:
+        states = yield from store.member_states(each, 2**31 - 1)
+        dead += states.get("dead", (0, []))[1]
+        live = sorted(job_id for state, (_, ids) in states.items() if state in OPEN for job_id in ids)
+        below = (yield from store.calls_of(live)) if live else ()
+        calls += sorted({call.id for call in below if call.open}.difference(calls))
+    return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", dead))]

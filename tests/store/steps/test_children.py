@@ -716,10 +716,14 @@ def test_a_rate_lets_no_call_time_out_behind_another_run_of_the_redrive(shop, da
 
 
 @on_every_store
-@pytest.mark.parametrize(("portion", "named"), [(500, None), (1, None), (1, "up"), (1, "down")])
-def test_with_new_arguments_all_that_is_selected_below_a_parent_shares_its_fate(shop, day, portion, named):
+@pytest.mark.parametrize(
+    ("portion", "named", "needs"), [(500, None, False), (1, None, True), (1, "up", False), (1, "down", False)]
+)
+def test_with_new_arguments_all_that_is_selected_below_a_parent_shares_its_fate(shop, day, portion, named, needs):
     def middle(ctx: Context, n: int):
-        ctx.call_all("days", [day.call(n), Submission(day.call(9), needs=[day.call(n + 1)])])
+        ctx.call_all(
+            "days", [day.call(n), Submission(day.call(9), needs=[day.call(n + 1)]) if needs else day.call(n + 1)]
+        )
 
     def flow(ctx: Context, n: int = 1):
         ctx.call("middle", inner.call(n))
@@ -731,11 +735,16 @@ def test_with_new_arguments_all_that_is_selected_below_a_parent_shares_its_fate(
     keys = keys[::-1] if named == "down" else keys
     done = in_batches(shop, portion, *keys, args={"n": 5})
     assert (done.runs, sorted(done.kinds.values())) == ([], ["old_children", *["with_parent"] * (2 if named else 3)])
+    if needs:  # the remedy of the refusal
+        done = in_batches(shop, portion, args={"n": 5}, from_step="middle")
+        assert (done.runs, done.kinds[dead_runs(shop, handler="flow")[0]]) == ([], "key_below")
+        shop.client.discard(handler="day", arg={"n": 1})
+        shop.client.cancel(handler="day")
     for dry_run in (True, False):
         done = in_batches(shop, portion, *keys, args={"n": 5}, from_step="middle", dry_run=dry_run)
-        assert ([key.job_id for key in done.runs], len(done.discarded), done.left) == ([job.id], 3, {})
+        assert ([key.job_id for key in done.runs], len(done.discarded), done.left) == ([job.id], 3 - needs, {})
     settle(shop)
-    assert (shop.client.get(job).state, sorted(shop.calls)) == ("succeeded", [1, 2, 5, 6, 9])
+    assert (shop.client.get(job).state, sorted(shop.calls)) == ("succeeded", [1, 2, 5, 6, *[9] * needs])
 
 
 @on_two
@@ -899,21 +908,42 @@ def test_a_redrive_from_a_step_does_not_drop_a_child_whose_open_call_has_done_wo
 
 
 @on_every_store
-@pytest.mark.parametrize("live", [False, True])
-def test_a_redrive_from_a_step_does_not_end_the_child_that_the_key_of_its_call_returns(shop, day, live):
-    def flow(ctx: Context):
-        return ctx.call("day", day.call(1), key="k").day
+@pytest.mark.parametrize("way", ["dead", "live", "needs", "deep"])
+def test_a_redrive_from_a_step_does_not_end_a_child_that_its_key_would_return(shop, day, way):
+    def middle(ctx: Context):
+        return ctx.call("day", day.call(1), key="k", needs=[day.call(2)] if way == "needs" else None).day
 
-    shop.failing = {1}
+    def flow(ctx: Context):
+        return ctx.call("day", inner.call()) if way == "deep" else middle(ctx)
+
+    inner, shop.failing = child(shop, middle), {1, 2}
     job = shop.submit(flow)
     settle(shop)
     shop.failing = set()
-    if live:
+    if way == "live":
         shop.client.redrive(handler="day")
     assert [*shop.client.redrive(job, from_step="day").kinds.values()] == ["key_below"]
-    shop.client.redrive(job)
+    shop.client.redrive(everything=True)
     settle(shop)
     assert shop.client.wait(job, 0) == 1
+
+
+@on_every_store
+def test_a_redrive_of_the_parent_includes_a_dead_grandchild_below_a_live_child(shop, day):
+    def middle(ctx: Context):
+        ctx.call_all("days", [day.call(2), (day.call(3), after("1h"))])
+
+    async def flow(ctx: Context):
+        await asyncio.gather(ctx.acall("middle", inner.call()), ctx.acall("day", day.call(1)))
+
+    inner, shop.failing = child(shop, middle), {1, 2}
+    job = shop.submit(flow)
+    settle(shop)
+    shop.failing = set()
+    assert len(shop.client.redrive(job).children) == 2
+    for seconds in (0, 3601):
+        settle(shop, seconds)
+    assert shop.client.get(job).state == "succeeded"
 
 
 @on_two
