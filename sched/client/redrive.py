@@ -218,7 +218,7 @@ def _walk(
         batch.discarded = [key for key in batch.discarded if key not in earlier.taken]
         earlier.add(batch)
         _unrefuse(batch, earlier.taken.intersection(batch.left))
-        _unrefuse(result, [*batch.children, *batch.discarded])
+        _unrefuse(result, [*batch.runs, *batch.children, *batch.discarded])
         result.duplicate |= batch.duplicate and rest is which
         rest, result.total = batch.rest, result.total or batch.total
         result.runs += batch.runs

@@ -166,7 +166,9 @@ class Earlier:
         self.children.update(batch.children)
         self.taken.update(batch.runs, batch.children, batch.discarded)
         self.jobs.update(key.job_id for key in (*batch.runs, *batch.children))
-        self.left.update(batch.left)
+        self.left.update(
+            key for key in batch.left if batch.kinds.get(key) != "not_included"
+        )  # a later batch may select it
         self.keys_back |= batch.keys_back
 
 

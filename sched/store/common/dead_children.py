@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import RunKey
 from rota.sched.base.shell import word
-from rota.sched.model.needs import OPEN
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
 from rota.sched.store.common.children import rows_of
@@ -33,8 +32,8 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
             found[call.run] = refusal("old_children", step=word(call.name))
     gone = yield from _given_up(store, ids)
     for call_id, parent in (yield from _blocked_calls(store, ids)):
-        gone |= dict.fromkeys((yield from left_of(store, call_id)), parent)
-    return found | {key: refusal("given_up", parent=gone[key.job_id]) for key in runs if key.job_id in gone}
+        gone |= dict.fromkeys((yield from left_of(store, call_id)), refusal("given_up", parent=parent))
+    return found | {key: gone[key.job_id] for key in runs if key.job_id in gone}
 
 
 def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKey]]]:
@@ -105,12 +104,12 @@ def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[list[tuple[str, str]
         if any(row.call_id == call.id and row.error for row in (yield from store.steps_of(call.run))):
             failed |= dict.fromkeys(own[call.id], call.id)
     gone = yield from _given_up(store, failed)
-    return sorted({(failed[child], parent) for child, parent in gone.items()})
+    return sorted({(failed[child], why.data["parent"]) for child, why in gone.items() if why.kind == "given_up"})
 
 
-def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, str]]:
-    """Those of some dead jobs that exist only for a parent which has gone on, each with that parent."""
-    found, below = dict[str, str](), {job_id: {job_id} for job_id in ids}
+def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
+    """Those of some dead jobs that exist only for a parent which has gone on, or is running and may have got their error."""
+    found, below = dict[str, Refusal](), {job_id: {job_id} for job_id in ids}
     while below:
         edges = yield from store.edges_to(sorted(below))
         waiters = Counter(member for _, member in {(edge.waiter, edge.member) for edge in edges})
@@ -121,18 +120,20 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, str]]:
             kind = call.open and (yield from _list_with(store, call.run))
             rows = (yield from store.steps_of(call.run)) if kind else []
             if not any(row.call_id == call.id and is_awaited(row, rows) for row in rows):
-                found |= dict.fromkeys(own[call.id], call.run.job_id)
+                found |= dict.fromkeys(own[call.id], refusal("given_up", parent=call.run.job_id))
             elif kind == "dead":
                 blocked[call.run.job_id] |= own[call.id]
+            elif kind == "running" and not (yield from store.still_open([call.id])):
+                found |= dict.fromkeys(own[call.id], refusal("being_handled", parent=call.run.job_id))
         below = blocked
     return found
 
 
 def _list_with(store: Any, run: RunKey) -> Steps[str | None]:
-    """The list that has a run, unless the run has ended. A redrive and a pause can make it a job again."""
+    """The list that has a run, or `running`, unless the run has ended. A redrive and a pause can make it a job again."""
     for kind in ("dead", "run", "job") * 2:  # it may move between two reads
-        if (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
-            return kind
+        for row in (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
+            return "running" if kind == "run" and row["state"] == "running" else kind
     return None
 
 
@@ -164,16 +165,15 @@ def _reopen(store: Any, parent: RunKey, call_id: str, due: str) -> Steps[list[Ru
         yield from store.write_wait(
             parent, row._replace(error=None, attempts=None, begun_at=due, until=until), renews=False
         )
-    return (yield from _dead_of(store, call_id))
+    _, ids = (yield from store.member_states(call_id, 2**31 - 1)).get("dead", (0, []))
+    return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", ids))]
 
 
-def _dead_of(store: Any, call_id: str) -> Steps[list[RunKey]]:
-    """The dead children of a call, and those for which its live children wait, at all depths."""
-    dead, calls = list[str](), [call_id]
-    for each in calls:
-        states = yield from store.member_states(each, 2**31 - 1)
-        dead += states.get("dead", (0, []))[1]
-        live = sorted(job_id for state, (_, ids) in states.items() if state in OPEN for job_id in ids)
-        below = (yield from store.calls_of(live)) if live else ()
-        calls += sorted({call.id for call in below if call.open}.difference(calls))
-    return [RunKey(run["job_id"], run["scheduled_for"]) for run in (yield from rows_of(store, "dead", dead))]
+def still_dead_below(store: Any, runs: Collection[RunKey]) -> Steps[dict[RunKey, Refusal]]:
+    """The dead jobs that redriven runs still wait for: those that a child needs, and those whose own parent is live."""
+    found = dict[RunKey, Refusal]()
+    for call in (yield from store.calls_of(sorted({key.job_id for key in runs}))):
+        ids = (yield from left_of(store, call.id, ["dead"])) if call.open and call.run in runs else {}
+        for run in (yield from rows_of(store, "dead", list(ids))):
+            found[RunKey(run["job_id"], run["scheduled_for"])] = refusal("not_included", parent=call.run.job_id)
+    return found | (yield from unfit_for_redrive(store, found))

@@ -24,7 +24,7 @@ from rota.sched.model.dead import LEAST_PORTION, DeadFilter, DeadResult, DeadRow
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.refusals import refusal
-from rota.sched.store.common.dead_children import cancel_given_up, reopen_calls
+from rota.sched.store.common.dead_children import cancel_given_up, reopen_calls, still_dead_below
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
@@ -165,6 +165,9 @@ def _redrive_children(
         batch.keys_back |= done.keys_back
         for key in [key for key, kind in done.kinds.items() if kind != "given_up"]:  # no parent waits for those
             batch.left[key], batch.kinds[key] = done.left[key], done.kinds[key]
+    for key, why in (yield from still_dead_below(store, written)).items():
+        if why.kind != "given_up" and key not in batch.left and key not in earlier.left:
+            leave(batch, [key], why)
 
 
 def _read(

@@ -929,7 +929,7 @@ def test_a_redrive_from_a_step_does_not_end_a_child_that_its_key_would_return(sh
 
 
 @on_every_store
-def test_a_redrive_of_the_parent_includes_a_dead_grandchild_below_a_live_child(shop, day):
+def test_a_redrive_of_the_parent_reports_a_dead_grandchild_below_a_live_child(shop, day):
     def middle(ctx: Context):
         ctx.call_all("days", [day.call(2), (day.call(3), after("1h"))])
 
@@ -940,10 +940,31 @@ def test_a_redrive_of_the_parent_includes_a_dead_grandchild_below_a_live_child(s
     job = shop.submit(flow)
     settle(shop)
     shop.failing = set()
-    assert len(shop.client.redrive(job).children) == 2
+    done = in_batches(shop, 1, *dead_runs(shop, handler="flow"), *dead_runs(shop, arg={"n": 2}), dry_run=True)
+    assert (len(done), done.left) == (2, {})
+    done = shop.client.redrive(job)
+    assert (len(done.children), [*done.kinds.values()]) == (1, ["not_included"])
+    shop.client.redrive(*done.left)
     for seconds in (0, 3601):
         settle(shop, seconds)
     assert shop.client.get(job).state == "succeeded"
+
+
+@on_every_store
+def test_a_child_is_not_redriven_while_its_live_parent_acts_on_its_error(shop, day):
+    refused = []
+
+    def flow(ctx: Context):
+        try:
+            ctx.call("day", day.call(1))
+        except ChildFailed:
+            refused.extend(shop.client.redrive(handler="day", dry_run=True).kinds.values())
+            ctx.step("undo", int)
+
+    shop.failing = {1}
+    shop.submit(flow)
+    settle(shop)
+    assert (refused, shop.calls) == (["being_handled"], [1])
 
 
 @on_two
