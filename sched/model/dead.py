@@ -217,6 +217,11 @@ class Redrive:
     first: datetime | None = None
     """When the first copy began. The store sets it for the later ones, and for their redrives of children."""
 
+    @property
+    def changes_runs(self) -> bool:
+        """Whether the runs get new arguments, or repeat steps."""
+        return bool(self.args or self.arg or self.from_step)
+
     def args_after(self, old: str) -> str | None:
         """The new arguments of a run, as JSON text. None if they stay."""
         return with_args(old, loads(self.arg)) if self.arg else self.args

@@ -18,7 +18,7 @@ WORDS = {
     "key_taken": "job {job} now has the same key: redrive this run after that job has ended, or discard it",
     "given_up": "job {parent} has gone on without it: discard the dead run",
     "being_handled": "job {parent} is running, and may be about to undo its steps because of this death: try again when that attempt has ended",
-    "not_included": "job {parent} waits for it, but the redrive of a parent includes neither the jobs that its children need, nor the children of a live child: redrive this run, too",
+    "not_included": "a redriven parent waits for it, but takes along neither the jobs that its children need, nor the children of a live child: `rota dead` lists it. Redrive it if it can run again, and then the parent if that has died again",
     "with_parent": "job {parent}, which waits for it, is selected, too, and has not taken it along: to redrive this run by itself, name only this run",
     "old_children": "its children would keep their old arguments: to call new ones, add --from-step={step}, or name an earlier step if several calls are open. That also repeats the children that have succeeded. If there is no such step, or a child has a key, discard this run and submit a new job",
     "children_beside": "the children of step {step!r} would keep their old arguments, because this redrive does not repeat that step: redrive from a step before it, or discard this run and submit a new job",

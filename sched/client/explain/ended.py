@@ -71,7 +71,8 @@ def dead(run: Row) -> Finding:
         facts += say("took_effect")
     else:
         facts += say("refused", refusal=run["refusal"])
-    return Finding("dead", facts, do("discard", run=run))
+    passes = run["refusal_kind"] == "being_handled"
+    return Finding("dead", facts, do("show", target=target) if passes else do("discard", run=run))
 
 
 def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Finding]:

@@ -31,8 +31,8 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
         if call.open and call.run in runs:
             found[call.run] = refusal("old_children", step=word(call.name))
     gone = yield from _given_up(store, ids)
-    for call_id, parent in (yield from _blocked_calls(store, ids)):
-        gone |= dict.fromkeys((yield from left_of(store, call_id)), refusal("given_up", parent=parent))
+    for call_id, why in (yield from _blocked_calls(store, ids)).items():
+        gone |= dict.fromkeys((yield from left_of(store, call_id)), why)
     return found | {key: gone[key.job_id] for key in runs if key.job_id in gone}
 
 
@@ -89,13 +89,13 @@ def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[list[RunKey]]:
     Returns the dead runs that it discards with them.
     """
     discarded = []
-    for call_id, parent in (yield from _blocked_calls(store, redriven)):
-        discarded += yield from drop_children(store, call_id, parent)
+    for call_id, why in (yield from _blocked_calls(store, redriven)).items():
+        discarded += yield from drop_children(store, call_id, why.data["parent"])
     return discarded
 
 
-def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[list[tuple[str, str]]]:
-    """The failed calls whose children need these jobs, each with the parent that has gone on without it."""
+def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[dict[str, Refusal]]:
+    """The failed calls whose children need these jobs, if a parent has gone on without them, or may be about to."""
     own, failed = defaultdict[str, set[str]](set), dict[str, str]()
     for edge in (yield from above(store, ids)):
         if edge.own and edge.regardless and edge.member not in ids:
@@ -104,7 +104,7 @@ def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[list[tuple[str, str]
         if any(row.call_id == call.id and row.error for row in (yield from store.steps_of(call.run))):
             failed |= dict.fromkeys(own[call.id], call.id)
     gone = yield from _given_up(store, failed)
-    return sorted({(failed[child], why.data["parent"]) for child, why in gone.items() if why.kind == "given_up"})
+    return {failed[child]: gone[child] for child in sorted(gone, key=failed.__getitem__)}
 
 
 def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
@@ -119,11 +119,12 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
         for call in (yield from store.callers(sorted(own))) if own else ():
             kind = call.open and (yield from _list_with(store, call.run))
             rows = (yield from store.steps_of(call.run)) if kind else []
-            if not any(row.call_id == call.id and is_awaited(row, rows) for row in rows):
+            row = next((row for row in rows if row.call_id == call.id), None)
+            if not (row and is_awaited(row, rows)):
                 found |= dict.fromkeys(own[call.id], refusal("given_up", parent=call.run.job_id))
             elif kind == "dead":
                 blocked[call.run.job_id] |= own[call.id]
-            elif kind == "running" and not (yield from store.still_open([call.id])):
+            elif kind == "running" and (row.error or not (yield from store.still_open([call.id]))):
                 found |= dict.fromkeys(own[call.id], refusal("being_handled", parent=call.run.job_id))
         below = blocked
     return found
@@ -173,7 +174,7 @@ def still_dead_below(store: Any, runs: Collection[RunKey]) -> Steps[dict[RunKey,
     """The dead jobs that redriven runs still wait for: those that a child needs, and those whose own parent is live."""
     found = dict[RunKey, Refusal]()
     for call in (yield from store.calls_of(sorted({key.job_id for key in runs}))):
-        ids = (yield from left_of(store, call.id, ["dead"])) if call.open and call.run in runs else {}
-        for run in (yield from rows_of(store, "dead", list(ids))):
-            found[RunKey(run["job_id"], run["scheduled_for"])] = refusal("not_included", parent=call.run.job_id)
+        ids = (yield from unfinished_below(store, call.id)) if call.open and call.run in runs else set()
+        for run in (yield from rows_of(store, "dead", sorted(ids))):
+            found[RunKey(run["job_id"], run["scheduled_for"])] = refusal("not_included")
     return found | (yield from unfit_for_redrive(store, found))

@@ -30,7 +30,7 @@ from rota.sched.store.common.needs.graph import after_death, drop_children, pass
 from rota.sched.store.common.on_conflict import Keys
 from rota.sched.store.common.order import after_redrive
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
-from rota.sched.store.common.redrive_rules import choose, leave, not_dead
+from rota.sched.store.common.redrive_rules import choose, comes_later, leave, not_dead
 from rota.sched.store.common.steps import keeping_steps
 from rota.sched.store.optional import Needs, StartSignals, lacks
 from rota.sched.store.views import Filter
@@ -123,7 +123,7 @@ def _take(
         batch.discarded += (yield from (cancel_given_up if how else pass_on_end)(store, ids)) or ()
     if written and how:
         yield from store.revive_signals(ids)
-        yield from _redrive_children(store, written, how, which.earlier, batch)
+        yield from _redrive_children(store, written, which, how, batch)
     gone = {*batch.children, *batch.discarded}
     if others := [key for key in others if key not in gone]:
         if which.keys:
@@ -148,26 +148,38 @@ def _forget(store: Any, key: RunKey, names: Sequence[str]) -> Steps[list[RunKey]
 
 
 def _redrive_children(
-    store: Any, written: dict[RunKey, datetime], how: Redrive, earlier: Earlier, batch: DeadResult
+    store: Any, written: dict[RunKey, datetime], which: DeadFilter, how: Redrive, batch: DeadResult
 ) -> Steps[None]:
-    """Redrives the dead children that redriven runs wait for, at all depths, and reports those that have to stay dead.
+    """Redrives the dead children that redriven runs wait for, at all depths, and reports the jobs below them that stay dead.
 
-    They are due with their parent, which is the last run of its batch if there is a rate.
+    They are due with their parent, which is the last run of its batch if there is a rate. So are the other selected jobs below
+    it, because its call could time out before their own place in the rate.
     """
-    due, keys = max(written.values()), Earlier(jobs=earlier.jobs, keys_back=earlier.keys_back)
-    dead = yield from reopen_calls(store, written, rfc3339(due))
-    which = DeadFilter(keys=dead, limit=len(dead), ready_from=due, earlier=keys) if dead else None
-    while which:
-        done = yield from store.redrive(which, Redrive(how.by, first=how.first)).steps()
-        which = done.rest
+    due, earlier = max(written.values()), Earlier(jobs=which.earlier.jobs, keys_back=which.earlier.keys_back)
+    along = DeadFilter(ready_from=due, earlier=earlier)
+    yield from _take_along(
+        store, replace(along, keys=(yield from reopen_calls(store, written, rfc3339(due)))), how, batch
+    )
+    below = yield from still_dead_below(store, written)
+    below = {key: why for key, why in below.items() if why.kind != "given_up" and key not in which.earlier}
+    selected = []
+    for key in below if how.per_second and not how.changes_runs else ():
+        selected += [key] if (yield from comes_later(store, key, which)) else []
+    yield from _take_along(store, replace(along, keys=selected, max_redrives=which.max_redrives), how, batch)
+    for key in below.keys() - {*batch.left, *batch.children}:
+        leave(batch, [key], below[key])
+
+
+def _take_along(store: Any, which: DeadFilter, how: Redrive, batch: DeadResult) -> Steps[None]:
+    rest = which if which.keys else None
+    while rest:
+        done = yield from store.redrive(rest, Redrive(how.by, first=how.first)).steps()
+        rest = done.rest
         batch.children += [*done.runs, *done.children]
         batch.discarded += done.discarded
         batch.keys_back |= done.keys_back
         for key in [key for key, kind in done.kinds.items() if kind != "given_up"]:  # no parent waits for those
             batch.left[key], batch.kinds[key] = done.left[key], done.kinds[key]
-    for key, why in (yield from still_dead_below(store, written)).items():
-        if why.kind != "given_up" and key not in batch.left and key not in earlier.left:
-            leave(batch, [key], why)
 
 
 def _read(

@@ -38,7 +38,7 @@ def choose(
 
     Returns the steps that each run repeats, and the runs beyond the limit. `how` is None for a discard.
     """
-    if how and (how.args or how.arg or how.from_step):
+    if how and how.changes_runs:
         yield from _leave_to_parents(store, [row.key for row in rows], which, batch)
     yield from _judge(store, [row for row in rows if row.key not in batch.left], which, how, batch)
     others, batch.runs, fit, repeats = batch.runs, [], list[RunKey](), dict[RunKey, list[str]]()
@@ -139,7 +139,7 @@ def _leave_to_parents(store: Any, runs: Sequence[RunKey], which: DeadFilter, bat
     above = yield from callers_above(store, {key.job_id for key in runs})
     selected = set()
     for parent in {parent for parents in above.values() for parent in parents}:
-        if parent in runs or parent in which.earlier or (yield from _comes_later(store, parent, which)):
+        if parent in runs or parent in which.earlier or (yield from comes_later(store, parent, which)):
             selected.add(parent)
     children = {key: max(parents) for key in runs if (parents := above.get(key.job_id, set()) & selected)}
     given_up = yield from unfit_for_redrive(store, children)
@@ -147,7 +147,7 @@ def _leave_to_parents(store: Any, runs: Sequence[RunKey], which: DeadFilter, bat
         leave(batch, [key], given_up.get(key) or refusal("with_parent", parent=parent.job_id))
 
 
-def _comes_later(store: Any, run: RunKey, which: DeadFilter) -> Steps[bool]:
+def comes_later(store: Any, run: RunKey, which: DeadFilter) -> Steps[bool]:
     """Whether a later batch selects a run."""
     for name in (key.job_id for key in which.keys if key.scheduled_for == run.scheduled_for):
         with suppress(Refused):

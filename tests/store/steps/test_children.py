@@ -1,6 +1,7 @@
 """`ctx.call` and `ctx.call_all` on every store."""
 
 import asyncio
+import contextvars
 from contextlib import suppress
 from datetime import date
 
@@ -950,6 +951,38 @@ def test_a_redrive_of_the_parent_reports_a_dead_grandchild_below_a_live_child(sh
     assert shop.client.get(job).state == "succeeded"
 
 
+@on_two
+def test_a_selected_job_that_died_after_the_parent_above_it_is_due_with_that_parent(shop, day):
+    async def flow(ctx: Context):
+        needs = [Submission(day.call(2), after("10s"), key="k")]
+        await asyncio.gather(ctx.acall("a", day.call(1)), ctx.acall("b", day.call(3), needs=needs, timeout="1m"))
+
+    shop.failing = {1, 2}
+    job = shop.submit(flow)
+    for seconds in (0, 11):
+        settle(shop, seconds)
+    shop.failing = set()
+    done = shop.client.redrive(everything=True, per_second=0.001)
+    for seconds in (0, 1001, 100, 901):
+        settle(shop, seconds)
+    assert (len(done), len(done.children), done.left, shop.client.get(job).state) == (2, 1, {}, "succeeded")
+
+
+@on_two
+def test_a_shared_job_that_is_redriven_while_a_parent_acts_on_its_death_starts_no_child(shop, day):
+    def flow(ctx: Context):
+        try:
+            ctx.call("day", day.call(3), needs=[Submission(day.call(2), key="k")])
+        except ChildFailed:
+            contextvars.Context().run(shop.client.redrive, handler="day")  # as an operator, outside the run
+            states.append(shop.client.get(children(shop, job)[0]).state)
+
+    shop.failing, states = {2}, []
+    job = shop.submit(flow)
+    settle(shop)
+    assert states == ["cancelled"]
+
+
 @on_every_store
 def test_a_child_is_not_redriven_while_its_live_parent_acts_on_its_error(shop, day):
     refused = []
@@ -958,13 +991,14 @@ def test_a_child_is_not_redriven_while_its_live_parent_acts_on_its_error(shop, d
         try:
             ctx.call("day", day.call(1))
         except ChildFailed:
-            refused.extend(shop.client.redrive(handler="day", dry_run=True).kinds.values())
+            refused.append(shop.client.explain(dead_runs(shop)[0].job_id)[0].remedy.split()[1])
+            refused.extend(contextvars.Context().run(shop.client.redrive, handler="day").kinds.values())
             ctx.step("undo", int)
 
     shop.failing = {1}
     shop.submit(flow)
     settle(shop)
-    assert (refused, shop.calls) == (["being_handled"], [1])
+    assert (refused, shop.calls) == (["show", "being_handled"], [1])
 
 
 @on_two

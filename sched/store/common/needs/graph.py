@@ -172,7 +172,7 @@ def unfinished_below(store: Any, call_id: str) -> Steps[set[str]]:
         counted = yield from store.states_of_all(sorted(level), 2**30)
         level = {job for state, (_, ids) in counted.items() if state != "succeeded" for job in ids} - found
         found |= level
-        level |= {call.id for call in (yield from store.calls_of(sorted(level)))} if level else set()
+        level |= {call.id for call in (yield from store.calls_of(sorted(level))) if call.open} if level else set()
     return found
 
 
