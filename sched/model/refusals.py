@@ -17,6 +17,7 @@ WORDS = {
     "replaced": "job {job} has replaced it, so it never runs again: discard the dead run",
     "key_taken": "job {job} now has the same key: redrive this run after that job has ended, or discard it",
     "given_up": "job {parent} has gone on without it: discard the dead run",
+    "passed_over": "job {parent} has acted on another error since it called it, and may have gone on without it: discard the dead run, unless that job still needs it, and then dies of it",
     "being_handled": "job {parent} is running, and may be about to undo its steps because of this death: try again when that attempt has ended",
     "not_included": "a redriven parent waits for it, but takes along neither the jobs that its children need, nor the children of a live child: `rota dead` lists it. Redrive it if it can run again, and then the parent if that has died again",
     "with_parent": "job {parent}, which waits for it, is selected, too, and has not taken it along: to redrive this run by itself, name only this run",

@@ -71,8 +71,8 @@ def dead(run: Row) -> Finding:
         facts += say("took_effect")
     else:
         facts += say("refused", refusal=run["refusal"])
-    passes = run["refusal_kind"] == "being_handled"
-    return Finding("dead", facts, do("show", target=target) if passes else do("discard", run=run))
+    unsure = run["refusal_kind"] in {"being_handled", "passed_over"}
+    return Finding("dead", facts, do("show", target=target) if unsure else do("discard", run=run))
 
 
 def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Finding]:

@@ -66,7 +66,9 @@ def unfit_to_repeat(store: Any, calls: Sequence[Step]) -> Steps[Refusal | None]:
     for run in (*(yield from rows_of(store, "dead", ids)), *(yield from rows_of(store, "run", ids))):
         rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
         tied |= {row.call_id for row in rows if row.tied}
-        half_done += [run["job_id"]] if (yield from _has_finished_work(store, rows)) else []
+        half_done += (
+            [run["job_id"]] if run.get("state") == "running" or (yield from _has_finished_work(store, rows)) else []
+        )
     if half_done:
         return refusal("half_done_below", number=len(half_done), jobs=" ".join(half_done[:20]))
     edges = (yield from store.edges_to(sorted(ids))) if tied and ids else ()
@@ -121,7 +123,9 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
             rows = (yield from store.steps_of(call.run)) if kind else []
             row = next((row for row in rows if row.call_id == call.id), None)
             if not (row and is_awaited(row, rows)):
-                found |= dict.fromkeys(own[call.id], refusal("given_up", parent=call.run.job_id))
+                found |= dict.fromkeys(
+                    own[call.id], refusal("passed_over" if row else "given_up", parent=call.run.job_id)
+                )
             elif kind == "dead":
                 blocked[call.run.job_id] |= own[call.id]
             elif kind == "running" and (row.error or not (yield from store.still_open([call.id]))):
@@ -140,7 +144,17 @@ def _list_with(store: Any, run: RunKey) -> Steps[str | None]:
 
 def is_awaited(call: Step, rows: Sequence[Step]) -> bool:
     """Whether a parent may still want an open call. It may not if it has acted on another failure, as of the same `gather`."""
-    return bool(call.error) or not any(row.error and (row.ended_at or "") >= call.begun_at for row in rows)
+    acted_on = [row for row in rows if row.error and row.ended_at]
+    if not call.error:
+        return not any(str(row.ended_at) >= call.begun_at for row in acted_on)
+    return not any(_has_left(call, error, rows) for error in acted_on if call.tasks and call.began_before(error))
+
+
+def _has_left(call: Step, error: Step, rows: Sequence[Step]) -> bool:
+    """Whether a step after another call's error has begun above a call's task or in a new task, and not in a branch beside it."""
+    steps = [row for row in rows if not row.is_timer]
+    beside = {task for row in steps if row.began_before(error) or row is error for task in row.paths} - {*call.paths}
+    return any(beside.isdisjoint(row.paths) for row in steps if not (row.began_before(error) or row is error))
 
 
 def reopen_calls(store: Any, runs: Collection[RunKey], due: str) -> Steps[list[RunKey]]:
@@ -159,7 +173,7 @@ def _reopen(store: Any, parent: RunKey, call_id: str, due: str) -> Steps[list[Ru
     rows = yield from store.steps_of(parent)
     row = next(row for row in rows if row.call_id == call_id)
     timeout = seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None
-    if row.error or (timeout is not None and not row.timed_out and is_awaited(row, rows)):
+    if is_awaited(row, rows) and (row.error or (timeout is not None and not row.timed_out)):
         below = sorted((yield from unfinished_below(store, call_id))) if timeout else []
         paced = (run["due_at"] for run in (yield from rows_of(store, "run", below)) if is_just_redriven(run))
         until = wait_end(max([due, *paced]), timeout)

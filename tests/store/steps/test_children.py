@@ -952,6 +952,50 @@ def test_a_redrive_of_the_parent_reports_a_dead_grandchild_below_a_live_child(sh
 
 
 @on_two
+@pytest.mark.parametrize("undoing", ["step", "tasks"])
+def test_no_redrive_runs_the_second_dead_child_of_a_gather_after_the_undoing(shop, day, undoing):
+    async def flow(ctx: Context):
+        try:
+            await asyncio.gather(ctx.acall("flight", day.call(1)), ctx.acall("hotel", day.call(2)))
+        except ChildFailed:
+            await (ctx.astep("undo", int) if undoing == "step" else asyncio.gather(ctx.astep("undo", int)))
+            raise
+
+    shop.failing = {1, 2}
+    shop.submit(flow)
+    settle(shop)
+    shop.failing = set()
+    for which in ({"handler": "day"}, {"handler": "flow"}, {"everything": True}):
+        shop.client.redrive(**which)
+        settle(shop)
+    assert sorted(shop.calls) == [1, 2]
+
+
+@on_two
+def test_a_fallback_in_one_branch_does_not_keep_a_redrive_from_finishing_the_others(shop, day):
+    async def optional(ctx):
+        try:
+            await ctx.acall("optional", day.call(1))
+        except ChildFailed:
+            await ctx.astep("fallback", int)
+
+    async def flow(ctx: Context):
+        calls = (ctx.acall(f"day {n}", day.call(n), after(f"{n}0s")) for n in (2, 3))
+        await asyncio.gather(optional(ctx), *calls)
+
+    shop.failing = {1, 2, 3}
+    job = shop.submit(flow)
+    for seconds in (0, 21, 10):
+        settle(shop, seconds)
+    shop.failing = set()
+    for kinds in (["passed_over"], []):
+        done = shop.client.redrive(job)
+        assert (len(done.children), [*done.kinds.values()]) == (1, kinds)
+        settle(shop)
+    assert shop.client.get(job).state == "succeeded"
+
+
+@on_two
 def test_a_selected_job_that_died_after_the_parent_above_it_is_due_with_that_parent(shop, day):
     async def flow(ctx: Context):
         needs = [Submission(day.call(2), after("10s"), key="k")]
@@ -991,14 +1035,17 @@ def test_a_child_is_not_redriven_while_its_live_parent_acts_on_its_error(shop, d
         try:
             ctx.call("day", day.call(1))
         except ChildFailed:
-            refused.append(shop.client.explain(dead_runs(shop)[0].job_id)[0].remedy.split()[1])
-            refused.extend(contextvars.Context().run(shop.client.redrive, handler="day").kinds.values())
+            contextvars.Context().run(operator)
             ctx.step("undo", int)
+
+    def operator():
+        refused.extend(shop.client.redrive(handler="day").kinds.values())
+        refused.append(shop.client.explain(dead_runs(shop)[0].job_id)[0].remedy.split()[1])
 
     shop.failing = {1}
     shop.submit(flow)
     settle(shop)
-    assert (refused, shop.calls) == (["show", "being_handled"], [1])
+    assert (refused, shop.calls) == (["being_handled", "show"], [1])
 
 
 @on_two
