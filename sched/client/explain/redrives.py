@@ -42,7 +42,7 @@ def _redrive(store: Any, run: Row, rows: Sequence[Step], depth: int) -> Steps[st
     final = {final_step(run)} - {None, *(row.call_of for row in calls if not row.ended_at)}
     for row in calls:
         if not row.ended_at:
-            if is_awaited(row, rows) and not (yield from _can_succeed(store, row, depth)):
+            if is_awaited(row, rows, run) and not (yield from _can_succeed(store, row, depth)):
                 final.add(row.call_of)
         elif not row.call_of and row.seen_at > latest and _has_returned_error(row):  # and no step has followed
             final.add(row.step_name)

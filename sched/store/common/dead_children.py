@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row
 
 
 def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = False) -> Steps[dict[RunKey, Refusal]]:
@@ -119,10 +120,11 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
         for edge in (edge for edge in edges if edge.own and waiters[edge.member] == 1):
             (own if edge.regardless else blocked)[edge.waiter] |= below[edge.member]
         for call in (yield from store.callers(sorted(own))) if own else ():
-            kind = call.open and (yield from _list_with(store, call.run))
+            run = (yield from _row_of(store, call.run)) if call.open else None
+            kind = run and run["state"]
             rows = (yield from store.steps_of(call.run)) if kind else []
             row = next((row for row in rows if row.call_id == call.id), None)
-            if not (row and is_awaited(row, rows)):
+            if not (row and is_awaited(row, rows, run)):
                 found |= dict.fromkeys(
                     own[call.id], refusal("passed_over" if row else "given_up", parent=call.run.job_id)
                 )
@@ -134,20 +136,36 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
     return found
 
 
-def _list_with(store: Any, run: RunKey) -> Steps[str | None]:
-    """The list that has a run, or `running`, unless the run has ended. A redrive and a pause can make it a job again."""
+def _row_of(store: Any, run: RunKey) -> Steps[Row | None]:
+    """The row of a run with its `state`, unless the run has ended. A redrive and a pause can make it a job again."""
     for kind in ("dead", "run", "job") * 2:  # it may move between two reads
         for row in (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
-            return "running" if kind == "run" and row["state"] == "running" else kind
+            return {**row, "state": row["state"] if kind == "run" else kind}
     return None
 
 
-def is_awaited(call: Step, rows: Sequence[Step]) -> bool:
-    """Whether a parent may still want an open call. It may not if it has acted on another failure, as of the same `gather`."""
+def is_awaited(call: Step, rows: Sequence[Step], run: Row | None = None) -> bool:
+    """Whether a parent may still want an open call. It may not if it has gone on beside it, as after another failure of a `gather`.
+
+    If the parent has died of the call, it wants it. So a wrong "no" costs one more redrive of the parent (`run`).
+    """
+    if run and (run.get("died_at") or run.get("lineage")):
+        names = [error.get("step") for error in (run["errors"] or [])[-1:] if isinstance(error, dict)]
+        killers = [row for row in rows if row.call_id and not row.ended_at and row.name in names]
+        if call in killers:
+            return True
+        for step in (row for row in rows if not row.is_timer and {*row.paths[:1]} & {*call.paths[1:]}):
+            if _precedes(call, step) and not any(_precedes(killer, step) for killer in killers):
+                return False
     acted_on = [row for row in rows if row.error and row.ended_at]
     if not call.error:
         return not any(str(row.ended_at) >= call.begun_at for row in acted_on)
     return not any(_has_left(call, error, rows) for error in acted_on if call.tasks and call.began_before(error))
+
+
+def _precedes(call: Step, step: Step) -> bool:
+    """Whether the handler has got an outcome between the beginnings of the two."""
+    return (call.after_turn or 0) < (step.after_turn or 0)
 
 
 def _has_left(call: Step, error: Step, rows: Sequence[Step]) -> bool:
@@ -173,7 +191,8 @@ def _reopen(store: Any, parent: RunKey, call_id: str, due: str) -> Steps[list[Ru
     rows = yield from store.steps_of(parent)
     row = next(row for row in rows if row.call_id == call_id)
     timeout = seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None
-    if is_awaited(row, rows) and (row.error or (timeout is not None and not row.timed_out)):
+    renews = row.error or (timeout is not None and not row.timed_out)
+    if renews and is_awaited(row, rows, (yield from _row_of(store, parent))):
         below = sorted((yield from unfinished_below(store, call_id))) if timeout else []
         paced = (run["due_at"] for run in (yield from rows_of(store, "run", below)) if is_just_redriven(run))
         until = wait_end(max([due, *paced]), timeout)

@@ -6,7 +6,7 @@ from contextlib import suppress
 from datetime import date
 
 import pytest
-from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
+from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, NoRetry, ResultLost, Retry, Submission, after
 from rota.cli.commands.changes import _of_members
 from rota.cli.commands.redrive import _Report
 from rota.cli.render.rows import reason
@@ -969,6 +969,51 @@ def test_no_redrive_runs_the_second_dead_child_of_a_gather_after_the_undoing(sho
         shop.client.redrive(**which)
         settle(shop)
     assert sorted(shop.calls) == [1, 2]
+
+
+@on_two
+@pytest.mark.parametrize("cause", ["raised", "race"])
+def test_no_redrive_runs_a_child_after_an_undoing_that_no_stored_error_has_caused(shop, day, cause):
+    async def check(ctx):
+        await ctx.asleep("think", "10s")
+        assert cause == "race"
+
+    async def flow(ctx: Context):
+        tasks = map(asyncio.ensure_future, (check(ctx), ctx.acall("hotel", day.call(2), after("20s"))))
+        with suppress(AssertionError):
+            await next(asyncio.as_completed([*tasks]))
+        await ctx.astep("undo", int)
+        raise NoRetry
+
+    shop.failing = {2}
+    shop.submit(flow)
+    for seconds in (0, 11, 10):
+        settle(shop, seconds)
+    shop.failing = set()
+    for which in ({"handler": "day"}, {"handler": "flow"}, {"everything": True}):
+        shop.client.redrive(**which)
+        settle(shop)
+    assert shop.calls == [2]
+
+
+@on_two
+def test_a_redrive_runs_the_background_child_of_which_its_parent_has_died_after_a_fallback(shop, day):
+    async def flow(ctx: Context):
+        refund = asyncio.create_task(ctx.acall("refund", day.call(2), after("20s")))
+        try:
+            await ctx.acall("mail", day.call(1))
+        except ChildFailed:
+            await ctx.astep("sms", int)
+        return (await refund).day
+
+    shop.failing = {1, 2}
+    job = shop.submit(flow)
+    for seconds in (0, 21):
+        settle(shop, seconds)
+    shop.failing = set()
+    assert shop.client.redrive(job).left == {}
+    settle(shop)
+    assert shop.client.wait(job, 0) == 2
 
 
 @on_two
