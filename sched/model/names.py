@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.stored_words import AMBIGUOUS
+from rota.sched.model.celery_tasks import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -92,7 +93,7 @@ def unambiguous(name: str, row: HandlerRow | None) -> HandlerRow:
 def find_handler(name: str, known: dict[str, HandlerRow]) -> HandlerRow:
     """Finds a handler among all `known` handlers. Raises as `unambiguous`, but NotFound also suggests similar names."""
     if name not in known:
-        raise unknown("handler", name, sorted(each for each in known if ("." in each) == ("." in name)))
+        raise unknown("handler", name, sorted(known))
     return unambiguous(name, known[name])
 
 
@@ -105,6 +106,9 @@ def check_queue(name: str, known: dict[str, HandlerRow]) -> None:
 
 def unknown(what: str, name: str, known: Sequence[str]) -> NotFound:
     """Returns the error for a `what` (handler or queue) that no worker has announced. It suggests similar names."""
+    if (own := name_of(name)) in known:
+        return NotFound(f"{what} {name!r} is unknown, because names have only letters, digits, _ and -: use {own!r}")
+    known = [each for each in known if what == "queue" or ("." in each) == ("." in name)]
     listed = f"known: {similar(name, known)}" if known else f"no {what} is known yet"
     return NotFound(
         f"{what} {name!r} is unknown ({listed}): check the name, or start a worker that has it; "

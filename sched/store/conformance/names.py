@@ -98,6 +98,11 @@ def test_an_unknown_name_is_refused_with_similar_ones(house: House) -> None:
     check_queue("mail", known)
     with pytest.raises(NotFound, match=r"queue 'mial' is unknown \(known: mail\)"):
         check_queue("mial", known)
+    _announce(house, "shop", "shop-mail", handler="shop-tasks-send")
+    with pytest.raises(NotFound, match=r"use 'shop-tasks-send'"):
+        _find(house, "shop.tasks.send")
+    with pytest.raises(NotFound, match=r"use 'shop-mail'"):
+        check_queue("shop.mail", house.run(house.store.handlers()))
 
 
 def test_a_filter_of_dead_runs_with_an_unknown_name_is_refused(house: House) -> None:

@@ -279,6 +279,12 @@ def test_doctor_says_nothing_of_what_celery_itself_does(celery):
     assert (code, troubles(checks)) == (0, set())
 
 
+def test_doctor_names_the_cleanup_schedule_as_apply_will(celery):
+    celery.conf.beat_schedule = {beat.CLEANUP: {"task": beat.CLEANUP, "schedule": 5}}
+    (row,) = (row for row in rota("doctor")[1] if row["name"] == "schedule celery.backend_cleanup")
+    assert f"as {celery.main}-backend-cleanup'" in str(row)
+
+
 @pytest.mark.filterwarnings("ignore::celery.exceptions.CDeprecationWarning")
 def test_doctor_lists_all_differences_of_an_app_that_rota_refuses(celery):
     settings = {

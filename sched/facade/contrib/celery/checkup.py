@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from celery import Task, signals
 from rota.contrib.celery import beat
-from rota.contrib.celery.adoption import app_of, load, queue_names
+from rota.contrib.celery.adoption import app_name, app_of, load, queue_names
 from rota.contrib.celery.routes import TRANSPORT, is_broadcast
 from rota.contrib.celery.transport import Transport
 from rota.sched.apps.app import App
@@ -130,7 +130,7 @@ def _names(celery: Any) -> Iterator[Check]:
 
 def _schedules(celery: Any) -> Iterator[Check]:
     """Checks the beat entries. The findings matter only to projects that replace beat with Rota's schedules."""
-    app, entries, only = App("celery"), beat.entries(celery), "If Rota's schedules replace beat,"
+    app, entries, only = App(app_name(celery)), beat.entries(celery), "If Rota's schedules replace beat,"
     for name, entry in entries.items():
         try:
             own = beat.declare_entry(app, celery, name, entry)
@@ -142,7 +142,6 @@ def _schedules(celery: Any) -> Iterator[Check]:
         times = (
             f"every {duration_text(when.every)}, from its first start" if when.every else f"{when.cron} in {when.tz}"
         )
-        own = "APP-backend-cleanup, with the name of your App" if name == beat.CLEANUP else own
         yield Check(where, "ok", f"{times}, as {own}")
         sends = type(task).apply_async if task is not None else Task.apply_async
         if not sends.__module__.startswith("celery.") and sends is not Task.apply_async:
