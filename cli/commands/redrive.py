@@ -58,6 +58,7 @@ WHICH = {
 _UNSPACED = ": each is due with its parent. To let the rate space the children, redrive them before their parents"
 _OWN_RATE = ". The rates of two commands add up, so first wait until these runs have started"
 
+FEW_REASONS = 3
 FEW_JOBS = 100
 """For a selection of more jobs, one pass through all dead runs replaces a request for each job."""
 
@@ -76,6 +77,10 @@ FEW_JOBS = 100
         "set_arg": NEW_ARG,
         "from_step": repeated(
             "Repeat this step and those that began after its end. Default: keep all finished steps.", "NAME"
+        ),
+        "still_wanted": flag(
+            "--still-wanted",
+            "Also redrive children whose parents began other steps while the call was open, and did not undo them.",
         ),
     },
 )
@@ -148,6 +153,16 @@ def _carry_out(request: Callable[..., DeadResult], verb: str, runs: Sequence[str
         done = request(*runs, progress=report.portion, **which)
         report.named = report.named and bool(done.runs or done.left)
         report.end(done)
+
+
+def _say_refusals(refusals: Sequence[tuple[str | None, str]]) -> None:
+    """Counts the runs by reason. A reason may name a job, so it prints only the first few of each kind."""
+    for kind in dict.fromkeys(kind for kind, _ in refusals):
+        counts = [*Counter(why for its, why in refusals if its == kind).items()]
+        for why, n in counts[:FEW_REASONS]:
+            output.say(f"{n} still dead: {why}")
+        if more := sum(n for _, n in counts[FEW_REASONS:]):
+            output.say(f"{more} more still dead for such a reason: --json lists each run")
 
 
 @dataclass
@@ -232,8 +247,7 @@ class _Report:
         elif not self.named:
             last = f", the last one in {output.duration((len(result) - 1) / rate)}" if rate and len(result) > 1 else ""
             output.say(f"{len(result) or 'no'} {'run' if len(result) == 1 else 'runs'} {self.done}{last}")
-            for why, n in Counter(why for _, why in left).items():
-                output.say(f"{n} still dead: {why}")
+            _say_refusals([(result.kinds.get(key), why) for key, why in left])
             if result.more:
                 output.say(f"more dead runs match: repeat the command, or give a higher --limit{self.wait}")
         if self.named and result.left:

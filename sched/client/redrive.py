@@ -151,12 +151,14 @@ def _key(run: str | RunKey) -> RunKey:
     return RunKey(job, tick)
 
 
-def how_to_redrive(
+def how_to_redrive(  # noqa: PLR0913 - the fields of the request
     by: str,
     args: Mapping[str, Any] | None,
     per_second: float | None,
     some: Mapping[str, Any] | None = None,
     from_step: str | None = None,
+    *,
+    still_wanted: bool = False,
 ) -> Redrive:
     """Returns the options of a redrive. Raises UsageError for invalid arguments, or a rate out of range."""
     if per_second is not None and (type(per_second) not in {int, float} or not SLOWEST <= per_second <= FASTEST):
@@ -164,12 +166,14 @@ def how_to_redrive(
             f"per_second is {quoted(per_second)}: give a rate from {SLOWEST:f} to {FASTEST} runs per second"
         )
     check_new_args(args, some, "set_arg")
+    check_flags(still_wanted=still_wanted)
     return Redrive(
         by,
         None if args is None else requests.args_text(args),
         per_second,
         requests.args_text(some) if some else None,
         from_step=None if from_step is None else check_name(from_step, "from_step"),
+        still_wanted=still_wanted,
     )
 
 

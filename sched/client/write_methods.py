@@ -439,6 +439,7 @@ class WriteMethods(Base):
         args: Mapping[str, Any] | None = None,
         set_arg: Mapping[str, Any] | None = None,
         from_step: str | None = None,
+        still_wanted: bool = False,
         per_second: float | None = None,
         dry_run: bool = False,
         progress: Progress | None = None,
@@ -461,6 +462,8 @@ class WriteMethods(Base):
             set_arg: new values for some arguments, by name. The others stay. (`arg` is a filter here.)
             from_step: repeat this step, and those that began after the handler had got its outcome. Default:
                 continue after the last step.
+            still_wanted: also redrive a child and its parent if the parent began other steps while the call was open. Pass
+                this only if those steps have not undone the child's work.
             per_second: the rate at which the runs start. Default: all at once.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called after each batch, with the result of the batch and the total number of dead runs
@@ -482,7 +485,9 @@ class WriteMethods(Base):
         from rota.sched.handlers.signature import by_name
 
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
-        how = how_to_redrive(self.name, by_name(args), per_second, by_name(set_arg), from_step)
+        how = how_to_redrive(
+            self.name, by_name(args), per_second, by_name(set_arg), from_step, still_wanted=still_wanted
+        )
         done = yield from redriving(self.store, chosen, how, progress=progress, dry_run=dry_run)
         _warn_if_dropped("the dry run of the redrive" if dry_run else "the redrive", sorted(done.dropped), "set_arg")
         return done

@@ -292,10 +292,11 @@ def _read_redrive(body: dict[str, Any], delivery: Delivery, user: str) -> Comman
     runs, everything, args, rate, step = (
         fields.pop(name, None) for name in ("runs", "all", "args", "rate", "from_step")
     )
+    still_wanted = fields.pop("still_wanted", False)
     which = dead_filter(runs or [], everything=bool(everything), **fields)
     # New arguments also require the right to submit.
     which = replace(which, sender=Sender(user, ["redrive"] if args is None else ["redrive", "submit"]))
-    how = how_to_redrive(_by(delivery, user), args, rate, from_step=step)
+    how = how_to_redrive(_by(delivery, user), args, rate, from_step=step, still_wanted=still_wanted)
     own = new_job_id()  # the scheduler itself repeats a request whose answer is lost
     how = replace(how, id=_digest(body, delivery, user) if delivery.properties.message_id else own)
     how = replace(how, delivery=None if delivery.redelivered else own[-8:])

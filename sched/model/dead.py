@@ -216,6 +216,8 @@ class Redrive:
     """A short name for a newly published copy, which gets the whole limit once. Other copies get what is left of it."""
     first: datetime | None = None
     """When the first copy began. The store sets it for the later ones, and for their redrives of children."""
+    still_wanted: bool = False
+    """The user says that parents still need the children whose open calls they have passed (`steps_past`)."""
 
     @property
     def changes_runs(self) -> bool:

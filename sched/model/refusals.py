@@ -17,7 +17,7 @@ WORDS = {
     "replaced": "job {job} has replaced it, so it never runs again: discard the dead run",
     "key_taken": "job {job} now has the same key: redrive this run after that job has ended, or discard it",
     "given_up": "job {parent} has gone on without it: discard the dead run",
-    "passed_over": "job {parent} has begun other steps since it called it, and may have gone on without it: if that job dies of this run, redrive that job again. Otherwise discard this run",
+    "passed_over": "job {parent} began step {step!r} while its call {call!r} was open, and so may have undone or given up the children of that call. If it still needs them, add --still-wanted. If not, first discard the dead jobs, or cancel those that only need a dead job ({number} in all): {jobs}",
     "being_handled": "job {parent} is running, and may be about to undo its steps because of this death: try again when that attempt has ended",
     "not_included": "a redriven parent waits for it, but takes along neither the jobs that its children need, nor the children of a live child: `rota dead` lists it. Redrive it if it can run again, and then the parent if that has died again",
     "with_parent": "job {parent}, which waits for it, is selected, too, and has not taken it along: to redrive this run by itself, name only this run",

@@ -1,4 +1,4 @@
-"""Says which rows a redrive from a step deletes, and when it would split a race (`steps.py`). Pure."""
+"""Says which rows a redrive from a step deletes, when it would split a race, and what has passed a call (`steps.py`). Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.model.steps import in_turns
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Collection, Iterator, Sequence
 
     from rota.sched.model.steps import Step
 
@@ -45,6 +45,25 @@ def winners_over(steps: Collection[Step], name: str) -> list[str]:
             if timed_out or rivals:
                 return timed_out or rivals
     return [str(step.call_of) for step in _cancelled_with(steps, first) if step.step_name not in deleted]
+
+
+def steps_past(call: Step, steps: Collection[Step], errors: Sequence[Any] | None) -> list[Step]:
+    """The steps with which a handler may have gone on without an open call, in their order. `errors` are those of its run.
+
+    These are all that began after the call. But the branches beside the call, as in the same `gather`, do not count if nothing
+    suggests an undoing: the handler has acted on no error since, and its last failure, if any, came from an open call.
+    If `errors` is None, they count.
+    """
+    began = call.after_turn or 0
+    later = [step for step in steps if not step.is_timer and (step.after_turn or 0, step.number) > (began, call.number)]
+    open_calls = [step.name for step in steps if step.call_id and not step.ended_at]
+    plain = errors is not None and all(
+        isinstance(last, dict) and last.get("step") in open_calls for last in errors[-1:]
+    )
+    if plain and not any(step.error and step.ended_at and step.seen_at > began for step in steps):
+        beside = {task for step in steps if (step.after_turn or 0) <= began for task in step.paths} - {*call.paths}
+        later = [step for step in later if beside.isdisjoint(step.paths)]
+    return sorted(later, key=lambda step: step.number)
 
 
 def _first_outcome(steps: Collection[Step], name: str) -> Step | None:

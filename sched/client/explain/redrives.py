@@ -8,9 +8,8 @@ from rota.sched.base.ids import RunKey
 from rota.sched.client.explain.ended import PLAIN, final_step, has_acted, redrive_of
 from rota.sched.model.children import outcomes_of
 from rota.sched.model.needs import OPEN
-from rota.sched.model.step_redrives import repeated
+from rota.sched.model.step_redrives import repeated, steps_past
 from rota.sched.store.common.children import rows_of
-from rota.sched.store.common.dead_children import is_awaited
 from rota.sched.store.common.redrive_rules import with_refusals
 from rota.sched.store.optional import Children, lacks
 
@@ -42,7 +41,9 @@ def _redrive(store: Any, run: Row, rows: Sequence[Step], depth: int) -> Steps[st
     final = {final_step(run)} - {None, *(row.call_of for row in calls if not row.ended_at)}
     for row in calls:
         if not row.ended_at:
-            if is_awaited(row, rows, run) and not (yield from _can_succeed(store, row, depth)):
+            if not (yield from _can_succeed(store, row, depth)):
+                if steps_past(row, rows, run["errors"] or []):  # these may have undone it, so it must not be repeated
+                    return None
                 final.add(row.call_of)
         elif not row.call_of and row.seen_at > latest and _has_returned_error(row):  # and no step has followed
             final.add(row.step_name)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import RunKey
 from rota.sched.base.shell import word
+from rota.sched.model.needs import OPEN
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
 from rota.sched.store.common.children import rows_of
@@ -57,6 +58,14 @@ def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKe
                     found[job_id] |= {call.run} if call else set()
                     below[call.run.job_id if call else edge.waiter].add(job_id)
     return found
+
+
+def call_with_work(store: Any, rows: Sequence[Step]) -> Steps[Step | None]:
+    """The first open call among these rows that has a live or dead child."""
+    for row in (row for row in rows if row.call_id and not row.ended_at):
+        if (yield from store.member_states(row.call_id, 1)).keys() & {"dead", *OPEN}:
+            return row
+    return None
 
 
 def unfit_to_repeat(store: Any, calls: Sequence[Step]) -> Steps[Refusal | None]:
@@ -120,14 +129,12 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
         for edge in (edge for edge in edges if edge.own and waiters[edge.member] == 1):
             (own if edge.regardless else blocked)[edge.waiter] |= below[edge.member]
         for call in (yield from store.callers(sorted(own))) if own else ():
-            run = (yield from _row_of(store, call.run)) if call.open else None
+            run = (yield from row_of(store, call.run)) if call.open else None
             kind = run and run["state"]
             rows = (yield from store.steps_of(call.run)) if kind else []
             row = next((row for row in rows if row.call_id == call.id), None)
-            if not (row and is_awaited(row, rows, run)):
-                found |= dict.fromkeys(
-                    own[call.id], refusal("passed_over" if row else "given_up", parent=call.run.job_id)
-                )
+            if not row:
+                found |= dict.fromkeys(own[call.id], refusal("given_up", parent=call.run.job_id))
             elif kind == "dead":
                 blocked[call.run.job_id] |= own[call.id]
             elif kind == "running" and (row.error or not (yield from store.still_open([call.id]))):
@@ -136,43 +143,12 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
     return found
 
 
-def _row_of(store: Any, run: RunKey) -> Steps[Row | None]:
+def row_of(store: Any, run: RunKey) -> Steps[Row | None]:
     """The row of a run with its `state`, unless the run has ended. A redrive and a pause can make it a job again."""
     for kind in ("dead", "run", "job") * 2:  # it may move between two reads
         for row in (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
             return {**row, "state": row["state"] if kind == "run" else kind}
     return None
-
-
-def is_awaited(call: Step, rows: Sequence[Step], run: Row | None = None) -> bool:
-    """Whether a parent may still want an open call. It may not if it has gone on beside it, as after another failure of a `gather`.
-
-    If the parent has died of the call, it wants it. So a wrong "no" costs one more redrive of the parent (`run`).
-    """
-    if run and (run.get("died_at") or run.get("lineage")):
-        names = [error.get("step") for error in (run["errors"] or [])[-1:] if isinstance(error, dict)]
-        killers = [row for row in rows if row.call_id and not row.ended_at and row.name in names]
-        if call in killers:
-            return True
-        for step in (row for row in rows if not row.is_timer and {*row.paths[:1]} & {*call.paths[1:]}):
-            if _precedes(call, step) and not any(_precedes(killer, step) for killer in killers):
-                return False
-    acted_on = [row for row in rows if row.error and row.ended_at]
-    if not call.error:
-        return not any(str(row.ended_at) >= call.begun_at for row in acted_on)
-    return not any(_has_left(call, error, rows) for error in acted_on if call.tasks and call.began_before(error))
-
-
-def _precedes(call: Step, step: Step) -> bool:
-    """Whether the handler has got an outcome between the beginnings of the two."""
-    return (call.after_turn or 0) < (step.after_turn or 0)
-
-
-def _has_left(call: Step, error: Step, rows: Sequence[Step]) -> bool:
-    """Whether a step after another call's error has begun above a call's task or in a new task, and not in a branch beside it."""
-    steps = [row for row in rows if not row.is_timer]
-    beside = {task for row in steps if row.began_before(error) or row is error for task in row.paths} - {*call.paths}
-    return any(beside.isdisjoint(row.paths) for row in steps if not (row.began_before(error) or row is error))
 
 
 def reopen_calls(store: Any, runs: Collection[RunKey], due: str) -> Steps[list[RunKey]]:
@@ -191,8 +167,7 @@ def _reopen(store: Any, parent: RunKey, call_id: str, due: str) -> Steps[list[Ru
     rows = yield from store.steps_of(parent)
     row = next(row for row in rows if row.call_id == call_id)
     timeout = seconds_between(row.begun_at, row.until) if deadline_of(row.until) else None
-    renews = row.error or (timeout is not None and not row.timed_out)
-    if renews and is_awaited(row, rows, (yield from _row_of(store, parent))):
+    if row.error or (timeout is not None and not row.timed_out):
         below = sorted((yield from unfinished_below(store, call_id))) if timeout else []
         paced = (run["due_at"] for run in (yield from rows_of(store, "run", below)) if is_just_redriven(run))
         until = wait_end(max([due, *paced]), timeout)

@@ -173,7 +173,7 @@ def _redrive_children(
 def _take_along(store: Any, which: DeadFilter, how: Redrive, batch: DeadResult) -> Steps[None]:
     rest = which if which.keys else None
     while rest:
-        done = yield from store.redrive(rest, Redrive(how.by, first=how.first)).steps()
+        done = yield from store.redrive(rest, Redrive(how.by, first=how.first, still_wanted=how.still_wanted)).steps()
         rest = done.rest
         batch.children += [*done.runs, *done.children]
         batch.discarded += done.discarded

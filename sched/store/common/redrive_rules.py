@@ -16,9 +16,10 @@ from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, DeadRow, Form
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.model.step_redrives import repeated, winners_over
-from rota.sched.store.common.dead_children import callers_above, is_awaited, unfit_for_redrive, unfit_to_repeat
+from rota.sched.store.common.dead_children import call_with_work, callers_above, unfit_for_redrive, unfit_to_repeat
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.order import is_ahead
+from rota.sched.store.common.passed_over import passed_over
 from rota.sched.store.common.steps import keeping_steps
 from rota.sched.store.views import Filter
 
@@ -47,6 +48,7 @@ def choose(
         if how:
             yield from _leave_unfit(store, batch, how)
             repeats |= (yield from _steps_to_repeat(store, batch, how)) if how.from_step else {}
+            yield from _leave_passed_over(store, batch, how, repeats)
         batch.runs = fit = fit + batch.runs  # a later run can take the key from an earlier one
         if how and (ids := sorted({key.job_id for key in fit})):
             yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)), which.earlier)
@@ -69,6 +71,7 @@ def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
         rows.append(DeadRow(*key, died_at, run["handler"], True, 0, key in live, took_effect))
     yield from _judge(store, rows, which, Redrive(""), batch)
     yield from _leave_unfit(store, batch, Redrive(""))
+    yield from _leave_passed_over(store, batch, Redrive(""), {})
     lost = yield from store.key_holders(ids)
     for key in batch.runs:
         yield from _one_of_each_key(store, replace(batch, runs=[key]), lost, which.earlier)
@@ -165,6 +168,12 @@ def _leave_unfit(store: Any, batch: DeadResult, how: Redrive) -> Steps[None]:
         leave(batch, [key], why)
 
 
+def _leave_passed_over(store: Any, batch: DeadResult, how: Redrive, repeats: dict[RunKey, list[str]]) -> Steps[None]:
+    runs = {} if how.still_wanted else {key: repeats.get(key, []) for key in batch.runs}
+    for key, why in (yield from passed_over(store, runs)).items():
+        leave(batch, [key], why)
+
+
 def _steps_to_repeat(store: Any, batch: DeadResult, how: Redrive) -> Steps[dict[RunKey, list[str]]]:
     """The steps that a redrive from a step repeats in each run. Moves the runs that have to stay dead to `batch.left`."""
     found, name = {}, str(how.from_step)
@@ -172,12 +181,11 @@ def _steps_to_repeat(store: Any, batch: DeadResult, how: Redrive) -> Steps[dict[
         steps = yield from keeping_steps(store).steps_of(key)
         names = repeated(steps, name)
         kept = [row for row in steps if row.step_name not in names] if how.args or how.arg else []
-        calls = (row for row in kept if row.call_id and not row.ended_at and is_awaited(row, kept))
         if winners := " or ".join(map(repr, winners_over(steps, name)[-3:])):
             leave(batch, [key], refusal("lost_race", step=name, winners=winners))
         elif not names:
             leave(batch, [key], refusal("no_step", step=name))
-        elif call := next(calls, None):
+        elif call := (yield from call_with_work(store, kept)):
             leave(batch, [key], refusal("children_beside", step=call.name))
         elif why := (
             yield from unfit_to_repeat(store, [row for row in steps if row.call_id and row.step_name in names])

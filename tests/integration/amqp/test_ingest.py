@@ -419,7 +419,7 @@ def a_dead_run(store_url, submitter, at="2026-01-01T00:00:00Z"):
 async def test_dead_runs_can_be_redriven_by_command(store, store_url, broker_url, service):
     run, user = a_dead_run(store_url, service.user), service.user
     async with scheduler(store_url, broker_url):
-        service.publish({"runs": [run], "from_step": "pay"}, kind="job.redrive")
+        service.publish({"runs": [run], "from_step": "pay", "still_wanted": True}, kind="job.redrive")
         assert "no stored step 'pay'" in (await answer(service))[1]["refused"][0]["reason"]
         service.publish({"queue": "mail", "args": {"to": "new"}, "rate": 10}, kind="job.redrive")
         assert (await answer(service))[1] == {

@@ -6,7 +6,7 @@ from contextlib import suppress
 from datetime import date
 
 import pytest
-from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, NoRetry, ResultLost, Retry, Submission, after
+from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
 from rota.cli.commands.changes import _of_members
 from rota.cli.commands.redrive import _Report
 from rota.cli.render.rows import reason
@@ -952,95 +952,6 @@ def test_a_redrive_of_the_parent_reports_a_dead_grandchild_below_a_live_child(sh
 
 
 @on_two
-@pytest.mark.parametrize("undoing", ["step", "tasks"])
-def test_no_redrive_runs_the_second_dead_child_of_a_gather_after_the_undoing(shop, day, undoing):
-    async def flow(ctx: Context):
-        try:
-            await asyncio.gather(ctx.acall("flight", day.call(1)), ctx.acall("hotel", day.call(2)))
-        except ChildFailed:
-            await (ctx.astep("undo", int) if undoing == "step" else asyncio.gather(ctx.astep("undo", int)))
-            raise
-
-    shop.failing = {1, 2}
-    shop.submit(flow)
-    settle(shop)
-    shop.failing = set()
-    for which in ({"handler": "day"}, {"handler": "flow"}, {"everything": True}):
-        shop.client.redrive(**which)
-        settle(shop)
-    assert sorted(shop.calls) == [1, 2]
-
-
-@on_two
-@pytest.mark.parametrize("cause", ["raised", "race"])
-def test_no_redrive_runs_a_child_after_an_undoing_that_no_stored_error_has_caused(shop, day, cause):
-    async def check(ctx):
-        await ctx.asleep("think", "10s")
-        assert cause == "race"
-
-    async def flow(ctx: Context):
-        tasks = map(asyncio.ensure_future, (check(ctx), ctx.acall("hotel", day.call(2), after("20s"))))
-        with suppress(AssertionError):
-            await next(asyncio.as_completed([*tasks]))
-        await ctx.astep("undo", int)
-        raise NoRetry
-
-    shop.failing = {2}
-    shop.submit(flow)
-    for seconds in (0, 11, 10):
-        settle(shop, seconds)
-    shop.failing = set()
-    for which in ({"handler": "day"}, {"handler": "flow"}, {"everything": True}):
-        shop.client.redrive(**which)
-        settle(shop)
-    assert shop.calls == [2]
-
-
-@on_two
-def test_a_redrive_runs_the_background_child_of_which_its_parent_has_died_after_a_fallback(shop, day):
-    async def flow(ctx: Context):
-        refund = asyncio.create_task(ctx.acall("refund", day.call(2), after("20s")))
-        try:
-            await ctx.acall("mail", day.call(1))
-        except ChildFailed:
-            await ctx.astep("sms", int)
-        return (await refund).day
-
-    shop.failing = {1, 2}
-    job = shop.submit(flow)
-    for seconds in (0, 21):
-        settle(shop, seconds)
-    shop.failing = set()
-    assert shop.client.redrive(job).left == {}
-    settle(shop)
-    assert shop.client.wait(job, 0) == 2
-
-
-@on_two
-def test_a_fallback_in_one_branch_does_not_keep_a_redrive_from_finishing_the_others(shop, day):
-    async def optional(ctx):
-        try:
-            await ctx.acall("optional", day.call(1))
-        except ChildFailed:
-            await ctx.astep("fallback", int)
-
-    async def flow(ctx: Context):
-        calls = (ctx.acall(f"day {n}", day.call(n), after(f"{n}0s")) for n in (2, 3))
-        await asyncio.gather(optional(ctx), *calls)
-
-    shop.failing = {1, 2, 3}
-    job = shop.submit(flow)
-    for seconds in (0, 21, 10):
-        settle(shop, seconds)
-    shop.failing = set()
-    for kinds in (["passed_over"], []):
-        done = shop.client.redrive(job)
-        assert (len(done.children), [*done.kinds.values()]) == (1, kinds)
-        settle(shop)
-    assert shop.client.get(job).state == "succeeded"
-
-
-@on_two
 def test_a_selected_job_that_died_after_the_parent_above_it_is_due_with_that_parent(shop, day):
     async def flow(ctx: Context):
         needs = [Submission(day.call(2), after("10s"), key="k")]
@@ -1145,23 +1056,6 @@ def test_a_refused_run_does_not_use_up_the_limit_of_a_redrive(shop, day):
     for job, more in zip(later, (True, False), strict=True):
         done = shop.client.redrive(handler="day", limit=1)
         assert ([key.job_id for key in done.runs], [*done.kinds.values()], done.more) == ([job], ["given_up"], more)
-
-
-@on_two
-def test_a_redrive_of_the_parent_leaves_out_the_other_child_of_a_gather_that_it_has_undone(shop, day):
-    async def flow(ctx: Context):
-        with suppress(ChildFailed):
-            await asyncio.gather(ctx.acall("a", day.call(1)), ctx.acall("b", day.call(2), after(60)))
-        await ctx.acall("mail", day.call(3))
-
-    shop.failing = {1, 2, 3}
-    job = shop.submit(flow)
-    settle(shop)
-    settle(shop, 61)
-    shop.failing.clear()
-    shop.client.redrive(job)
-    settle(shop)
-    assert shop.calls == [1, 3, 2, 3]
 
 
 @on_two
