@@ -85,7 +85,13 @@ FEW_JOBS = 100
     },
 )
 def redrive(
-    runs: list[str] | None, client: Client, rate: float | None, args: dict[str, Any] | None, **which: Any
+    runs: list[str] | None,
+    client: Client,
+    rate: float | None,
+    args: dict[str, Any] | None,
+    *,
+    still_wanted: bool,
+    **which: Any,
 ) -> None:
     """Run dead runs again.
 
@@ -101,7 +107,7 @@ def redrive(
     some = None
     if pairs or args:
         args, some = _read_for(client, _selected(client, runs or [], which), args, pairs)
-    which |= {"args": args, "set_arg": some, "per_second": rate, "from_step": from_step}
+    which |= {"args": args, "set_arg": some, "per_second": rate, "from_step": from_step, "still_wanted": still_wanted}
     _carry_out(client.redrive, "redriven", runs or [], **which)
 
 
@@ -160,7 +166,7 @@ def _say_refusals(refusals: Sequence[tuple[str | None, str]]) -> None:
     for kind in dict.fromkeys(kind for kind, _ in refusals):
         counts = [*Counter(why for its, why in refusals if its == kind).items()]
         for why, n in counts[:FEW_REASONS]:
-            output.say(f"{n} still dead: {why}")
+            output.say(f"{n} {why}" if kind == "elsewhere" else f"{n} still dead: {why}")
         if more := sum(n for _, n in counts[FEW_REASONS:]):
             output.say(f"{more} more still dead for such a reason: --json lists each run")
 

@@ -50,19 +50,13 @@ def winners_over(steps: Collection[Step], name: str) -> list[str]:
 def steps_past(call: Step, steps: Collection[Step], errors: Sequence[Any] | None) -> list[Step]:
     """The steps with which a handler may have gone on without an open call, in their order. `errors` are those of its run.
 
-    These are all that began after the call. But the branches beside the call, as in the same `gather`, do not count if nothing
-    suggests an undoing: the handler has acted on no error since, and its last failure, if any, came from an open call.
-    If `errors` is None, they count.
+    These are all that began after the call. Only those that other tasks began together with it, as in one `gather`, do not count,
+    unless the run has last failed of anything but an open call. They may then be an undoing after an error outside the steps.
     """
-    began = call.after_turn or 0
+    began, open_calls = call.after_turn or 0, [step.name for step in steps if step.call_id and not step.ended_at]
     later = [step for step in steps if not step.is_timer and (step.after_turn or 0, step.number) > (began, call.number)]
-    open_calls = [step.name for step in steps if step.call_id and not step.ended_at]
-    plain = errors is not None and all(
-        isinstance(last, dict) and last.get("step") in open_calls for last in errors[-1:]
-    )
-    if plain and not any(step.error and step.ended_at and step.seen_at > began for step in steps):
-        beside = {task for step in steps if (step.after_turn or 0) <= began for task in step.paths} - {*call.paths}
-        later = [step for step in later if beside.isdisjoint(step.paths)]
+    if all(isinstance(last, dict) and last.get("step") in open_calls for last in (errors or [])[-1:]):
+        later = [step for step in later if (step.after_turn or 0) > began or {*step.paths[:1]} & {*call.paths}]
     return sorted(later, key=lambda step: step.number)
 
 

@@ -42,7 +42,7 @@ def _redrive(store: Any, run: Row, rows: Sequence[Step], depth: int) -> Steps[st
     for row in calls:
         if not row.ended_at:
             if not (yield from _can_succeed(store, row, depth)):
-                if steps_past(row, rows, run["errors"] or []):  # these may have undone it, so it must not be repeated
+                if steps_past(row, rows, run["errors"]):  # these may have undone it, so it must not be repeated
                     return None
                 final.add(row.call_of)
         elif not row.call_of and row.seen_at > latest and _has_returned_error(row):  # and no step has followed

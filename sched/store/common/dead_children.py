@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import RunKey
 from rota.sched.base.shell import word
+from rota.sched.model.attempts import has_failed_after_commit
 from rota.sched.model.needs import OPEN
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
@@ -130,7 +131,7 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
             (own if edge.regardless else blocked)[edge.waiter] |= below[edge.member]
         for call in (yield from store.callers(sorted(own))) if own else ():
             run = (yield from row_of(store, call.run)) if call.open else None
-            kind = run and run["state"]
+            kind = run and not has_failed_after_commit(run["errors"] or []) and run["state"]  # that is the end, too
             rows = (yield from store.steps_of(call.run)) if kind else []
             row = next((row for row in rows if row.call_id == call.id), None)
             if not row:

@@ -1,11 +1,13 @@
 """Redrives of a child whose async parent has begun other steps while the call was open."""
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import pytest
 from rota import ChildFailed, Context, NoRetry, Retry, Submission, UsageError, after
-from rota.cli.commands.redrive import _Report
+from rota.cli import common
+from rota.cli.main import app as cli
+from typer.testing import CliRunner
 
 from tests.store.steps import test_children
 from tests.store.steps.test_children import child, on_two, settle
@@ -15,8 +17,15 @@ shop, day = test_children.shop, test_children.day
 FLIGHT, HOTEL, UNDO = 1, 2, 3
 
 
+def started(call):
+    """A task whose error asyncio does not log later, during some other test."""
+    task = asyncio.ensure_future(call)
+    task.add_done_callback(lambda done: done.cancelled() or done.exception())
+    return task
+
+
 def hotel(ctx, day, **options):
-    return asyncio.ensure_future(ctx.acall("hotel", day.call(HOTEL), after("20s"), **options))
+    return started(ctx.acall("hotel", day.call(HOTEL), after("20s"), **options))
 
 
 async def decline(ctx):
@@ -48,7 +57,7 @@ async def failed_undoing(ctx, day):
 
 
 async def lost_race(ctx, day):
-    await next(asyncio.as_completed([hotel(ctx, day), asyncio.ensure_future(ctx.asleep("deadline", "10s"))]))
+    await next(asyncio.as_completed([hotel(ctx, day), started(ctx.asleep("deadline", "10s"))]))
     await ctx.astep("undo", int)
     raise NoRetry
 
@@ -81,6 +90,14 @@ async def failed_undoing_in_a_branch(ctx, day):
     await asyncio.gather(hotel(ctx, day), flight())
 
 
+async def undoing_in_a_branch_of_a_parent_that_dies_of_the_child(ctx, day):
+    async def pay():
+        await ctx.asleep("declined", "10s")
+        await ctx.astep("undo", int)
+
+    await asyncio.gather(hotel(ctx, day), pay())
+
+
 async def no_outcome_before_the_undoing(ctx, day):
     hotel(ctx, day)
     await asyncio.sleep(0.01)
@@ -109,6 +126,7 @@ def outage(shop, flow):
         awaited_after_the_undoing,
         undoing_in_a_branch,
         failed_undoing_in_a_branch,
+        undoing_in_a_branch_of_a_parent_that_dies_of_the_child,
         no_outcome_before_the_undoing,
     ],
 )
@@ -186,14 +204,11 @@ def test_a_shared_job_neither_starts_nor_cancels_a_child_that_its_parent_may_hav
 
 
 @on_two
-def test_a_plain_redrive_finishes_branches_that_run_side_by_side(shop, day):
-    async def branch(ctx, n):
-        for name in "ab"[:n]:
-            await ctx.astep(f"{name} {n}", int)
-        return (await ctx.acall(f"book {n}", day.call(n), after("5s"))).day
-
+def test_a_plain_redrive_finishes_the_calls_of_one_gather(shop, day):
     async def flow(ctx: Context):
-        return await asyncio.gather(*(branch(ctx, n) for n in range(1, 4)))
+        await ctx.astep("prepare", int)
+        calls = (ctx.acall(f"book {n}", day.call(n), after(f"{n}s")) for n in range(1, 4))
+        return [each.day for each in (await asyncio.gather(*calls, ctx.astep("mail", int)))[:3]]
 
     job = outage(shop, flow)
     assert shop.client.explain(job)[0].remedy.split()[:2] == ["rota", "redrive"]
@@ -205,7 +220,58 @@ def test_a_plain_redrive_finishes_branches_that_run_side_by_side(shop, day):
 
 
 @on_two
-def test_a_redrive_by_filter_prints_only_the_first_refusals_of_a_kind(shop, day, capsys):
+def test_a_refusal_names_each_call_that_the_flag_would_release(shop, day):
+    async def flow(ctx: Context):
+        audit = started(ctx.acall("audit", day.call(FLIGHT), after("20s")))
+        with suppress(NoRetry):
+            await lost_race(ctx, day)
+        await audit
+
+    (why,) = shop.client.redrive(outage(shop, flow)).left.values()
+    named = ["(2 in all)", "'audit'", "'hotel'", "'undo'", *(run["job_id"] for run in shop.client.dead(handler="day"))]
+    assert [each in why for each in named] == [True] * 6
+
+
+@on_two
+def test_no_redrive_runs_the_child_of_a_parent_that_has_died_after_its_commit(shop, day):
+    def flow(ctx: Context):
+        try:
+            ctx.call("hotel", day.call(HOTEL))
+        except ChildFailed:
+            with ctx.transaction():
+                shop.charge(ctx, -1)
+            raise
+
+    outage(shop, flow)
+    assert sorted(shop.client.redrive(everything=True).kinds.values()) == ["given_up", "took_effect"]
+
+
+@on_every_store
+@pytest.mark.parametrize("below", ["child", "needed"])
+@pytest.mark.parametrize("leaves", ["open", "cancelled", "cancelled by a live parent"])
+def test_no_redrive_runs_a_job_below_a_call_that_its_parent_has_left(shop, day, below, leaves):
+    def middle(ctx: Context):
+        ctx.call_all("rooms", [(day.call(HOTEL), after("20s")), (day.call(9), after("1d"))])
+
+    async def flow(ctx: Context):
+        needs = [Submission(day.call(FLIGHT), after("20s"), key="k")]
+        call = hotel(ctx, day, needs=needs) if below == "needed" else started(ctx.acall("m", inner.call()))
+        await asyncio.wait([call, started(ctx.asleep("late", "10s"))], return_when="FIRST_COMPLETED")
+        if leaves != "open":
+            call.cancel()
+            await asyncio.wait([call])
+        await ctx.astep("undo", int)
+        if "live" in leaves:
+            await ctx.asleep("later", "1d")
+
+    inner = child(shop, middle)
+    outage(shop, flow)
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"]
+    assert len(shop.client.redrive(everything=True, still_wanted=True)) == 1
+
+
+@on_two
+def test_a_redrive_by_filter_prints_only_the_first_refusals_of_a_kind(shop, day, monkeypatch):
     async def flow(ctx: Context):
         await lost_race(ctx, day)
 
@@ -215,7 +281,11 @@ def test_a_redrive_by_filter_prints_only_the_first_refusals_of_a_kind(shop, day,
         shop.client.submit(shop.app.handlers["flow"].call())
     for seconds in (0, 11, 10):
         settle(shop, seconds)
-    _Report("redriven", named=False, dry_run=False).end(shop.client.redrive(everything=True))
-    lines = capsys.readouterr().out.splitlines()
-    assert [line.split()[0] for line in lines] == ["no", "2", "2", "2", "4"]
-    assert "--json" in lines[-1]
+    monkeypatch.setattr(common, "client", lambda _: nullcontext(shop.client))
+    lines = CliRunner().invoke(cli, ["redrive", "--all"]).output.splitlines()
+    assert ([line.split()[0] for line in lines], "--json" in lines[-1]) == (["no", "2", "2", "2", "4"], True)
+    done = CliRunner().invoke(cli, ["redrive", "--handler", "day", "--still-wanted", "--set-arg", "n=9"])
+    assert (done.output, [run["args"] for run in shop.client.runs(handler="day")]) == (
+        "5 runs redriven\n",
+        [{"n": 9}] * 5,
+    )
