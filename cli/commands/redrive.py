@@ -80,7 +80,7 @@ FEW_JOBS = 100
         ),
         "still_wanted": flag(
             "--still-wanted",
-            "Also redrive children whose parents began other steps while the call was open, and did not undo them.",
+            "Also redrive the runs that Rota refuses only because their work may have been undone or given up.",
         ),
     },
 )

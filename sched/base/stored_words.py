@@ -16,6 +16,8 @@ KNOWN_TO_CELERY = (DISCARDED, EXPECTED, "the task has expired")
 AMBIGUOUS = "is in more than one app"
 """Follows a handler's name in a refusal. A client of the broker then tries the full name."""
 NEEDS_JOB, _THROUGH = "it needs job ", ", which cannot run, because "
+OUTSIDE = "a submit, signal or commit outside the steps"
+"""Stands in the place of a step's name, if the handler has acted on an error in that way (`FailedStep.then`)."""
 SERIES = "from this one to"
 """The words before the last tick in the reason of a series of skipped ticks."""
 

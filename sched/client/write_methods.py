@@ -462,8 +462,8 @@ class WriteMethods(Base):
             set_arg: new values for some arguments, by name. The others stay. (`arg` is a filter here.)
             from_step: repeat this step, and those that began after the handler had got its outcome. Default:
                 continue after the last step.
-            still_wanted: also redrive a child and its parent if the parent began other steps while the call was open. Pass
-                this only if those steps have not undone the child's work.
+            still_wanted: also redrive the runs that Rota refuses only because their work may have been undone or given up.
+                Pass this only after you have checked what the refusal names.
             per_second: the rate at which the runs start. Default: all at once.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called after each batch, with the result of the batch and the total number of dead runs

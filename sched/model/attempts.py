@@ -11,6 +11,7 @@ import json
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from rota.sched.base.errors import ResultLost, RunFailed
+from rota.sched.base.stored_words import OUTSIDE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -278,6 +279,13 @@ NEVER_CAME = (
 def has_failed_after_commit(errors: object) -> bool:
     """Whether the decoded `errors` of a run include one that was raised after its completion had committed."""
     return isinstance(errors, list) and any(isinstance(each, dict) and AFTER_COMMIT in each for each in errors)
+
+
+def has_acted_outside(errors: object) -> bool:
+    """Whether the handler has acted outside its steps on the last of a run's decoded `errors`."""
+    return isinstance(errors, list) and any(
+        isinstance(each, dict) and each.get("then") == OUTSIDE for each in errors[-1:]
+    )
 
 
 def result_of(run: str, outcome: str, reason: Any, result: Any, *, failed_after_commit: bool = False) -> Any:

@@ -123,6 +123,7 @@ class DeadRow(NamedTuple):
     revived: whether a live run exists again for the same job and scheduled time (tick).
     failed_after_commit: whether its handler failed after `ctx.transaction()` had committed, so that the run has taken effect.
     args: its arguments, as JSON text. A store may replace large ones by LEFT_OUT_JSON.
+    acted_outside: see `has_acted_outside`.
     """
 
     job_id: str
@@ -135,6 +136,7 @@ class DeadRow(NamedTuple):
     failed_after_commit: bool = False
     args: str = "{}"
     order_key: str | None = None
+    acted_outside: bool = False
 
     @property
     def key(self) -> RunKey:

@@ -51,8 +51,6 @@ released: this worker has handed the run back, for example in a drain. It ignore
 """
 
 NOT_REPEATED = "and it may have done a part of its work, which must not be repeated without a redrive"
-OUTSIDE = "a submit, signal or commit outside the steps"
-"""Stands in the place of a step's name, if the handler has acted on an error in that way (`FailedStep.then`)."""
 
 
 class Block(Protocol):

@@ -16,13 +16,13 @@ from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.base.masks import mask_text
 from rota.sched.base.shell import word
 from rota.sched.base.storable import clean
+from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
 from rota.sched.model.attempts import AFTER_COMMIT, NO_RESULT, End, Fault, entry
 from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.policy import Retry, is_one_of
 from rota.sched.model.run import pause_without_handler
 from rota.workers.attempts import results
-from rota.workers.attempts.attempt import OUTSIDE
 from rota.workers.attempts.log_buffer import masked
 from rota.workers.attempts.tracebacks import traceback_of
 

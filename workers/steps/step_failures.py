@@ -16,10 +16,11 @@ from traceback import walk_tb
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.callables import is_of_app
 from rota.sched.handlers.exceptions import NoRetry, NoSignal, RetryAfter, Snooze
 from rota.sched.model.policy import Retry
-from rota.workers.attempts.attempt import OUTSIDE, FailedStep
+from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import summary_of, verdict_in
 from rota.workers.runtime.left_threads import forget
 from rota.workers.steps.tasks.branches import handled_by, held_by, in_branch

@@ -9,11 +9,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError, Superseded, Unreachable
+from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import NoRetry, RetryAfter, Snooze, Suspend, UnknownArgument
 from rota.sched.model.policy import Retry
 from rota.sched.model.steps import SHOWN_BYTES, Step, timer_name
 from rota.sched.store.common.steps import stored_steps
-from rota.workers.attempts.attempt import OUTSIDE, FailedStep
+from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import describe, verdict_in
 from rota.workers.commits.transaction import TURN
 from rota.workers.steps import log

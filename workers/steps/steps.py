@@ -21,6 +21,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageError
+from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, Suspend
 from rota.sched.handlers.steps import retry_of
@@ -28,7 +29,7 @@ from rota.sched.model.steps import Step, call_name, check_name, deal, in_turns
 from rota.sched.store.common.children import ends_of_calls
 from rota.sched.store.common.steps import first_signals, stored_steps
 from rota.sched.store.transaction import run_awaited, run_now, transaction
-from rota.workers.attempts.attempt import OUTSIDE, FailedStep, Halt
+from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import describe, judge, summary_of, unsure, verdict_in
 from rota.workers.commits.transaction import TURN, refuse_if_over
 from rota.workers.steps import log, step_outcomes

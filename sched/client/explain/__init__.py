@@ -89,8 +89,21 @@ def _findings(view: JobView, status: StatusView, target: str, schedule: Row | No
     found += own_time(job, status.now)
     if job and job["overdue"]:
         found.insert(0, Finding("overdue", say("overdue", expected=job["overdue"])))
+    if any(
+        task_of(row).name for row in (job or {}, *view.runs)
+    ):  # `rota worker` would add the schedules of a running beat
+        found = [*map(_for_celery, found)]
     explained = view.runs or view.dead or view.needs or stopped
     return [*(found or [forgotten(status, target)]), *(() if explained else _key_used(view, target))]
+
+
+def _for_celery(finding: Finding) -> Finding:
+    match finding.remedy:
+        case ("worker", {"queue": queue}):
+            return finding._replace(remedy=do("celery_worker", queue=queue))
+        case ("larger_worker", {"queue": queue}):
+            return finding._replace(remedy=do("larger_celery_worker", queue=queue))
+    return finding
 
 
 def _of_waits(view: JobView, status: StatusView, *, stopped: bool) -> list[Finding]:

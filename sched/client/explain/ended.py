@@ -60,6 +60,8 @@ def dead(run: Row) -> Finding:
     if not run.get("refusal"):
         if is_in_group(run):
             facts += say("in_chord")
+        if run.get("on_dead"):
+            facts += say("cleaned_up", handler=run["on_dead"])
         if run.get("redrive", PLAIN) is None:
             facts += say("no_safe_redrive", job=run["job_id"])
         if step := redrive_of(run):
@@ -71,7 +73,7 @@ def dead(run: Row) -> Finding:
         facts += say("took_effect")
     else:
         facts += say("refused", refusal=run["refusal"])
-    unsure = run["refusal_kind"] in {"being_handled", "passed_over"}
+    unsure = run["refusal_kind"] in {"being_handled", "passed_over", "acted_outside"}
     return Finding("dead", facts, do("show", target=target) if unsure else do("discard", run=run))
 
 

@@ -157,6 +157,7 @@ FACTS = {
     # Dead runs.
     "dead": "{run:The} failed for good at {run[died_at]:time}: {run[reason]}.",
     "in_chord": "If its group is the header of a chord, a redrive does not run the body: send the chord again.",
+    "cleaned_up": "Its on_dead handler is {handler}, so before a redrive, check that this has not undone or cancelled the work.",
     "no_safe_redrive": "A plain redrive may not make all its children succeed, and --from-step may repeat their work. `rota members {job:short} --deep` shows what has become of each.",
     "dead_and_replaced": "Job {job:short} has replaced it, so it never runs again.",
     "took_effect": "Its transaction has committed, so submit a job for the rest of its work.",
@@ -199,6 +200,8 @@ REMEDIES = {
     "scheduler": "rota scheduler",
     "worker": "rota worker MODULE:app --queue {queue}",
     "larger_worker": "rota worker MODULE:app --queue {queue} --concurrency N",
+    "celery_worker": "celery -A PROJECT worker --queues {queue}",
+    "larger_celery_worker": "celery -A PROJECT worker --queues {queue} --concurrency N",
     "resume": "rota resume {target}",
     "resume_members": "rota resume {job:short} --members",
     "resume_queue": "rota resume --queue {queue}",

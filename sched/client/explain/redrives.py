@@ -10,6 +10,7 @@ from rota.sched.model.children import outcomes_of
 from rota.sched.model.needs import OPEN
 from rota.sched.model.step_redrives import repeated, steps_past
 from rota.sched.store.common.children import rows_of
+from rota.sched.store.common.passed_over import own_on_dead
 from rota.sched.store.common.redrive_rules import with_refusals
 from rota.sched.store.optional import Children, lacks
 
@@ -25,11 +26,12 @@ DEEPEST = 100
 
 
 def with_redrives(store: Any, runs: Sequence[Row], depth: int = 0) -> Steps[list[Row]]:
-    """Adds `refusal` to dead runs, and `redrive` (see `redrive_of`) to those that have called children."""
+    """Adds `refusal` and `on_dead` to dead runs, and `redrive` (see `redrive_of`) to those that have called children."""
     found = (yield from with_refusals(store, runs)) if runs else []
     calls = [] if lacks(store, Children) else (yield from store.calls_of(sorted({run["job_id"] for run in runs})))
     parents = {call.run for call in calls}
     for run in found:
+        run["on_dead"] = None if depth else (yield from own_on_dead(store, run))
         if (key := RunKey(run["job_id"], run["scheduled_for"])) in parents and not (run["refusal"] or has_acted(run)):
             run["redrive"] = yield from _redrive(store, run, (yield from store.steps_of(key)), depth)
     return found

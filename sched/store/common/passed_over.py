@@ -1,8 +1,9 @@
 """Finds the redrives that would run a child of which Rota cannot know whether its parent still wants it.
 
-An async parent can go on while a call is open, as after a failed `gather` or a lost race. Its later steps may have undone the
-child's work, or may be unrelated to it. The stored steps look the same in both cases, and either guess can spoil a saga. So Rota
-redrives neither the child nor the parent, until a user ends the child or says that it is `still_wanted`.
+A parent with tasks or threads can go on while a call is open, as after a failed `gather` or a lost race. Its later steps may have
+undone the child's work, or may be unrelated to it. The same holds for its `on_dead` job, and for what it will do after a wait that
+has become due. The store looks the same in both cases, and either guess can spoil a saga. So Rota redrives neither the child nor
+the parent, until a user ends the child or says that it is `still_wanted`.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import RunKey
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.step_redrives import steps_past
@@ -19,10 +21,12 @@ from rota.sched.store.common.needs.graph import above, left_of, unfinished_below
 from rota.sched.store.optional import Children, lacks
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Mapping, Sequence
 
     from rota.sched.model.children import ChildCall
+    from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row
 
 
 FEW = 10
@@ -38,7 +42,7 @@ def passed_over(store: Any, runs: Mapping[RunKey, Collection[str]]) -> Steps[dic
         return {}
     doubts, parents = defaultdict[RunKey, list[str]](list), (yield from _calls_below(store, runs))
     for call in sorted({*parents, *(yield from _calls_above(store, {key.job_id for key in runs}))}):
-        if why := (yield from _doubt(store, call)):
+        if why := (yield from _doubt(store, call, runs.get(call.run, ()))):
             below = yield from unfinished_below(store, call.id)
             for key in {*parents.get(call, ()), *(key for key in runs if key.job_id in below)}:
                 doubts[key].append(why.text)
@@ -52,10 +56,10 @@ def _calls_below(store: Any, runs: Mapping[RunKey, Collection[str]]) -> Steps[di
         if not (call.open and call.run in runs):
             continue
         rows = (yield from store.steps_of(call.run)) if runs[call.run] else ()
-        if not any(row.call_id == call.id and row.step_name in runs[call.run] for row in rows):
-            below = sorted((yield from unfinished_below(store, call.id)))
-            for each in (call, *((yield from store.calls_of(below)) if below else ())):
-                found[each].append(call.run)
+        repeats = any(row.call_id == call.id and row.step_name in runs[call.run] for row in rows)
+        below = [] if repeats else sorted((yield from unfinished_below(store, call.id)))
+        for each in (call, *((yield from store.calls_of(below)) if below else ())):
+            found[each].append(call.run)
     return {call: keys for call, keys in found.items() if call.open}
 
 
@@ -68,19 +72,46 @@ def _calls_above(store: Any, ids: set[str]) -> Steps[set[ChildCall]]:
     return found
 
 
-def _doubt(store: Any, call: ChildCall) -> Steps[Refusal | None]:
-    """Describes a call that has dead jobs, if its parent has passed or left it."""
+def _doubt(store: Any, call: ChildCall, repeats: Collection[str]) -> Steps[Refusal | None]:
+    """Describes a call that has dead jobs, if its parent has left it or may have. The redrive deletes the rows in `repeats`."""
     run, rows = (yield from row_of(store, call.run)), (yield from store.steps_of(call.run))
     row = next((row for row in rows if row.call_id == call.id), None)
-    awaited = run and row and call.open
-    past = steps_past(row, rows, run["errors"]) if run and row and awaited else []
-    if not past and (awaited or (row and row.error)):  # `dead_children.py` decides on a call that has failed for good
-        return None
-    own = yield from left_of(store, call.id)
-    if not (own and (yield from rows_of(store, "dead", sorted((yield from unfinished_below(store, call.id)))))):
+    if run and row and call.open:
+        why = yield from _passed(store, call, run, rows, repeats)
+    else:  # `dead_children.py` decides on a call that has failed for good
+        why = None if row and row.error else refusal("left_call", call=call.name)
+    own = (yield from left_of(store, call.id)) if why else {}
+    if not (why and own and (yield from rows_of(store, "dead", sorted((yield from unfinished_below(store, call.id)))))):
         return None
     dead = sorted(job for job, state in own.items() if state == "dead") or sorted(own)  # or blocked by a shared job
-    parent, name, number, jobs = call.run.job_id, call.name, len(dead), " ".join(dead[:FEW])
-    if steps := ", ".join(repr(step.name) for step in past[:FEW]):
-        return refusal("passed_call", parent=parent, call=name, steps=steps, number=number, jobs=jobs)
-    return refusal("left_call", parent=parent, call=name, number=number, jobs=jobs)
+    return refusal("doubted_call", parent=call.run.job_id, why=why.text, number=len(dead), jobs=" ".join(dead[:FEW]))
+
+
+def _passed(
+    store: Any, call: ChildCall, run: Row, rows: Sequence[Step], repeats: Collection[str]
+) -> Steps[Refusal | None]:
+    """Says what may have undone the work of an open call, or may do that as soon as its parent resumes."""
+    row = next(row for row in rows if row.call_id == call.id)
+    kept = {each.step_name for each in rows} - {
+        *(repeats if row.step_name in repeats else ())
+    }  # unless all begins anew
+    if past := [step for step in steps_past(row, rows, run["errors"]) if step.step_name in kept]:
+        return refusal("passed_call", call=call.name, steps=_names(past))
+    if waits := [row for row in rows if row.step_name in kept and row.until and not (row.ended_at or row.call_id)]:
+        now, sent = rfc3339((yield from store.clock())), dict((yield from store.first_signals(call.run)))
+        if over := [wait for wait in waits if str(wait.until) <= now or sent.keys() & (wait.signals or ())]:
+            return refusal("overtaken_call", call=call.name, steps=_names(over))
+    if run["state"] == "dead" and (handler := (yield from own_on_dead(store, run))):
+        return refusal("reported_call", call=call.name, handler=handler)
+    return None
+
+
+def own_on_dead(store: Any, run: Row) -> Steps[str | None]:
+    """The `on_dead` of a run's own handler, which may clean up. That of a whole app knows too little of a job to undo it."""
+    known = (yield from store.known_handlers([run["handler"]])).get(run["handler"])
+    own = known.options.get("on_dead", {}).get("own") if known else None
+    return str(own["handler"]) if own else None
+
+
+def _names(steps: Sequence[Step]) -> str:
+    return ", ".join([*dict.fromkeys(repr(step.name) for step in steps)][:FEW])

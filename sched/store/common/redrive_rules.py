@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey, short
 from rota.sched.handlers.signature import check_args
-from rota.sched.model.attempts import has_failed_after_commit
+from rota.sched.model.attempts import has_acted_outside, has_failed_after_commit
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, DeadRow, FormerKeys, Redrive
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.states import LISTED_STATES
@@ -67,8 +67,8 @@ def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
     rows = []
     for run in runs:
         key, died_at = _key(run), datetime.fromisoformat(run["died_at"])
-        took_effect = has_failed_after_commit(run["errors"])
-        rows.append(DeadRow(*key, died_at, run["handler"], True, 0, key in live, took_effect))
+        took_effect, acted = has_failed_after_commit(run["errors"]), has_acted_outside(run["errors"])
+        rows.append(DeadRow(*key, died_at, run["handler"], True, 0, key in live, took_effect, acted_outside=acted))
     yield from _judge(store, rows, which, Redrive(""), batch)
     yield from _leave_unfit(store, batch, Redrive(""))
     yield from _leave_passed_over(store, batch, Redrive(""), {})
@@ -114,6 +114,8 @@ def _judge(
             batch.misfits.add(misfits[row].text)
         elif how and (row.revived or row.failed_after_commit):
             leave(batch, [row.key], refusal("alive" if row.revived else "took_effect"))
+        elif how and row.acted_outside and not how.still_wanted:
+            leave(batch, [row.key], refusal("acted_outside"))
     batch.runs = [row.key for row in rows if row.key not in batch.left]
 
 

@@ -11,6 +11,7 @@ import sqlalchemy as sa
 from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.access import covered
+from rota.sched.model.attempts import has_acted_outside
 from rota.sched.model.dead import DeadRow, has_cause, mentions
 from rota.sched.model.filters import escaped, has_args
 from rota.sched.model.job import INHERITED
@@ -187,6 +188,5 @@ def _dead_rows(runs: Sequence[Run], which: DeadFilter) -> Steps[list[DeadRow]]:
 def _dead_row(run: Run, *, matches: bool) -> DeadRow:
     redrives = len(json.loads(run.lineage or "[]"))
     died_at = datetime.fromisoformat(str(run.ended_at))
-    return DeadRow(
-        *run.key, died_at, run.handler, matches, redrives, False, run.failed_after_commit, run.args, run.order_key
-    )
+    row = DeadRow(*run.key, died_at, run.handler, matches, redrives, False, run.failed_after_commit, run.args)
+    return row._replace(order_key=run.order_key, acted_outside=has_acted_outside(json.loads(run.errors or "[]")))

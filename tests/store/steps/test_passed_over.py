@@ -4,7 +4,7 @@ import asyncio
 from contextlib import nullcontext, suppress
 
 import pytest
-from rota import ChildFailed, Context, NoRetry, Retry, Submission, UsageError, after
+from rota import ChildFailed, Context, DeadRun, NoRetry, Retry, Submission, UsageError, after
 from rota.cli import common
 from rota.cli.main import app as cli
 from typer.testing import CliRunner
@@ -289,3 +289,70 @@ def test_a_redrive_by_filter_prints_only_the_first_refusals_of_a_kind(shop, day,
         "5 runs redriven\n",
         [{"n": 9}] * 5,
     )
+
+
+@on_two
+def test_a_redrive_from_the_call_keeps_the_undoing_beside_it_and_so_asks(shop, day):
+    async def flow(ctx: Context):
+        await ctx.astep("prepare", int)
+        await undoing_in_a_branch_of_a_parent_that_dies_of_the_child(ctx, day)
+
+    job = outage(shop, flow)
+    assert [*shop.client.redrive(job, from_step="hotel").kinds.values()] == ["passed_over"]
+    assert len(shop.client.redrive(job, from_step="prepare")) == 1
+
+
+@on_every_store
+@pytest.mark.parametrize("comes", ["nothing", "deadline", "signal"])
+def test_a_redrive_asks_if_the_call_would_lose_its_race_at_once(shop, day, comes):
+    async def flow(ctx: Context):
+        call, cancel = hotel(ctx, day), started(ctx.await_for("cancel", timeout="1h"))
+        await asyncio.wait([call, cancel], return_when="FIRST_COMPLETED")
+        return call.result() if call.done() else await ctx.astep("undo", int)
+
+    job = outage(shop, flow)
+    shop.client.signal(job, "cancel" if comes == "signal" else "other", 1)
+    settle(shop, 3600 * (comes == "deadline"))
+    asks = comes != "nothing"
+    assert shop.client.explain(job)[0].remedy.split()[1] == ("show" if asks else "redrive")
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"] * 2 * asks
+
+
+@on_two
+@pytest.mark.parametrize("own", [True, False])
+def test_a_redrive_asks_if_the_parents_own_on_dead_may_have_undone_it(shop, day, own):
+    def undo(dead: DeadRun): ...
+
+    def flow(ctx: Context):
+        ctx.call("hotel", day.call(HOTEL))
+
+    def alone():
+        raise NoRetry
+
+    options = {"on_dead": shop.app.handler(undo)} if own else {}
+    if not own:
+        shop.app.on_dead(undo)
+    parent, other = shop.submit(flow, handler=options), shop.submit(alone, handler=options)
+    shop.failing = {HOTEL}
+    settle(shop)
+    assert ["undo" in shop.client.explain(job)[0].text.replace("undon", "") for job in (parent, other)] == [own] * 2
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"] * 2 * own
+    assert len(shop.client.redrive(everything=True, still_wanted=True)) == 2 * own
+
+
+@on_every_store
+@pytest.mark.parametrize("fails", ["child", "step"])
+def test_a_redrive_asks_before_it_repeats_an_undoing_outside_the_steps(shop, day, fails):
+    def flow(ctx: Context):
+        try:
+            ctx.call("hotel", day.call(HOTEL)) if fails == "child" else ctx.step("hotel", int, "none")
+        except (ChildFailed, ValueError):
+            ctx.submit(day.call(9))
+            raise
+
+    job = outage(shop, flow)
+    assert shop.client.explain(job)[0].remedy.split()[1] == "show"
+    done = shop.client.redrive(everything=True)
+    settle(shop)
+    assert (done.runs, "acted_outside" in done.kinds.values(), shop.calls) == ([], True, [])
+    assert len(shop.client.redrive(job, still_wanted=True)) == 1

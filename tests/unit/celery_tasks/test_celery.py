@@ -5,7 +5,7 @@ import time
 import uuid
 from contextlib import nullcontext
 from contextvars import copy_context
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from types import SimpleNamespace
@@ -22,6 +22,7 @@ from psycopg.errors import InsufficientPrivilege
 from rota import Call, Each, Limit, Unreachable, UsageError
 from rota.contrib.celery import adopt, beat, groups, messages, sending
 from rota.sched.client import plans
+from rota.sched.client.explain import explain
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.testing import Sandbox
@@ -937,6 +938,13 @@ def test_a_sender_finds_its_app_where_that_is_not_the_current_one(celery, start,
 
 
 # Canvas
+
+
+def test_explain_offers_celerys_worker_for_a_task_because_rotas_would_double_the_ticks_of_beat(celery, start):
+    box = start()
+    task = celery.add.apply_async((1, 2), queue="unserved")
+    reasons = explain(box.client.get(task.id), replace(box.client.status(), degraded=["no_worker"]), task.id)
+    assert reasons[0].remedy == "celery -A PROJECT worker --queues unserved"
 
 
 def test_explain_says_that_a_redrive_does_not_finish_a_chord(celery, start):

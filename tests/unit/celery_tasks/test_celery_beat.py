@@ -20,7 +20,7 @@ from kombu.common import Broadcast
 from rota import Limit, UsageError, cron, every
 from rota.cli import common
 from rota.cli.main import app as cli
-from rota.contrib.celery import adopt, beat, periodic_tasks
+from rota.contrib.celery import adopt, adoption, beat, periodic_tasks
 from rota.contrib.celery.adoption import app_name, app_of
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.timing.ticks import next_tick, ticks_after
@@ -50,6 +50,15 @@ def rota(*words):
     done = CliRunner().invoke(cli, [*words, "beat_project:app", "--json"], catch_exceptions=False)
     assert done.output.startswith("{"), done.output
     return done.exit_code, [json.loads(line) for line in done.output.splitlines()]
+
+
+def test_a_worker_warns_of_beat_when_it_adds_a_schedule(celery, caplog):
+    celery.conf.beat_schedule = {"often": {"task": "shop.note", "schedule": 60}}
+    with Sandbox(adopt(celery)):
+        celery.conf.broker_transport_options = {}
+        for _ in range(2):
+            adoption.apply_schedules(celery, everything=True)
+    assert sum("often" in line and "celery beat" in line for line in caplog.messages) == 1
 
 
 # Times

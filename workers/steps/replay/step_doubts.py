@@ -14,7 +14,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
-from rota.workers.attempts.attempt import OUTSIDE
+from rota.sched.base.stored_words import OUTSIDE
 from rota.workers.attempts.judge_attempt import off_path
 from rota.workers.steps.tasks.task_tree import SLEEP
 

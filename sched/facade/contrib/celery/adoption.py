@@ -251,5 +251,7 @@ def apply_schedules(celery: Any, *, everything: bool) -> None:
         for each in default.clients_of(None).blocking.apply(app, prune=everything):
             if each.what in {"changed", "removed"}:
                 log.warning("schedule %s: %s. %s", each.name, each.what, _OTHER_CODE)
+            elif each.what == "added" and each.name != _cancels_name(app):
+                log.warning("schedule %s: added. Do not run `celery beat` as well, or its task runs twice", each.name)
             else:
                 log.info("schedule %s: %s", each.name, each.what)
