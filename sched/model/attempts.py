@@ -11,7 +11,6 @@ import json
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from rota.sched.base.errors import ResultLost, RunFailed
-from rota.sched.base.stored_words import OUTSIDE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -124,6 +123,8 @@ It cannot be confused with a result of None, which the store keeps as no text at
 
 AFTER_COMMIT = SPOILED = "after_commit"
 """The key that marks an error which the handler raised after its transaction had already completed the run."""
+ACTED_OUTSIDE = "acted_outside"
+"""The key that marks the error of an attempt which has steps, and has had an effect outside them."""
 
 EndKind = Literal[
     "succeeded",
@@ -282,10 +283,8 @@ def has_failed_after_commit(errors: object) -> bool:
 
 
 def has_acted_outside(errors: object) -> bool:
-    """Whether the handler has acted outside its steps on the last of a run's decoded `errors`."""
-    return isinstance(errors, list) and any(
-        isinstance(each, dict) and each.get("then") == OUTSIDE for each in errors[-1:]
-    )
+    """Whether the attempt of the last of a run's decoded `errors` has had an effect outside its steps."""
+    return isinstance(errors, list) and any(isinstance(each, dict) and ACTED_OUTSIDE in each for each in errors[-1:])
 
 
 def result_of(run: str, outcome: str, reason: Any, result: Any, *, failed_after_commit: bool = False) -> Any:

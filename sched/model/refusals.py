@@ -17,13 +17,15 @@ WORDS = {
     "replaced": "job {job} has replaced it, so it never runs again: discard the dead run",
     "key_taken": "job {job} now has the same key: redrive this run after that job has ended, or discard it",
     "given_up": "job {parent} has gone on without it: discard the dead run",
-    "passed_over": "it would run jobs that their parent may have undone or given up. Check each call ({number} in all): {calls}. Discard the dead jobs and cancel the blocked ones that are no longer needed. If any are still needed, then add --still-wanted (`still_wanted` in Python and AMQP)",
+    "left_half_done": "job {parent} has gone on without job {job}, which is half done. Look at its steps with `rota show {job}`. If it has died in an undoing that is still needed, finish that with `rota redrive {job} --still-wanted`. Otherwise discard the dead run",
+    "passed_over": "it would run jobs that their parent may have undone or given up. Check each call ({number} in all): {calls}. Discard the dead jobs and cancel the blocked ones that are no longer needed, and discard a dead parent that has no work left. If any are still needed, then add --still-wanted (`still_wanted` in Python and AMQP)",
     "doubted_call": "job {parent} {why}, and that call has these dead or blocked jobs ({number}): {jobs}",
     "passed_call": "began {steps} while its call {call!r} was open",
     "overtaken_call": "would go on after {steps}, whose time or signal has come, without waiting for its call {call!r}",
     "reported_call": "has died in its call {call!r}, so its on_dead handler {handler} may have cleaned up",
+    "reported_child": "waits in its call {call!r} for a dead job whose on_dead handler {handler} may have cleaned up",
     "left_call": "no longer waits for its call {call!r}",
-    "acted_outside": "its handler has answered an error with a submit, signal or commit outside the steps, which a redrive may repeat or contradict. Check what it has done. To redrive it all the same, add --still-wanted",
+    "acted_outside": "its handler has submitted, signalled or committed outside its steps, as in an undoing, and a redrive may repeat or contradict that. Check it with `rota show`. If it has undone its work, discard the run. To redrive it all the same, add --still-wanted. A stored error then comes again, unless --from-step names its step",
     "being_handled": "job {parent} is running, and may be about to undo its steps because of this death: try again when that attempt has ended",
     "not_included": "a redriven parent waits for it, but takes along neither the jobs that its children need, nor the children of a live child: `rota dead` lists it. Redrive it if it can run again, and then the parent if that has died again",
     "with_parent": "job {parent}, which waits for it, is selected, too, and has not taken it along: to redrive this run by itself, name only this run",
@@ -39,6 +41,8 @@ WORDS = {
     "no_job": "{error}",
     "misfit": "{error}",
 }
+GIVEN_UP = frozenset({"given_up", "left_half_done"})
+"""The kinds for which no parent waits for the run any more."""
 
 
 class Refusal(NamedTuple):

@@ -18,7 +18,7 @@ from rota.sched.base.shell import word
 from rota.sched.base.storable import clean
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
-from rota.sched.model.attempts import AFTER_COMMIT, NO_RESULT, End, Fault, entry
+from rota.sched.model.attempts import ACTED_OUTSIDE, AFTER_COMMIT, NO_RESULT, End, Fault, entry
 from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.policy import Retry, is_one_of
 from rota.sched.model.run import pause_without_handler
@@ -61,7 +61,7 @@ _MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
 """The longest message and the longest traceback of an error that the store keeps, in characters."""
 
 
-def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
+def judge(  # noqa: PLR0913
     attempt: Attempt,
     value: Any,
     error: BaseException | None,
@@ -78,6 +78,15 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
 
     A handler that returns normally has succeeded, even if a user has requested a cancel.
     """
+    end = _verdict(attempt, value, error, random, elapsed, step or attempt.failed_step)
+    if attempt.acted_outside and end.error and end.kind != "snooze":
+        return end._replace(error=json.dumps(json.loads(end.error) | {ACTED_OUTSIDE: True}, ensure_ascii=False))
+    return end
+
+
+def _verdict(  # noqa: PLR0911, PLR0913, PLR0917 - one for each kind of end
+    attempt: Attempt, value: Any, error: BaseException | None, random: float, elapsed: float, step: FailedStep | None
+) -> End:
     if attempt.completed:
         return _after_commit(attempt, value, error)
     if attempt.halt:  # also if the handler has caught the exception
@@ -92,7 +101,6 @@ def judge(  # noqa: PLR0911, PLR0913 - one for each kind of end
         return attempt.end("release", error=entry(attempt.run.attempt, "Superseded", _text(error)))
     if isinstance(error, Cancel):
         return attempt.end("cancelled", _text(error) or "cancelled by its handler")
-    step = step or attempt.failed_step
     if step and step.then and not (attempt.cancelled or isinstance(error, Unreachable)):
         blamed = step._replace(name=None, trace=None) if step.earlier else step
         note = describe(attempt.run.attempt, error, step=blamed)
@@ -174,7 +182,7 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
         return (
             f"{summary}; code outside the steps has raised this while the handler was acting on {earlier}, beginning with "
             f"{then}.{retries} If you can mend the new error{'' if step.stored else ', and the first one comes again'}, a plain "
-            f"`rota redrive {attempt.run.key}` continues after the last stored step, and repeats the code outside the steps. "
+            f"`{_redrive(attempt)}` continues after the last stored step, and repeats the code outside the steps. "
             f"If not, check what the handler has done. {UNDONE}{_or_repeat(attempt, step) if step.stored else ''}"
         )
     if step.name and not step.stored:
@@ -199,8 +207,12 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
 def _or_repeat(attempt: Attempt, step: FailedStep) -> str:
     return (
         ". Otherwise, if all that the step, its children and the later steps have committed may happen again, use "
-        f"`rota redrive {attempt.run.key} --from-step={word(str(step.name))}`"
+        f"`{_redrive(attempt)} --from-step={word(str(step.name))}`"
     )
+
+
+def _redrive(attempt: Attempt) -> str:
+    return f"rota redrive {attempt.run.key}{' --still-wanted' * attempt.acted_outside}"
 
 
 def unsure(attempt: Attempt) -> Unreachable:

@@ -164,14 +164,17 @@ class Steps(StepState):
         stores: the errors can be stored first.
         """
         self.added_errors.before_effect()
-        call = Call(OUTSIDE, _current_task())
+        call, handled = Call(OUTSIDE, _current_task()), sys.exception()
+        known = [each for each in self.failures.known_to(call.task) if isinstance(each.error, Exception)]
+        self.attempt.acted_outside |= bool(known or handled or self.failures.missed or not self.attempt.block)
         self.expected.pop(OUTSIDE, None)
         self.failures.note_step(OUTSIDE)
         self.failures.has_effect = True
-        known = [each for each in self.failures.known_to(call.task) if isinstance(each.error, Exception)]
         if stores and known:
             run_now(step_outcomes.go_on(self, call))
-        for failure in (*known, *self.failures.behind(sys.exception())):
+        if isinstance(handled, Exception) and not self.failures.behind(handled):  # of code outside the steps
+            self.failures.add(Failure(handled, FailedStep()))
+        for failure in (*known, *self.failures.behind(handled)):
             failure.step = failure.step._replace(then=failure.step.then or OUTSIDE)
 
     # The way of each call.

@@ -73,7 +73,7 @@ def dead(run: Row) -> Finding:
         facts += say("took_effect")
     else:
         facts += say("refused", refusal=run["refusal"])
-    unsure = run["refusal_kind"] in {"being_handled", "passed_over", "acted_outside"}
+    unsure = run["refusal_kind"] in {"being_handled", "passed_over", "acted_outside", "left_half_done"}
     return Finding("dead", facts, do("show", target=target) if unsure else do("discard", run=run))
 
 

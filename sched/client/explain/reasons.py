@@ -156,7 +156,7 @@ FACTS = {
     "dead_parent": "Job {job:short} has called it or its parent, and is dead, too. A redrive of that job includes it.",
     # Dead runs.
     "dead": "{run:The} failed for good at {run[died_at]:time}: {run[reason]}.",
-    "in_chord": "If its group is the header of a chord, a redrive does not run the body: send the chord again.",
+    "in_chord": "If this task is in the header of a chord, a redrive does not run the body: send the chord again. If it is the body, a redrive is enough.",
     "cleaned_up": "Its on_dead handler is {handler}, so before a redrive, check that this has not undone or cancelled the work.",
     "no_safe_redrive": "A plain redrive may not make all its children succeed, and --from-step may repeat their work. `rota members {job:short} --deep` shows what has become of each.",
     "dead_and_replaced": "Job {job:short} has replaced it, so it never runs again.",

@@ -31,7 +31,7 @@ def with_redrives(store: Any, runs: Sequence[Row], depth: int = 0) -> Steps[list
     calls = [] if lacks(store, Children) else (yield from store.calls_of(sorted({run["job_id"] for run in runs})))
     parents = {call.run for call in calls}
     for run in found:
-        run["on_dead"] = None if depth else (yield from own_on_dead(store, run))
+        run["on_dead"] = None if depth else (yield from own_on_dead(store, [run]))
         if (key := RunKey(run["job_id"], run["scheduled_for"])) in parents and not (run["refusal"] or has_acted(run)):
             run["redrive"] = yield from _redrive(store, run, (yield from store.steps_of(key)), depth)
     return found

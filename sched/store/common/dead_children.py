@@ -13,7 +13,7 @@ from rota.sched.model.needs import OPEN
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
 from rota.sched.store.common.children import rows_of
-from rota.sched.store.common.needs.graph import above, drop_children, left_of, unfinished_below
+from rota.sched.store.common.needs.graph import above, drop_children, has_finished_work, left_of, unfinished_below
 from rota.sched.store.optional import Children, lacks
 from rota.sched.store.views import Filter
 
@@ -34,6 +34,9 @@ def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = 
         if call.open and call.run in runs:
             found[call.run] = refusal("old_children", step=word(call.name))
     gone = yield from _given_up(store, ids)
+    for key in (key for key in runs if key.job_id in gone and gone[key.job_id].kind == "given_up"):
+        if (yield from has_finished_work(store, (yield from store.steps_of(key)))):
+            gone[key.job_id] = refusal("left_half_done", parent=gone[key.job_id].data["parent"], job=key.job_id)
     for call_id, why in (yield from _blocked_calls(store, ids)).items():
         gone |= dict.fromkeys((yield from left_of(store, call_id)), why)
     return found | {key: gone[key.job_id] for key in runs if key.job_id in gone}
@@ -78,22 +81,13 @@ def unfit_to_repeat(store: Any, calls: Sequence[Step]) -> Steps[Refusal | None]:
         rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
         tied |= {row.call_id for row in rows if row.tied}
         half_done += (
-            [run["job_id"]] if run.get("state") == "running" or (yield from _has_finished_work(store, rows)) else []
+            [run["job_id"]] if run.get("state") == "running" or (yield from has_finished_work(store, rows)) else []
         )
     if half_done:
         return refusal("half_done_below", number=len(half_done), jobs=" ".join(half_done[:20]))
     edges = (yield from store.edges_to(sorted(ids))) if tied and ids else ()
     keyed = [edge.member for edge in edges if edge.waiter in tied]  # a store cannot find the key of a job
     return refusal("key_below", number=len(keyed), jobs=" ".join(keyed[:20])) if keyed else None
-
-
-def _has_finished_work(store: Any, rows: Sequence[Step]) -> Steps[bool]:
-    """Whether a step or a child of a run has finished. Only a person knows whether the run then owes an undoing."""
-    for row in rows:
-        states = (yield from store.member_states(row.call_id, 1)) if row.call_id else {}
-        if "succeeded" in states or (row.ended_at and not row.is_timer):
-            return True
-    return False
 
 
 def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[list[RunKey]]:
@@ -123,6 +117,7 @@ def _blocked_calls(store: Any, ids: Sequence[str]) -> Steps[dict[str, Refusal]]:
 def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
     """Those of some dead jobs that exist only for a parent which has gone on, or is running and may have got their error."""
     found, below = dict[str, Refusal](), {job_id: {job_id} for job_id in ids}
+    half_done: dict[str, str] = {}
     while below:
         edges = yield from store.edges_to(sorted(below))
         waiters = Counter(member for _, member in {(edge.waiter, edge.member) for edge in edges})
@@ -138,10 +133,16 @@ def _given_up(store: Any, ids: Collection[str]) -> Steps[dict[str, Refusal]]:
                 found |= dict.fromkeys(own[call.id], refusal("given_up", parent=call.run.job_id))
             elif kind == "dead":
                 blocked[call.run.job_id] |= own[call.id]
+                half_done |= (
+                    dict.fromkeys(own[call.id], call.run.job_id) if (yield from has_finished_work(store, rows)) else {}
+                )
             elif kind == "running" and (row.error or not (yield from store.still_open([call.id]))):
                 found |= dict.fromkeys(own[call.id], refusal("being_handled", parent=call.run.job_id))
         below = blocked
-    return found
+    owing = (job for job in half_done if job in found and found[job].kind == "given_up")
+    return found | {
+        job: refusal("left_half_done", parent=found[job].data["parent"], job=half_done[job]) for job in owing
+    }
 
 
 def row_of(store: Any, run: RunKey) -> Steps[Row | None]:

@@ -1,9 +1,9 @@
 """Finds the redrives that would run a child of which Rota cannot know whether its parent still wants it.
 
 A parent with tasks or threads can go on while a call is open, as after a failed `gather` or a lost race. Its later steps may have
-undone the child's work, or may be unrelated to it. The same holds for its `on_dead` job, and for what it will do after a wait that
-has become due. The store looks the same in both cases, and either guess can spoil a saga. So Rota redrives neither the child nor
-the parent, until a user ends the child or says that it is `still_wanted`.
+undone the child's work, or may be unrelated to it. The same holds for the `on_dead` jobs of both, and for what the parent will do
+after a wait that has become due. The store looks the same in both cases, and either guess can spoil a saga. So Rota redrives
+neither the child nor the parent, until a user ends the child or says that it is `still_wanted`.
 """
 
 from __future__ import annotations
@@ -74,14 +74,18 @@ def _calls_above(store: Any, ids: set[str]) -> Steps[set[ChildCall]]:
 
 def _doubt(store: Any, call: ChildCall, repeats: Collection[str]) -> Steps[Refusal | None]:
     """Describes a call that has dead jobs, if its parent has left it or may have. The redrive deletes the rows in `repeats`."""
+    below = yield from rows_of(store, "dead", sorted((yield from unfinished_below(store, call.id))))
+    if not below:
+        return None
     run, rows = (yield from row_of(store, call.run)), (yield from store.steps_of(call.run))
     row = next((row for row in rows if row.call_id == call.id), None)
     if run and row and call.open:
         why = yield from _passed(store, call, run, rows, repeats)
+        if not why and (handler := (yield from own_on_dead(store, below))):
+            why = refusal("reported_child", call=call.name, handler=handler)
     else:  # `dead_children.py` decides on a call that has failed for good
         why = None if row and row.error else refusal("left_call", call=call.name)
-    own = (yield from left_of(store, call.id)) if why else {}
-    if not (why and own and (yield from rows_of(store, "dead", sorted((yield from unfinished_below(store, call.id)))))):
+    if not (why and (own := (yield from left_of(store, call.id)))):
         return None
     dead = sorted(job for job, state in own.items() if state == "dead") or sorted(own)  # or blocked by a shared job
     return refusal("doubted_call", parent=call.run.job_id, why=why.text, number=len(dead), jobs=" ".join(dead[:FEW]))
@@ -101,16 +105,16 @@ def _passed(
         now, sent = rfc3339((yield from store.clock())), dict((yield from store.first_signals(call.run)))
         if over := [wait for wait in waits if str(wait.until) <= now or sent.keys() & (wait.signals or ())]:
             return refusal("overtaken_call", call=call.name, steps=_names(over))
-    if run["state"] == "dead" and (handler := (yield from own_on_dead(store, run))):
+    if run["state"] == "dead" and (handler := (yield from own_on_dead(store, [run]))):
         return refusal("reported_call", call=call.name, handler=handler)
     return None
 
 
-def own_on_dead(store: Any, run: Row) -> Steps[str | None]:
-    """The `on_dead` of a run's own handler, which may clean up. That of a whole app knows too little of a job to undo it."""
-    known = (yield from store.known_handlers([run["handler"]])).get(run["handler"])
-    own = known.options.get("on_dead", {}).get("own") if known else None
-    return str(own["handler"]) if own else None
+def own_on_dead(store: Any, runs: Sequence[Row]) -> Steps[str | None]:
+    """An `on_dead` of these runs' own handlers, which may clean up. That of a whole app knows too little of a job to undo it."""
+    known = yield from store.known_handlers(sorted({run["handler"] for run in runs}))
+    own = (each.options.get("on_dead", {}).get("own") for each in known.values())
+    return next((str(each["handler"]) for each in own if each), None)
 
 
 def _names(steps: Sequence[Step]) -> str:

@@ -23,7 +23,7 @@ from rota.sched.base.storable import loads
 from rota.sched.model.dead import LEAST_PORTION, DeadFilter, DeadResult, DeadRow, Earlier, Redrive
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
-from rota.sched.model.refusals import refusal
+from rota.sched.model.refusals import GIVEN_UP, refusal
 from rota.sched.store.common.dead_children import cancel_given_up, reopen_calls, still_dead_below
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
@@ -161,7 +161,7 @@ def _redrive_children(
         store, replace(along, keys=(yield from reopen_calls(store, written, rfc3339(due)))), how, batch
     )
     below = yield from still_dead_below(store, written)
-    below = {key: why for key, why in below.items() if why.kind != "given_up" and key not in which.earlier}
+    below = {key: why for key, why in below.items() if why.kind not in GIVEN_UP and key not in which.earlier}
     selected = []
     for key in below if how.per_second and not how.changes_runs else ():
         selected += [key] if (yield from comes_later(store, key, which)) else []
@@ -178,7 +178,7 @@ def _take_along(store: Any, which: DeadFilter, how: Redrive, batch: DeadResult) 
         batch.children += [*done.runs, *done.children]
         batch.discarded += done.discarded
         batch.keys_back |= done.keys_back
-        for key in [key for key, kind in done.kinds.items() if kind != "given_up"]:  # no parent waits for those
+        for key in [key for key, kind in done.kinds.items() if kind not in GIVEN_UP]:
             batch.left[key], batch.kinds[key] = done.left[key], done.kinds[key]
 
 

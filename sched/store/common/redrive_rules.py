@@ -46,7 +46,7 @@ def choose(
     while others and (room := which.limit - len(batch)) > 0:
         batch.runs, others = others[:room], others[room:]
         if how:
-            yield from _leave_unfit(store, batch, how)
+            yield from _leave_unfit(store, batch, how, named=bool(which.keys or which.job))
             repeats |= (yield from _steps_to_repeat(store, batch, how)) if how.from_step else {}
             yield from _leave_passed_over(store, batch, how, repeats)
         batch.runs = fit = fit + batch.runs  # a later run can take the key from an earlier one
@@ -164,10 +164,12 @@ def comes_later(store: Any, run: RunKey, which: DeadFilter) -> Steps[bool]:
     return any(row.matches and row.key == run for row in rows)
 
 
-def _leave_unfit(store: Any, batch: DeadResult, how: Redrive) -> Steps[None]:
+def _leave_unfit(store: Any, batch: DeadResult, how: Redrive, *, named: bool = False) -> Steps[None]:
+    """Only a user who names a run can want it after its parent has gone on. A filter would take all such runs."""
     new_args = bool((how.args or how.arg) and not how.from_step)
     for key, why in (yield from unfit_for_redrive(store, set(batch.runs), new_args=new_args)).items():
-        leave(batch, [key], why)
+        if not (named and how.still_wanted and why.kind == "left_half_done"):
+            leave(batch, [key], why)
 
 
 def _leave_passed_over(store: Any, batch: DeadResult, how: Redrive, repeats: dict[RunKey, list[str]]) -> Steps[None]:

@@ -55,7 +55,9 @@ def test_nothing_below_a_failed_child_ships_after_the_refund(shop, middle, way):
     if end := {"cancelled": shop.client.cancel, "discarded": shop.client.discard}.get(way):
         end(children(shop, job)[0])
     assert finish(shop) == ([2, 1, "refund"] if way == "dead" else [2, "refund"])
-    assert not list(shop.client.dead())
+    half_done = 2 * (way == "dead")  # the child that has shipped, and its dead child
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["left_half_done"] * half_done
+    assert len(list(shop.client.dead())) == half_done
 
 
 @on_two

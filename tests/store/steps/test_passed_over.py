@@ -356,3 +356,104 @@ def test_a_redrive_asks_before_it_repeats_an_undoing_outside_the_steps(shop, day
     settle(shop)
     assert (done.runs, "acted_outside" in done.kinds.values(), shop.calls) == ([], True, [])
     assert len(shop.client.redrive(job, still_wanted=True)) == 1
+
+
+def step_and_submit(ctx, day):
+    try:
+        ctx.call("hotel", day.call(HOTEL))
+    except ChildFailed:
+        ctx.step("release", int)
+        ctx.submit(day.call(9))
+        raise
+
+
+def submit_and_step(ctx, day):
+    try:
+        ctx.call("hotel", day.call(HOTEL))
+    except ChildFailed:
+        ctx.submit(day.call(9))
+        ctx.step("release", int)
+
+
+def error_outside_the_steps(ctx, day):
+    try:
+        int("none")
+    except ValueError:
+        ctx.submit(day.call(9))
+        raise
+
+
+def default_of_a_wait(ctx, day):
+    if not ctx.wait_for("approved", timeout="1s", default=False):
+        ctx.submit(day.call(9))
+        raise NoRetry
+
+
+@on_two
+@pytest.mark.parametrize("undo", [step_and_submit, submit_and_step, error_outside_the_steps, default_of_a_wait])
+def test_no_retry_or_plain_redrive_repeats_an_undoing_outside_the_steps(shop, day, undo):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        undo(ctx, day)
+
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    shop.failing = {HOTEL}
+    for _ in range(4):
+        settle(shop, 60)
+    shop.failing = set()
+    assert [*shop.client.redrive(job).kinds.values()] == ["acted_outside"]
+    assert shop.calls.count(9) == 1
+
+
+@on_two
+def test_a_redrive_asks_if_the_childs_own_on_dead_may_have_undone_the_saga(shop):
+    def cancel_order(dead: DeadRun): ...
+
+    @shop.app.handler(on_dead=shop.app.handler(cancel_order))
+    def charge():
+        raise NoRetry
+
+    def flow(ctx: Context):
+        ctx.call("charge", charge.call())
+
+    job = outage(shop, flow)
+    assert "cancel_order" in shop.client.explain(job)[0].text
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"] * 2
+    done = shop.client.redrive(job, still_wanted=True)
+    assert (len(done.runs), len(done.children)) == (1, 1)
+
+
+@on_every_store
+@pytest.mark.parametrize("way", ["except", "return_exceptions"])
+@pytest.mark.parametrize("levels", [1, 2])
+def test_a_child_that_has_died_in_its_undoing_stays_dead_until_a_user_finishes_it(shop, day, way, levels):
+    @shop.app.handler
+    def saga(ctx: Context):
+        ctx.call("flight", day.call(FLIGHT))
+        try:
+            ctx.call("hotel", day.call(HOTEL))
+        except ChildFailed:
+            ctx.call("undo", day.call(UNDO))
+
+    @shop.app.handler
+    def between(ctx: Context):
+        ctx.call("saga", saga.call())
+
+    def flow(ctx: Context):
+        order = (saga, between)[levels - 1].call()
+        with suppress(ChildFailed):
+            ctx.call_all("order", [order], return_exceptions=way != "except")
+        ctx.step("apologize", int)
+
+    job, shop.failing = shop.submit(flow), {HOTEL, UNDO}
+    for _ in range(6):
+        settle(shop, 60)
+    shop.failing, shop.calls = set(), []
+    dead = {run["handler"]: run["job_id"] for run in shop.client.dead()}
+    assert (shop.client.wait(job), sorted(dead)) == (None, ["day", "saga"])
+    for each in dead.values():
+        assert f"rota redrive {dead['saga']} --still-wanted" in shop.client.explain(each)[0].text
+    assert [*shop.client.redrive(everything=True, still_wanted=True).kinds.values()] == ["left_half_done"] * 2
+    assert len(shop.client.redrive(dead["saga"], still_wanted=True)) == 1
+    settle(shop)
+    assert (shop.calls, shop.client.wait(dead["saga"]), [*shop.client.dead()]) == ([UNDO], None, [])

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from rota.sched.model.needs import Edge, Failure
+    from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Steps
 
 MOST_REPLACED = 10_000
@@ -184,12 +185,31 @@ def _unshared(store: Edges, top: str, parts: set[str], calls: Mapping[str, str])
     return sorted(parts.difference(reached(others, pairs)))
 
 
+def has_finished_work(store: Any, rows: Sequence[Step]) -> Steps[bool]:
+    """Whether a step or a child of a run has finished. Only a person knows whether the run then owes an undoing."""
+    for row in rows:
+        states = (yield from store.member_states(row.call_id, 1)) if row.call_id else {}
+        if "succeeded" in states or (row.ended_at and not row.is_timer):
+            return True
+    return False
+
+
 def drop_children(store: Any, call_id: str, parent: str, *, cancel: bool = False) -> Steps[list[RunKey]]:
     """Cancels or discards the jobs that exist only for a call whose parent has gone on without them. Returns the discarded runs.
 
     Such a job would do work that its parent has given up, or has given to a new child in a redrive (`cancel`).
+    A half-done dead job stays, together with the dead jobs below it, because it may owe an undoing.
     """
-    parts, discarded = list((yield from left_of(store, call_id))), []
+    states, kept, discarded = (yield from left_of(store, call_id)), set[str](), []
+    dead = [job for job, state in states.items() if state == "dead"]
+    for n in range(0, len(dead), PORTION):
+        for run in (yield from store.rows("dead", Filter(jobs=dead[n : n + PORTION], limit=None))):
+            rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
+            if (yield from has_finished_work(store, rows)):
+                kept.add(run["job_id"])
+                for row in (row for row in rows if row.call_id and not row.ended_at):
+                    kept.update((yield from left_of(store, row.call_id, ["dead"])))
+    parts = [job for job in states if job not in kept]
     why = "a redrive repeats its call" if cancel else "its call has failed"
     for n in range(0, len(parts), PORTION):
         runs = yield from store.rows("dead", Filter(jobs=parts[n : n + PORTION], limit=None))
@@ -198,7 +218,7 @@ def drop_children(store: Any, call_id: str, parent: str, *, cancel: bool = False
             yield from store.cancel(part, None, Cancel(f"job {parent}", why, running=True))
         which = DeadFilter(keys=keys, limit=len(keys)) if keys else None
         while which:
-            done = yield from store.discard(which, f"its parent {parent} has gone on without it").steps()
+            done = yield from store.discard(which, f"job {parent} has gone on without it").steps()
             which = done.rest
             discarded += done.runs
     return discarded

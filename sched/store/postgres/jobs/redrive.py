@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import for_jsonb
-from rota.sched.base.stored_words import OUTSIDE
+from rota.sched.model.attempts import ACTED_OUTSIDE
 from rota.sched.model.dead import DeadRow
 from rota.sched.model.job import INHERITED
 from rota.sched.store.common import redrive as dead
@@ -49,7 +49,7 @@ select d.job_id::text, {tick("d.scheduled_for")}, d.died_at, d.handler,
     and (%(cause)s::text is null or {HAS_CAUSE}),
   coalesce(jsonb_array_length(d.lineage), 0),
   exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {FAILED_AFTER_COMMIT},
-  {brief("d.args", "text")}, d.order_key, coalesce(d.errors -> -1 ->> 'then' = '{OUTSIDE}', false)
+  {brief("d.args", "text")}, d.order_key, d.errors -> -1 -> '{ACTED_OUTSIDE}' is not null
 from ({rows}) d order by {_ORDER}
 """
 
