@@ -95,7 +95,7 @@ def selecting(
         for job in (yield from dead_below(store, named(members_of))):
             page: Page = yield store.find("dead", Filter(job=job, limit=None))
             runs += [RunKey(row["job_id"], row["scheduled_for"]) for row in page.rows]
-        return dead_filter(runs) if runs else None
+        return replace(dead_filter(runs), members=True) if runs else None
     check_supported(store, which)
     names: list[str | RunKey] = [named(name) for name in given]
     until = which.get("until")

@@ -182,6 +182,8 @@ class DeadFilter(Selection):
     keys: Sequence[RunKey] = ()
     """Named runs. The job of each can be a full id, a unique prefix, or the name of a schedule."""
     _: KW_ONLY
+    members: bool = False
+    """The `keys` are the members of a job, so the user has not named them."""
     max_redrives: int | None = None
     """Skips runs that were redriven at least this many times."""
     limit: int = MOST
@@ -219,7 +221,7 @@ class Redrive:
     first: datetime | None = None
     """When the first copy began. The store sets it for the later ones, and for their redrives of children."""
     still_wanted: bool = False
-    """The user says that parents still need the children whose open calls they have passed (`steps_past`)."""
+    """The user wants the runs although their work may have been undone or given up."""
 
     @property
     def changes_runs(self) -> bool:

@@ -25,7 +25,7 @@ WORDS = {
     "reported_call": "has died in its call {call!r}, so its on_dead handler {handler} may have cleaned up",
     "reported_child": "waits in its call {call!r} for a dead job whose on_dead handler {handler} may have cleaned up",
     "left_call": "no longer waits for its call {call!r}",
-    "acted_outside": "its handler has submitted, signalled or committed outside its steps, as in an undoing, and a redrive may repeat or contradict that. Check it with `rota show`. If it has undone its work, discard the run. To redrive it all the same, add --still-wanted. A stored error then comes again, unless --from-step names its step",
+    "acted_outside": "its handler has submitted, signalled or committed outside its steps, as in an undoing, and a redrive may repeat or contradict that. Check what it has done. If it has undone its work, discard the run. To redrive it all the same, add --still-wanted, and to repeat a step whose error is stored, also --from-step",
     "being_handled": "job {parent} is running, and may be about to undo its steps because of this death: try again when that attempt has ended",
     "not_included": "a redriven parent waits for it, but takes along neither the jobs that its children need, nor the children of a live child: `rota dead` lists it. Redrive it if it can run again, and then the parent if that has died again",
     "with_parent": "job {parent}, which waits for it, is selected, too, and has not taken it along: to redrive this run by itself, name only this run",

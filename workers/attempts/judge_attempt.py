@@ -192,8 +192,8 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
         )
     if not step.stored:
         return (
-            f"{summary}; its handler has gone on to {then} while it handled this error, so a retry could take another "
-            f"path. Code that may succeed next time belongs in a step. Check what {then} has done. {UNDONE}"
+            f"{summary}; its handler has gone on to {then} while it handled an error, so a retry could take another "
+            f"path. Code that may succeed next time belongs in a step. Check what the handler has done. {UNDONE}"
         )
     for advice in (wait_again(str(step.name)), call_again(str(step.name)), WITHOUT_RESULT):
         summary = summary.removesuffix(advice)

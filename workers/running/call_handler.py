@@ -92,6 +92,7 @@ def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
             stack.enter_context(_span(ctx, attempt))
             for hook in handler.hooks:
                 stack.enter_context(hook(ctx))
+            stack.callback(setattr, attempt, "unwinding", True)
             return _invoke(ctx, attempt, arguments)
     finally:
         CURRENT.reset(before)
@@ -108,6 +109,7 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
             stack.enter_context(_thread().for_asgiref())
             stack.enter_context(_span(ctx, attempt))
             await enter(stack, handler.hooks, ctx)
+            stack.callback(setattr, attempt, "unwinding", True)
             return await _ainvoke(attempt, handler.invoke, ctx, arguments)
     finally:
         CURRENT.reset(before)

@@ -23,8 +23,9 @@ from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
 from rota.sched.store.common.needs import waiters
 from rota.sched.store.common.needs.submit import keeping_needs
-from rota.sched.store.common.steps import with_signals
+from rota.sched.store.common.steps import keeping_steps, stored_steps, with_signals
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs, undone_if_refused
+from rota.sched.store.optional import KeptSteps, lacks
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers.attempts import results
@@ -33,7 +34,7 @@ from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
 from rota.workers.running import call_handler
 from rota.workers.steps import step_calls, step_waits
-from rota.workers.steps.step_failures import StepStoppedError
+from rota.workers.steps.step_failures import StepStoppedError, handled_here
 from rota.workers.steps.step_state import IN_STEP
 from rota.workers.steps.steps import Steps as RunSteps
 from rota.workers.steps.tasks.branches import in_branch
@@ -368,9 +369,21 @@ class RunContext:
     def _note_effect(self, *, in_transaction: bool = False) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""
         attempt = self._attempt
-        if self._own_steps and attempt.step is None and not (attempt.over or attempt.halt or attempt.completed):
+        if attempt.step is not None or attempt.over or attempt.halt or attempt.completed or attempt.unwinding:
+            return
+        if not (self._own_steps or attempt.block or in_transaction) and self._is_resumed_with_error():
+            self._steps.read_now()  # the handler acts on an error above its first step
+        if self._own_steps:
             locks_all = in_transaction and self._pools.store.dialect == "sqlite"
             self._own_steps.note_effect(stores=not (attempt.block or locks_all))
+
+    def _is_resumed_with_error(self) -> bool:
+        """Whether the caller is handling an error, and an earlier attempt has stored steps."""
+        run, store = self._whole.run, self._pools.store
+        if self._whole.handler.hosted or not (run.returned or run.losses or run.redrives) or lacks(store, KeptSteps):
+            return False
+        rows = stored_steps(keeping_steps(store), run.key)
+        return handled_here() is not None and bool(run_now(self._request(rows, awaited=False)))
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if the attempt no longer owns its run. Requests after the run's success are allowed."""

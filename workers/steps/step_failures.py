@@ -7,6 +7,7 @@ first, so that each resume raises it again. A cancelled step and a fired timer a
 from __future__ import annotations
 
 import asyncio
+import sys
 from dataclasses import dataclass, field
 from dis import get_instructions, opmap
 from functools import partial
@@ -132,6 +133,18 @@ def is_left_behind(task: Any) -> bool:
     return any((outer := getclosurevars(each).nonlocals.get("outer")) and outer.done() for each in gathers)
 
 
+def current_task() -> asyncio.Task[Any] | None:
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        return None
+
+
+def handled_here() -> BaseException | None:
+    """The error that the caller is handling, or else a task that awaits it."""
+    return handled_around(current_task()) if (error := sys.exception()) is None else error
+
+
 def handled_around(future: Any, depth: int = 20) -> BaseException | None:
     """The error that another task is handling while it awaits this one, in any of asyncio's ways."""
     for watcher in watchers(future) if future is not None and depth else ():
@@ -217,6 +230,8 @@ class Failures:
         """Those after which one has begun. They need no row, because each resume raises them again anyway."""
         self.has_effect = False
         """Whether the handler has changed the store outside the steps, which a retry would repeat."""
+        self.has_answered = False
+        """Whether it has done so for an error outside the steps. A portion does not count, because a retry continues after it."""
 
     def note_missed(self, wait: str, *errors: BaseException) -> None:
         """Notes the errors that follow from the stored outcome of a wait."""
@@ -257,6 +272,7 @@ class Failures:
         found = [self._acted_on.get(id(each.error), each.step) for each in self.behind(error)]
         if isinstance(error, Exception):  # a retry would repeat that effect
             found += [each.step for each in self._of.values() if each.step.then == OUTSIDE and each.step.name]
+            found += [FailedStep(then=OUTSIDE)] * self.has_answered
         if not found and isinstance(error, TimeoutError):
             found = [FailedStep(name) for name in list(self.unfinished)[-1:]]
         lasts = isinstance(error, Exception) and not isinstance(error, OSError | NoSignal)  # an outage may pass

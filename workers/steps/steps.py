@@ -43,7 +43,7 @@ from rota.workers.steps.replay.lock_order import LockOrder
 from rota.workers.steps.replay.loop_hooks import watch_running_loop
 from rota.workers.steps.replay.shared_locks import SharedLocks
 from rota.workers.steps.replay.step_order import Call, Order
-from rota.workers.steps.step_failures import Failure, reads_errors
+from rota.workers.steps.step_failures import Failure, current_task, handled_here, reads_errors
 from rota.workers.steps.step_functions import Function, StepAttempt, conversion_of
 from rota.workers.steps.step_parking import ACTED, Parking
 from rota.workers.steps.step_state import IN_STEP, StepState
@@ -164,16 +164,19 @@ class Steps(StepState):
         stores: the errors can be stored first.
         """
         self.added_errors.before_effect()
-        call, handled = Call(OUTSIDE, _current_task()), sys.exception()
+        call, handled = Call(OUTSIDE, current_task()), handled_here()
         known = [each for each in self.failures.known_to(call.task) if isinstance(each.error, Exception)]
-        self.attempt.acted_outside |= bool(known or handled or self.failures.missed or not self.attempt.block)
+        self.attempt.acted_outside |= bool(
+            known or handled is not None or self.failures.missed or not self.attempt.block
+        )
         self.expected.pop(OUTSIDE, None)
         self.failures.note_step(OUTSIDE)
         self.failures.has_effect = True
         if stores and known:
             run_now(step_outcomes.go_on(self, call))
-        if isinstance(handled, Exception) and not self.failures.behind(handled):  # of code outside the steps
+        if handled is not None and not self.failures.behind(handled):  # an error of code outside the steps
             self.failures.add(Failure(handled, FailedStep()))
+            self.failures.has_answered |= not self.attempt.block
         for failure in (*known, *self.failures.behind(handled)):
             failure.step = failure.step._replace(then=failure.step.then or OUTSIDE)
 
@@ -192,7 +195,7 @@ class Steps(StepState):
         children: bool = False,
     ) -> Work[Any]:
         """Replays the stored error of a call, or else returns its `outcome`. `rename` finds the former name of a wait."""
-        call = Call(name, _current_task(), signals, retry, children, awaited=awaited)
+        call = Call(name, current_task(), signals, retry, children, awaited=awaited)
         tasks = (BRANCHES.get() or self._own_loop()) if awaited else None
         outside = BRANCHES.get() and BRANCHES.set(None)
         try:
@@ -280,7 +283,7 @@ class Steps(StepState):
 
     def _own_loop(self) -> Branches | None:
         """Returns the branches of an event loop that a sync handler runs. None while another of its loops is running."""
-        if BRANCHES in copy_context() or IN_STEP.get() or _current_task() is None or (ctx := CURRENT.get()) is None:
+        if BRANCHES in copy_context() or IN_STEP.get() or current_task() is None or (ctx := CURRENT.get()) is None:
             return None
         with TURN:
             if self.branches is None or not (self.branches.loop.is_running() or self.branches.calls):
@@ -576,13 +579,6 @@ class Steps(StepState):
         for way in failure.ways:
             self.parking.note(way.task)
         raise error
-
-
-def _current_task() -> asyncio.Task[Any] | None:
-    try:
-        return asyncio.current_task()
-    except RuntimeError:
-        return None
 
 
 def _django_transaction() -> str | None:

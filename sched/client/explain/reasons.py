@@ -133,7 +133,7 @@ FACTS = {
     "replaced": "Job {job:short} has replaced it, so it gets no further attempt.",
     "cancel_requested": "It was {reason}, so it gets no further attempt.",
     "heartbeat": "Its last heartbeat came {seconds:rough} ago.",
-    "recovers": "If that worker has died, Rota recovers the run by itself. Cancel it only to stop its work.",
+    "recovers": "If that worker has died, Rota recovers the run by itself. Cancel it only to stop its work. A handler in a thread that does not check ctx.cancelled can still succeed.",
     "no_connection": "It may be waiting for a connection, because the store refuses some connections ({cause}).",
     "note": "{run:The}: {note}.",
     "works_on": "{run:The}: its handler or one of its threads or tasks is still running.",
@@ -160,7 +160,7 @@ FACTS = {
     "cleaned_up": "Its on_dead handler is {handler}, so before a redrive, check that this has not undone or cancelled the work.",
     "no_safe_redrive": "A plain redrive may not make all its children succeed, and --from-step may repeat their work. `rota members {job:short} --deep` shows what has become of each.",
     "dead_and_replaced": "Job {job:short} has replaced it, so it never runs again.",
-    "took_effect": "Its transaction has committed, so submit a job for the rest of its work.",
+    "took_effect": "Its transaction has committed, so submit a job for the rest of its work, unless that commit was an undoing.",
     "refused": "A redrive would be refused: {refusal}.",
     # History.
     "ended": "{run:The} ended at {run[ended_at]:time}.",

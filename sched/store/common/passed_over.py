@@ -82,12 +82,17 @@ def _doubt(store: Any, call: ChildCall, repeats: Collection[str]) -> Steps[Refus
     if run and row and call.open:
         why = yield from _passed(store, call, run, rows, repeats)
         if not why and (handler := (yield from own_on_dead(store, below))):
-            why = refusal("reported_child", call=call.name, handler=handler)
+            why = refusal("reported_child", call=call.name, handler=handler)  # also of a job that others share
+            return _doubted(call, why, sorted(each["job_id"] for each in below))
     else:  # `dead_children.py` decides on a call that has failed for good
         why = None if row and row.error else refusal("left_call", call=call.name)
     if not (why and (own := (yield from left_of(store, call.id)))):
         return None
     dead = sorted(job for job, state in own.items() if state == "dead") or sorted(own)  # or blocked by a shared job
+    return _doubted(call, why, dead)
+
+
+def _doubted(call: ChildCall, why: Refusal, dead: Sequence[str]) -> Refusal:
     return refusal("doubted_call", parent=call.run.job_id, why=why.text, number=len(dead), jobs=" ".join(dead[:FEW]))
 
 

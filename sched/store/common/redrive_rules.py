@@ -46,7 +46,7 @@ def choose(
     while others and (room := which.limit - len(batch)) > 0:
         batch.runs, others = others[:room], others[room:]
         if how:
-            yield from _leave_unfit(store, batch, how, named=bool(which.keys or which.job))
+            yield from _leave_unfit(store, batch, how, named=bool(which.keys or which.job) and not which.members)
             repeats |= (yield from _steps_to_repeat(store, batch, how)) if how.from_step else {}
             yield from _leave_passed_over(store, batch, how, repeats)
         batch.runs = fit = fit + batch.runs  # a later run can take the key from an earlier one

@@ -383,6 +383,14 @@ def error_outside_the_steps(ctx, day):
         raise
 
 
+def later_error(ctx, day):
+    try:
+        int("none")
+    except ValueError:
+        ctx.submit(day.call(9))
+    raise ConnectionError
+
+
 def default_of_a_wait(ctx, day):
     if not ctx.wait_for("approved", timeout="1s", default=False):
         ctx.submit(day.call(9))
@@ -390,7 +398,9 @@ def default_of_a_wait(ctx, day):
 
 
 @on_two
-@pytest.mark.parametrize("undo", [step_and_submit, submit_and_step, error_outside_the_steps, default_of_a_wait])
+@pytest.mark.parametrize(
+    "undo", [step_and_submit, submit_and_step, error_outside_the_steps, later_error, default_of_a_wait]
+)
 def test_no_retry_or_plain_redrive_repeats_an_undoing_outside_the_steps(shop, day, undo):
     def flow(ctx: Context):
         ctx.step("charge", int)
@@ -406,7 +416,64 @@ def test_no_retry_or_plain_redrive_repeats_an_undoing_outside_the_steps(shop, da
 
 
 @on_two
-def test_a_redrive_asks_if_the_childs_own_on_dead_may_have_undone_the_saga(shop):
+@pytest.mark.parametrize("around", [lambda submit: submit, asyncio.gather, asyncio.shield])
+@pytest.mark.parametrize("where", ["above", "below"])
+def test_a_resume_that_has_submitted_a_refund_for_an_error_outside_the_steps_never_ships(shop, day, around, where):
+    errors = []
+
+    def load(here):
+        if here == where and errors:
+            raise errors.pop()
+
+    async def flow(ctx: Context):
+        try:
+            load("above")
+            await ctx.await_for("approved")
+            load("below")
+            await ctx.astep("ship", shop.calls.append, "ship")
+        except ConnectionError:
+            await around(ctx.asubmit(day.call(9)))
+            raise
+
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    settle(shop)
+    errors.append(ConnectionError())
+    shop.client.signal(job, "approved")
+    for _ in range(3):
+        settle(shop, 60)
+    assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
+
+
+@on_two
+@pytest.mark.parametrize("where", ["in a step", "outside"])
+def test_the_alert_of_a_hook_costs_no_retries(shop, day, where):
+    errors = [ConnectionError()]
+
+    def stock():
+        if errors:
+            raise errors.pop()
+
+    @shop.app.around_run
+    def alert(ctx):
+        try:
+            yield
+        except ConnectionError:
+            ctx.submit(day.call(9))
+
+    def flow(ctx: Context):
+        ctx.step("prepare", int)
+        stock() if where == "outside" else ctx.step("stock", stock)
+        return "done"
+
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    for _ in range(2):
+        settle(shop, 60)
+    assert (shop.calls, shop.client.wait(job, timeout=0)) == ([9], "done")
+
+
+@on_two
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_redrive_asks_if_the_childs_own_on_dead_may_have_undone_the_saga(shop, shared):
     def cancel_order(dead: DeadRun): ...
 
     @shop.app.handler(on_dead=shop.app.handler(cancel_order))
@@ -414,8 +481,10 @@ def test_a_redrive_asks_if_the_childs_own_on_dead_may_have_undone_the_saga(shop)
         raise NoRetry
 
     def flow(ctx: Context):
-        ctx.call("charge", charge.call())
+        ctx.call("charge", charge.call(), key="charge")
 
+    if shared:
+        shop.client.submit(charge.call(), key="charge")
     job = outage(shop, flow)
     assert "cancel_order" in shop.client.explain(job)[0].text
     assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"] * 2
@@ -454,6 +523,7 @@ def test_a_child_that_has_died_in_its_undoing_stays_dead_until_a_user_finishes_i
     for each in dead.values():
         assert f"rota redrive {dead['saga']} --still-wanted" in shop.client.explain(each)[0].text
     assert [*shop.client.redrive(everything=True, still_wanted=True).kinds.values()] == ["left_half_done"] * 2
+    assert not shop.client.redrive(members_of=job, still_wanted=True).runs
     assert len(shop.client.redrive(dead["saga"], still_wanted=True)) == 1
     settle(shop)
     assert (shop.calls, shop.client.wait(dead["saga"]), [*shop.client.dead()]) == ([UNDO], None, [])
