@@ -363,7 +363,10 @@ class RunContext:
             self._own_steps.before_effect()
 
     def _read_notes(self) -> None:
-        if self._own_steps is None and self._whole.policy.outcomes and not self._whole.over:
+        """Reads the stored steps before an effect above the first step, if that effect may contradict them."""
+        if self._own_steps or self._whole.over:
+            return
+        if self._whole.policy.outcomes or self._is_resumed_with_error():
             self._steps.read_now()
 
     def _note_effect(self, *, in_transaction: bool = False) -> None:
@@ -371,8 +374,7 @@ class RunContext:
         attempt = self._attempt
         if attempt.step is not None or attempt.over or attempt.halt or attempt.completed or attempt.unwinding:
             return
-        if not (self._own_steps or attempt.block or in_transaction) and self._is_resumed_with_error():
-            self._steps.read_now()  # the handler acts on an error above its first step
+        self._read_notes()
         if self._own_steps:
             locks_all = in_transaction and self._pools.store.dialect == "sqlite"
             self._own_steps.note_effect(stores=not (attempt.block or locks_all))

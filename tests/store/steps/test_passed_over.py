@@ -444,6 +444,31 @@ def test_a_resume_that_has_submitted_a_refund_for_an_error_outside_the_steps_nev
     assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
 
 
+@on_every_store
+@pytest.mark.parametrize("block", ["own", "portion"])
+def test_a_refund_in_a_transaction_counts_above_the_first_step_of_a_resume(shop, day, block):
+    errors = []
+
+    def flow(ctx: Context):
+        try:
+            if errors:
+                raise errors.pop()
+            ctx.wait_for("approved")
+            ctx.step("ship", shop.calls.append, "ship")
+        except ConnectionError:
+            with shop.place.engine.begin() if block == "own" else ctx.transaction(checkpoint=1) as connection:
+                shop.client.submit(day.call(9), connection=connection)
+            raise
+
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    settle(shop)
+    errors.append(ConnectionError())
+    shop.client.signal(job, "approved")
+    for _ in range(3):
+        settle(shop, 60)
+    assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
+
+
 @on_two
 @pytest.mark.parametrize("where", ["in a step", "outside"])
 def test_the_alert_of_a_hook_costs_no_retries(shop, day, where):
