@@ -68,7 +68,7 @@ def backfill(
 
 def _print_counts(result: Backfilled, verb: str, rate: float | None, *, dry_run: bool) -> None:
     runs, unknown, job = len(result.runs), len(result.gaps) - len(result.runs), short(result.job_id)
-    left = {name: result.left[name] for name in ("succeeded", "alive", "dead")} | {"unknown": unknown}
+    left = {name: result.left[name] for name in ("succeeded", "alive", "dead", *result.left)} | {"unknown": unknown}
     if output.scripted.get():
         more = {"unfired": result.unfired, "paused": result.paused, "dry_run": dry_run}
         output.emit({"backfilled": runs, "ticks": result.ticks, **left, **more})
@@ -76,6 +76,9 @@ def _print_counts(result: Backfilled, verb: str, rate: float | None, *, dry_run:
     last = f", the last one in {output.duration((runs - 1) / rate)}" if rate and runs > 1 else ""
     output.say(f"{runs} of {count_text(result.ticks, 'tick')} {verb}{last}")
     remedies = {"dead": f": `rota redrive {job}` runs them again", "unknown": ": --unknown runs them, too"}
+    remedies["acted_outside"] = (
+        ": discarded after an effect outside the steps, such as an undoing. Submit a job for any missing work"
+    )
     for name, n in left.items():
         if n:
             output.say(f"{n} {name}{remedies.get(name, '')}")

@@ -19,6 +19,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import rfc3339, shifted, utc
 from rota.sched.base.errors import UsageError
 from rota.sched.base.stored_words import Skip, without_outcome
+from rota.sched.model.attempts import ACTED_OUTSIDE
 from rota.sched.model.states import STATES
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.edit import RULES
@@ -45,7 +46,7 @@ move less often. If a postponed run may start before its new due time, its due t
 """
 UNKNOWN = "unknown"
 _NO_RECORD = "history has no record of it, so it may have run"
-_SETTLED = {"succeeded": "succeeded", "dead": "dead"} | {str(state): "alive" for state in STATES}
+_SETTLED = {each: each for each in ("succeeded", "dead", ACTED_OUTSIDE)} | {str(state): "alive" for state in STATES}
 """The states of the ticks that a backfill does not run again, each with its key in `Backfilled.left`."""
 _EARLIEST = datetime.fromisoformat("0010-01-01T00:00Z")
 """The earliest start of a range. The search for ticks also reads earlier times, which would overflow in the year 1."""
@@ -74,7 +75,8 @@ class Backfilled:
     ticks: the number of ticks in the range that lie before the schedule's next tick.
     gaps: the missed and the unknown ticks among them, the oldest first. Each has `scheduled_for`, `reason` and `detail`.
     runs: the runs that were added, or that a dry run would add.
-    left: the numbers of the ticks that were not missed, under the keys `succeeded`, `alive` and `dead`.
+    left: the numbers of the ticks that were not missed, under the keys `succeeded`, `alive` and `dead`. `acted_outside` counts
+        those that were discarded after an effect outside their steps.
     unfired: the first tick that is due, but that no scheduler has claimed yet, if the range goes that far.
     paused: whether the schedule is paused.
     """

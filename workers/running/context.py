@@ -7,6 +7,7 @@ import math
 import sys
 import threading
 import time
+from contextlib import suppress
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -14,7 +15,7 @@ from numbers import Real
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from rota.sched.base.arguments import check_flags, quoted
-from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.base.storable import clean
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry
@@ -283,6 +284,8 @@ class RunContext:
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         check_flags(raw=raw)
         self._read_notes()
+        if checkpoint is not ...:
+            self._note_answer()
         return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
 
     def result(self, value: Any) -> None:
@@ -363,10 +366,7 @@ class RunContext:
             self._own_steps.before_effect()
 
     def _read_notes(self) -> None:
-        """Reads the stored steps before an effect above the first step, if that effect may contradict them."""
-        if self._own_steps or self._whole.over:
-            return
-        if self._whole.policy.outcomes or self._is_resumed_with_error():
+        if self._own_steps is None and self._whole.policy.outcomes and not self._whole.over:
             self._steps.read_now()
 
     def _note_effect(self, *, in_transaction: bool = False) -> None:
@@ -374,18 +374,29 @@ class RunContext:
         attempt = self._attempt
         if attempt.step is not None or attempt.over or attempt.halt or attempt.completed or attempt.unwinding:
             return
-        self._read_notes()
         if self._own_steps:
             locks_all = in_transaction and self._pools.store.dialect == "sqlite"
             self._own_steps.note_effect(stores=not (attempt.block or locks_all))
+        else:
+            self._note_answer()
 
-    def _is_resumed_with_error(self) -> bool:
-        """Whether the caller is handling an error, and an earlier attempt has stored steps."""
-        run, store = self._whole.run, self._pools.store
-        if self._whole.handler.hosted or not (run.returned or run.losses or run.redrives) or lacks(store, KeptSteps):
-            return False
-        rows = stored_steps(keeping_steps(store), run.key)
-        return handled_here() is not None and bool(run_now(self._request(rows, awaited=False)))
+    def _note_answer(self) -> None:
+        """Notes an effect above the first step of a resume, if the handler thereby answers an error."""
+        whole, run = self._whole, self._whole.run
+        if self._own_steps is None and (run.returned or run.losses or run.redrives) and not whole.unwinding:
+            whole.answered_early |= not whole.handler.hosted and handled_here() is not None
+
+    def _look_for_steps(self, *, awaited: bool) -> Work[None]:
+        """Lets such an answer count if the run has stored steps.
+
+        This waits until the handler has failed, because its open transaction could block a second connection.
+        """
+        if self._own_steps is None and not (
+            self._whole.over or self._whole.completed or lacks(store := self._pools.store, KeptSteps)
+        ):
+            with suppress(RotaError):  # the handler's own error counts
+                if (yield from self._request(stored_steps(keeping_steps(store), self._whole.run.key), awaited=awaited)):
+                    self._steps.note_early_answer()
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if the attempt no longer owns its run. Requests after the run's success are allowed."""

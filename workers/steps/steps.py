@@ -91,6 +91,10 @@ class Steps(StepState):
         self.errors: list[BaseException] = []
         """The errors and cancels that the functions of steps have raised in this attempt."""
         self.parking = Parking(self)
+        self.note_early_answer()
+
+    def note_early_answer(self) -> None:
+        self.failures.has_answered = self.attempt.acted_outside = self.attempt.answered_early
 
     def step(  # noqa: PLR0913 - the call of the function, and its circumstances
         self,

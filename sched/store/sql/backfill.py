@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 from rota.sched.base.ids import RunKey
 from rota.sched.base.stored_words import SERIES, Skip
-from rota.sched.model.attempts import AFTER_COMMIT
+from rota.sched.model.attempts import ACTED_OUTSIDE, AFTER_COMMIT
 from rota.sched.model.backfill import Recorded, rest_of_series
 from rota.sched.model.limits.gates import gates
 from rota.sched.model.planning import takes_turns
@@ -31,7 +31,9 @@ if TYPE_CHECKING:
 
 _r = t.run.c
 _STATE = sa.case(
-    ((_r.state == "discarded") & _r.errors.contains(f'"{AFTER_COMMIT}": true'), "succeeded"), else_=_r.state
+    ((_r.state == "discarded") & _r.errors.contains(f'"{AFTER_COMMIT}": true'), "succeeded"),
+    ((_r.state == "discarded") & _r.errors.contains(f'"{ACTED_OUTSIDE}": true'), ACTED_OUTSIDE),
+    else_=_r.state,
 )
 _RECORDED = sa.select(_r.scheduled_for, _STATE, _r.reason, sa.func.coalesce(_r.ended_at, _r.due_at), t.BACKFILLED)
 

@@ -2,9 +2,10 @@
 
 import asyncio
 from contextlib import nullcontext, suppress
+from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import ChildFailed, Context, DeadRun, NoRetry, Retry, Submission, UsageError, after
+from rota import ChildFailed, Context, DeadRun, NoRetry, Retry, Submission, UsageError, after, every
 from rota.cli import common
 from rota.cli.main import app as cli
 from typer.testing import CliRunner
@@ -467,6 +468,39 @@ def test_a_refund_in_a_transaction_counts_above_the_first_step_of_a_resume(shop,
     for _ in range(3):
         settle(shop, 60)
     assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
+
+
+@on_two
+def test_a_retried_handler_without_steps_submits_its_fallback_in_a_transaction(shop, day):
+    def flow(ctx: Context):
+        try:
+            int("none")
+        except ValueError:
+            if not ctx.is_last_attempt:
+                ctx.submit(day.call(8))
+                raise
+            with ctx.transaction():
+                ctx.submit(day.call(9))
+
+    shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    for _ in range(4):
+        settle(shop, 60)
+    assert (shop.calls, [*shop.client.dead()]) == ([8, 8, 9], [])
+
+
+@on_every_store
+def test_a_backfill_leaves_out_a_tick_that_was_discarded_after_an_undoing_outside_the_steps(shop, day):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        error_outside_the_steps(ctx, day)
+
+    job = shop.submit(flow, every("1h"))
+    ticks = datetime.now(UTC) - timedelta(minutes=150), datetime.now(UTC) - timedelta(minutes=90)
+    assert len(shop.client.backfill(job, *ticks, unknown=True).runs) == 1
+    settle(shop)
+    shop.client.discard(job)
+    done = shop.client.backfill(job, *ticks)
+    assert (done.runs, done.left, shop.calls) == ([], {"acted_outside": 1}, [9])
 
 
 @on_two

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.stored_words import SERIES
+from rota.sched.model.attempts import ACTED_OUTSIDE
 from rota.sched.model.backfill import Fill, Recorded
 from rota.sched.model.job import INHERITED
 from rota.sched.store.postgres.fragments import (
@@ -32,7 +33,8 @@ RECORDED = f"""
 select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
   select scheduled_for, state, null as reason, due_at as at, backfill is not null as backfilled from rota.run where {_WITHIN}
   union all select scheduled_for, 'dead', null, died_at, false from rota.dead where {_WITHIN}
-  union all select scheduled_for, case when {FAILED_AFTER_COMMIT} then 'succeeded' else outcome end, reason, ended_at, false
+  union all select scheduled_for, case when {FAILED_AFTER_COMMIT} then 'succeeded'
+      when outcome = 'discarded' and errors @> '[{{"{ACTED_OUTSIDE}": true}}]' then '{ACTED_OUTSIDE}' else outcome end, reason, ended_at, false
     from rota.history where {_WITHIN} and ended_at >= %(since)s
   union all (
     select scheduled_for, outcome, reason, ended_at, false from rota.history
