@@ -76,12 +76,10 @@ def _print_counts(result: Backfilled, verb: str, rate: float | None, *, dry_run:
     last = f", the last one in {output.duration((runs - 1) / rate)}" if rate and runs > 1 else ""
     output.say(f"{runs} of {count_text(result.ticks, 'tick')} {verb}{last}")
     remedies = {"dead": f": `rota redrive {job}` runs them again", "unknown": ": --unknown runs them, too"}
-    remedies["acted_outside"] = (
-        ": discarded after an effect outside the steps, such as an undoing. Submit a job for any missing work"
-    )
+    remedies["acted_outside"] = " the steps, as in an undoing, before a discard: submit a job for any missing work"
     for name, n in left.items():
         if n:
-            output.say(f"{n} {name}{remedies.get(name, '')}")
+            output.say(f"{n} {name.replace('_', ' ')}{remedies.get(name, '')}")
     if result.unfired:
         output.say(f"no scheduler has claimed the ticks from {result.unfired} on yet: `rota explain {job}` says why")
     if result.paused and runs:

@@ -48,6 +48,7 @@ class Begun(NamedTuple):
     paced: a rate limit has counted this begin as a start, so the worker has to call the handler at once.
     rests: how far the run had come when it last went to sleep while all its asyncio tasks were waiting
         (`workers/steps/replay/holdups.py`).
+    has_steps: an earlier attempt has stored a step or a wait.
     """
 
     key: RunKey
@@ -72,6 +73,7 @@ class Begun(NamedTuple):
     order_key: str | None = None
     rests: str | None = None
     redrives: int = 0
+    has_steps: bool = False
 
 
 class Standing(NamedTuple):

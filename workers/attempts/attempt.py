@@ -147,7 +147,6 @@ class Attempt:
     had_failed_step: the function of a step has raised an error, so it may have left work behind.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     acted_outside: the handler has steps, and has had an effect outside them that a redrive may repeat or contradict.
-    answered_early: in a later attempt, the handler has answered an error with an effect before any step, if it has steps at all.
     unwinding: the handler has ended, and its hooks are running. What they submit, such as an alert, undoes no step.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
@@ -189,7 +188,6 @@ class Attempt:
     had_failed_step: bool = False
     acted: bool = False
     acted_outside: bool = False
-    answered_early: bool = False
     unwinding: bool = False
     halt: Halt | None = None
     steps: Any = None

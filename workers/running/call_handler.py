@@ -24,7 +24,6 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
-from rota.sched.store.transaction import Work, run_awaited, run_now
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left
 from rota.workers.runtime.run_threads import RunThread
@@ -123,7 +122,6 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     except BaseException as error:
         _failed(attempt, depth, error)
         _count_left(attempt, error)
-        run_now(_look_for_steps(attempt, error, awaited=False))
         raise
     _keep_forks_in(depth)
     if type(value) not in lazy_results.PLAIN:
@@ -133,11 +131,6 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     if attempt.steps or attempt.policy.outcomes:
         _refuse_forgotten_steps(attempt)
     return value
-
-
-def _look_for_steps(attempt: Attempt, error: BaseException, *, awaited: bool) -> Work[None]:
-    if attempt.answered_early and not isinstance(error, GeneratorExit):
-        yield from cast("Any", CURRENT.get())._look_for_steps(awaited=awaited)  # noqa: SLF001 - it is no part of `Context`
 
 
 def _count_left(attempt: Attempt, error: BaseException | None) -> None:
@@ -177,7 +170,6 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
         cancel_tasks(attempt)
         if woken:
             raise Suspend from None
-        await run_awaited(_look_for_steps(attempt, error, awaited=True))
         raise
     finally:
         branches.close()

@@ -7,7 +7,6 @@ import math
 import sys
 import threading
 import time
-from contextlib import suppress
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -15,7 +14,7 @@ from numbers import Real
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from rota.sched.base.arguments import check_flags, quoted
-from rota.sched.base.errors import Refused, RotaError, UsageError
+from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry
@@ -24,9 +23,8 @@ from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
 from rota.sched.store.common.needs import waiters
 from rota.sched.store.common.needs.submit import keeping_needs
-from rota.sched.store.common.steps import keeping_steps, stored_steps, with_signals
+from rota.sched.store.common.steps import with_signals
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs, undone_if_refused
-from rota.sched.store.optional import KeptSteps, lacks
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers.attempts import results
@@ -284,8 +282,7 @@ class RunContext:
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         check_flags(raw=raw)
         self._read_notes()
-        if checkpoint is not ...:
-            self._note_answer()
+        self._join_steps()
         return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
 
     def result(self, value: Any) -> None:
@@ -374,29 +371,21 @@ class RunContext:
         attempt = self._attempt
         if attempt.step is not None or attempt.over or attempt.halt or attempt.completed or attempt.unwinding:
             return
+        self._join_steps()
         if self._own_steps:
             locks_all = in_transaction and self._pools.store.dialect == "sqlite"
             self._own_steps.note_effect(stores=not (attempt.block or locks_all))
-        else:
-            self._note_answer()
 
-    def _note_answer(self) -> None:
-        """Notes an effect above the first step of a resume, if the handler thereby answers an error."""
-        whole, run = self._whole, self._whole.run
-        if self._own_steps is None and (run.returned or run.losses or run.redrives) and not whole.unwinding:
-            whole.answered_early |= not whole.handler.hosted and handled_here() is not None
-
-    def _look_for_steps(self, *, awaited: bool) -> Work[None]:
-        """Lets such an answer count if the run has stored steps.
-
-        This waits until the handler has failed, because its open transaction could block a second connection.
-        """
-        if self._own_steps is None and not (
-            self._whole.over or self._whole.completed or lacks(store := self._pools.store, KeptSteps)
+    def _join_steps(self) -> None:
+        """Lets the effects of an `except` block count as outside the steps, even above the first step of a resume."""
+        whole = self._whole
+        if (
+            whole.run.has_steps
+            and not (self._own_steps or whole.over or whole.unwinding)
+            and handled_here() is not None
         ):
-            with suppress(RotaError):  # the handler's own error counts
-                if (yield from self._request(stored_steps(keeping_steps(store), self._whole.run.key), awaited=awaited)):
-                    self._steps.note_early_answer()
+            self._read_notes()
+            self._own_steps = self._steps
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if the attempt no longer owns its run. Requests after the run's success are allowed."""

@@ -91,10 +91,6 @@ class Steps(StepState):
         self.errors: list[BaseException] = []
         """The errors and cancels that the functions of steps have raised in this attempt."""
         self.parking = Parking(self)
-        self.note_early_answer()
-
-    def note_early_answer(self) -> None:
-        self.failures.has_answered = self.attempt.acted_outside = self.attempt.answered_early
 
     def step(  # noqa: PLR0913 - the call of the function, and its circumstances
         self,
@@ -143,6 +139,8 @@ class Steps(StepState):
         self.attempt.had_failed_step = bool(self.errors)
         self.stored, self.to_await, self.errors = {}, [], []
         attempt, step = self.attempt, self.failures.blame_last(error, has_steps=self.detours.has_begun(error))
+        if error is None and (late := self.failures.blame(Exception())) and late.then == OUTSIDE:
+            step = late  # for an error of the pending writes
         if self.after_hand_over and judge(attempt, None, error, 0.5, step=step).kind in {"retry", "snooze", "release"}:
             lost = NoRetry(f"the run has ended in or after {_LATE.format(self.after_hand_over)}")
             lost.__cause__ = attempt.halt.error if attempt.halt else error

@@ -1,6 +1,7 @@
 """Redrives of a child whose async parent has begun other steps while the call was open."""
 
 import asyncio
+import sys
 from contextlib import nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 
@@ -392,6 +393,22 @@ def later_error(ctx, day):
     raise ConnectionError
 
 
+def exits(ctx, day):
+    try:
+        int("none")
+    except ValueError:
+        ctx.submit(day.call(9))
+        sys.exit(1)
+
+
+def failing_write(ctx, day):
+    try:
+        ctx.step("hotel", int, "none")
+    except ValueError:
+        ctx.submit(day.call(9))
+        ctx.write("insert into no_such_table values (1)")
+
+
 def default_of_a_wait(ctx, day):
     if not ctx.wait_for("approved", timeout="1s", default=False):
         ctx.submit(day.call(9))
@@ -400,7 +417,8 @@ def default_of_a_wait(ctx, day):
 
 @on_two
 @pytest.mark.parametrize(
-    "undo", [step_and_submit, submit_and_step, error_outside_the_steps, later_error, default_of_a_wait]
+    "undo",
+    [step_and_submit, submit_and_step, error_outside_the_steps, later_error, exits, failing_write, default_of_a_wait],
 )
 def test_no_retry_or_plain_redrive_repeats_an_undoing_outside_the_steps(shop, day, undo):
     def flow(ctx: Context):
@@ -464,6 +482,35 @@ def test_a_refund_in_a_transaction_counts_above_the_first_step_of_a_resume(shop,
     job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
     settle(shop)
     errors.append(ConnectionError())
+    shop.client.signal(job, "approved")
+    for _ in range(3):
+        settle(shop, 60)
+    assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
+
+
+@on_two
+def test_a_hooks_error_after_a_refund_above_the_first_step_is_not_retried(shop, day):
+    errors = []
+
+    @shop.app.around_run
+    def metrics(ctx):
+        yield
+        if errors:
+            raise errors.pop()
+
+    def flow(ctx: Context):
+        try:
+            if errors:
+                raise errors.pop()
+        except ConnectionError:
+            ctx.submit(day.call(9))
+            return
+        ctx.wait_for("approved")
+        ctx.step("ship", shop.calls.append, "ship")
+
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    settle(shop)
+    errors += ConnectionError(), ConnectionError()
     shop.client.signal(job, "approved")
     for _ in range(3):
         settle(shop, 60)

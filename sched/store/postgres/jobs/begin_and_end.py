@@ -70,6 +70,7 @@ _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigin
 _COMMITTED = (
     "select c.value::text from rota.run_checkpoint c where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for"
 )
+_STEP = "select 1 from rota.step s where s.job_id = r.job_id and s.scheduled_for = r.scheduled_for limit 1"
 COPY_CHECKPOINT = f"""
 with x as (
   insert into rota.run_checkpoint as c (job_id, scheduled_for, value) values (%s, %s, %s::jsonb)
@@ -110,7 +111,8 @@ took as (
     r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
     r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null or r.backfill is not null, r.order_key,
     jsonb_path_query_array(r.errors, '$[*].rests') ->> -1,
-    case jsonb_typeof(r.lineage) when 'array' then jsonb_array_length(r.lineage) else 0 end
+    case jsonb_typeof(r.lineage) when 'array' then jsonb_array_length(r.lineage) else 0 end,
+    case when num_nonnulls(r.errors, r.lineage, r.backfill) > 0 then ({_STEP}) end is not null
 )
 select me.id, took.* from me left join took on true
 """
@@ -393,7 +395,7 @@ def _begin(refs: Sequence[tuple[RunKey, int]], params: dict[str, Any], *, counte
     rows = yield Query(BEGIN, {**params, **_refs(refs), "counted": counted})
     if not rows:
         raise Superseded(f"worker {params['member']} was declared dead and cannot begin runs")
-    return [Begun._make((refs[row[1] - 1][0], *row[2:-3], counted, *row[-3:])) for row in rows if row[1] is not None]
+    return [Begun._make((refs[row[1] - 1][0], *row[2:-4], counted, *row[-4:])) for row in rows if row[1] is not None]
 
 
 def _without(refs: Iterable[tuple[RunKey, int]], keys: Collection[RunKey]) -> list[tuple[RunKey, int]]:
