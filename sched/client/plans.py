@@ -109,7 +109,7 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
             raise
         txn = step[1] if type(step) is tuple else step
         if writes := isinstance(txn, Transaction) and not (txn.reads or txn.dry):
-            _note_effect(in_transaction=txn is not step)
+            _note_effect(step[0] if type(step) is tuple else None)
         try:
             resume, value = plan.send, (yield from _when_unlocked(step, carry_out))
             committed |= writes and txn is step
@@ -120,10 +120,10 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
             raise
 
 
-def _note_effect(*, in_transaction: bool) -> None:
+def _note_effect(connection: object) -> None:
     """Tells the caller's run, if there is one, that its handler changes the store."""
     if note := getattr(type(run := CURRENT.get()), "_note_effect", None):
-        note(run, in_transaction=in_transaction)
+        note(run, connection)
 
 
 _LOCKED_OUT: set[object] = set()
@@ -170,7 +170,7 @@ def submitting(
     refs: list[JobRef] = []
     if note := getattr(type(run := CURRENT.get()), "_note_submit", None):
         note(run, connection)
-    _note_effect(in_transaction=connection is not None)
+    _note_effect(connection)
     if connection is None:
         for batch in in_batches(jobs):
             try:

@@ -169,7 +169,7 @@ class HandlerTransaction:
             if attempt.steps:
                 attempt.steps.before_effect(opens_block=True)
         if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
-            attempt.steps.note_effect(stores=True)
+            attempt.steps.note_effect(stores=True, by="portion")
         with TURN:
             refuse_if_over(attempt, self._pools)
             if attempt.block is not None:

@@ -327,7 +327,7 @@ class RunContext:
                 "use ctx.follow, which stores it together with them, or submit it first"
             )
         self._note_submit(block and block.connection)
-        self._note_effect()
+        self._note_effect(block and block.connection)
         self._note_successors(jobs)
         store = self._pools.store
         for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
@@ -366,15 +366,16 @@ class RunContext:
         if self._own_steps is None and self._whole.policy.outcomes and not self._whole.over:
             self._steps.read_now()
 
-    def _note_effect(self, *, in_transaction: bool = False) -> None:
+    def _note_effect(self, connection: object) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""
         attempt = self._attempt
         if attempt.step is not None or attempt.over or attempt.halt or attempt.completed or attempt.unwinding:
             return
         self._join_steps()
         if self._own_steps:
-            locks_all = in_transaction and self._pools.store.dialect == "sqlite"
-            self._own_steps.note_effect(stores=not (attempt.block or locks_all))
+            locks_all = connection is not None and self._pools.store.dialect == "sqlite"
+            joins = attempt.block is not None and connection is attempt.block.connection
+            self._own_steps.note_effect(stores=not (attempt.block or locks_all), by="block" if joins else "itself")
 
     def _join_steps(self) -> None:
         """Lets the effects of an `except` block count as outside the steps, even above the first step of a resume."""

@@ -231,7 +231,7 @@ class Failures:
         self.has_effect = False
         """Whether the handler has changed the store outside the steps, which a retry would repeat."""
         self.has_answered = False
-        """Whether it has done so for an error outside the steps. A portion does not count, because a retry continues after it."""
+        """Whether it has done so for an error outside the steps. A part of an open block does not count: it rolls back, or has a checkpoint."""
 
     def note_missed(self, wait: str, *errors: BaseException) -> None:
         """Notes the errors that follow from the stored outcome of a wait."""

@@ -15,7 +15,7 @@ import time
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, Literal, NoReturn
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.chance import CHANCE
@@ -160,17 +160,16 @@ class Steps(StepState):
         self.added_errors.before_effect()
         self.detours.before_effect(opens_block=opens_block)
 
-    def note_effect(self, *, stores: bool) -> None:
+    def note_effect(self, *, stores: bool, by: Literal["itself", "block", "portion"]) -> None:
         """Notes that the handler changes the store outside the steps. It thereby acts on errors, as it does with a step.
 
         stores: the errors can be stored first.
+        by: the change commits by itself, or is part of the open block, or is a new portion. A redrive continues after a portion.
         """
         self.added_errors.before_effect()
         call, handled = Call(OUTSIDE, current_task()), handled_here()
         known = [each for each in self.failures.known_to(call.task) if isinstance(each.error, Exception)]
-        self.attempt.acted_outside |= bool(
-            known or handled is not None or self.failures.missed or not self.attempt.block
-        )
+        self.attempt.acted_outside |= bool(by == "itself" or known or handled is not None or self.failures.missed)
         self.expected.pop(OUTSIDE, None)
         self.failures.note_step(OUTSIDE)
         self.failures.has_effect = True
@@ -178,7 +177,7 @@ class Steps(StepState):
             run_now(step_outcomes.go_on(self, call))
         if handled is not None and not self.failures.behind(handled):  # an error of code outside the steps
             self.failures.add(Failure(handled, FailedStep()))
-            self.failures.has_answered |= not self.attempt.block
+            self.failures.has_answered |= by != "block"
         for failure in (*known, *self.failures.behind(handled)):
             failure.step = failure.step._replace(then=failure.step.then or OUTSIDE)
 

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from tests.store.steps import test_children
 from tests.store.steps.test_children import child, on_two, settle
-from tests.store.stores import on_every_store
+from tests.store.stores import on_every_store, on_servers
 
 shop, day = test_children.shop, test_children.day
 FLIGHT, HOTEL, UNDO = 1, 2, 3
@@ -486,6 +486,39 @@ def test_a_refund_in_a_transaction_counts_above_the_first_step_of_a_resume(shop,
     for _ in range(3):
         settle(shop, 60)
     assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
+
+
+@on_servers
+def test_a_refund_beside_an_open_transaction_is_not_rolled_back_and_so_counts(shop, day):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        with ctx.transaction():
+            try:
+                int("none")
+            except ValueError:
+                shop.client.submit(day.call(9))
+            raise ConnectionError
+
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    for _ in range(3):
+        settle(shop, 60)
+    assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
+
+
+@on_two
+def test_a_run_with_steps_and_portions_outside_them_needs_only_a_plain_redrive(shop, day):
+    def flow(ctx: Context):
+        ctx.step("prepare", int)
+        if not ctx.last_checkpoint:
+            with ctx.transaction(checkpoint=1):
+                ctx.submit(day.call(9))
+            raise NoRetry
+
+    job = shop.submit(flow)
+    settle(shop)
+    assert len(shop.client.redrive(job)) == 1
+    settle(shop)
+    assert (shop.calls, shop.client.wait(job, timeout=0)) == ([9], None)
 
 
 @on_two
