@@ -181,8 +181,8 @@ def _acted_on(attempt: Attempt, error: BaseException, step: FailedStep) -> str:
         earlier = f"the error of step {step.name!r}" if step.name else step.earlier
         return (
             f"{summary}; code outside the steps has raised this while the handler was acting on {earlier}, beginning with "
-            f"{then}.{retries} If you can mend the new error{'' if step.stored else ', and the first one comes again'}, a plain "
-            f"`{_redrive(attempt)}` continues after the last stored step, and repeats the code outside the steps. "
+            f"{then}.{retries} If you can mend the new error{'' if step.stored else ', and the first one comes again'}, "
+            f"{'' if attempt.acted_outside else 'a plain '}`{_redrive(attempt)}` continues after the last stored step, and repeats the code outside the steps. "
             f"If not, check what the handler has done. {UNDONE}{_or_repeat(attempt, step) if step.stored else ''}"
         )
     if step.name and not step.stored:

@@ -374,8 +374,15 @@ class RunContext:
         self._join_steps()
         if self._own_steps:
             locks_all = connection is not None and self._pools.store.dialect == "sqlite"
-            joins = attempt.block is not None and connection is attempt.block.connection
+            joins = self._is_of_block(connection)
             self._own_steps.note_effect(stores=not (attempt.block or locks_all), by="block" if joins else "itself")
+
+    def _is_of_block(self, connection: object) -> bool:
+        if connection is None or not (block := self._attempt.block):
+            return False
+        from rota.sched.store.common.wrong_connection import driver_of  # noqa: PLC0415 - it loads SQLAlchemy
+
+        return driver_of(connection) is driver_of(block.connection)
 
     def _join_steps(self) -> None:
         """Lets the effects of an `except` block count as outside the steps, even above the first step of a resume."""

@@ -26,6 +26,13 @@ def unwrapped(connection: object) -> Any:
     return connection.connection.driver_connection if isinstance(connection, sa.Connection) else connection
 
 
+def driver_of(given: object) -> object:
+    """Like `unwrapped`, but also looks under an async connection, and under a session that is bound to a connection."""
+    given = given.bind if isinstance(given, Session | AsyncSession | scoped_session | async_scoped_session) else given
+    given = given.sync_connection if isinstance(given, AsyncConnection) else given
+    return given if isinstance(given, sa.Connection) and (given.closed or given.invalidated) else unwrapped(given)
+
+
 def other_database(connection: object, url: str) -> UsageError | None:
     """The error for a connection to another kind of database than the store at `url`."""
     if isinstance(connection, sa.Connection | AsyncConnection):

@@ -6,9 +6,11 @@ from contextlib import nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import ChildFailed, Context, DeadRun, NoRetry, Retry, Submission, UsageError, after, every
+from rota import AsyncClient, ChildFailed, Context, DeadRun, NoRetry, Retry, Submission, UsageError, after, every
 from rota.cli import common
 from rota.cli.main import app as cli
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session
 from typer.testing import CliRunner
 
 from tests.store.steps import test_children
@@ -503,6 +505,35 @@ def test_a_refund_beside_an_open_transaction_is_not_rolled_back_and_so_counts(sh
     for _ in range(3):
         settle(shop, 60)
     assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
+
+
+@on_two
+@pytest.mark.parametrize("kind", ["sync", "async"])
+def test_a_submit_through_a_session_of_the_block_rolls_back_and_so_is_retried(shop, day, kind):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        with ctx.transaction() as connection, Session(connection) as session:
+            try:
+                int("none")
+            except ValueError:
+                shop.client.submit(day.call(9), connection=session)
+            if ctx.attempt == 1:
+                raise ConnectionError
+
+    async def aflow(ctx: Context):
+        await ctx.astep("charge", int)
+        async with ctx.transaction() as connection, AsyncSession(connection) as session:
+            try:
+                int("none")
+            except ValueError:
+                await AsyncClient(shop.place.store).submit(day.call(9), connection=session)
+            if ctx.attempt == 1:
+                raise ConnectionError
+
+    shop.submit(flow if kind == "sync" else aflow, handler={"retry": Retry(attempts=3)})
+    for _ in range(3):
+        settle(shop, 60)
+    assert (shop.calls, [*shop.client.dead()]) == ([9], [])
 
 
 @on_two
