@@ -31,6 +31,12 @@ CORRECTED = {
             'assert "dead letters" in problems(),',
             'assert any(broker.queue_unbind("rota.dead", "rota.dead", "") and "dead letters" in problems() for _ in "12"),',
         ),
+        # An unbuffered `print` writes each argument by itself, so two runs at once mixed their words.
+        (
+            "docs/guides/anywhere.md",
+            '"invoice", invoice_id, "of", ctx.tenant, "for request", ctx.meta.get("request_id")',
+            "f\"invoice {invoice_id} of {ctx.tenant} for request {ctx.meta.get('request_id')}\"",
+        ),
     ],
 }
 """For each release, the faulty text in its tests, and what `make test-upgrade` puts in its place."""
