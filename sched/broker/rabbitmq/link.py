@@ -88,7 +88,7 @@ class BrokerLink:
         store: the id of the store to which the vhost has to belong. If the first attempt finds that it belongs to another store,
             the link closes and this raises ForeignVhost. Later attempts only report it in `foreign`.
         """
-        self._store = store
+        self._store, self.trouble = store, "still connecting for the first time"
         if (pika := logging.getLogger("pika")).level == logging.NOTSET:
             pika.setLevel(logging.CRITICAL)  # pika logs each failed attempt several times, and the link logs it once
         self._task = asyncio.create_task(self._run(), name=f"broker link {self.name}")
