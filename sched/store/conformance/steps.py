@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from rota.sched.base.errors import Conflict, NotFound, Refused
 from rota.sched.base.ids import new_job_id
-from rota.sched.model.attempts import End
+from rota.sched.model.attempts import End, entry
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.policy import policy
 from rota.sched.model.steps import NewSignal, Step, Wait, call_name
@@ -115,6 +115,14 @@ def test_a_step_is_stored_once_and_a_later_attempt_reads_it(house: House) -> Non
         ("Pay", None, 2, 1),
     ]
     assert ([each.number for each in flow.steps("Pay")], flow.steps("other")) == ([2], [])
+
+
+@pytest.mark.parametrize("kind", ["release", "retry", "snooze"])
+def test_a_begin_says_whether_an_earlier_attempt_has_stored_a_step(house: House, kind: EndKind) -> None:
+    flow, error = _Flow(house), entry(1, "KeyError", "no truck")
+    assert (flow.end(kind, error=error, redispatch=True), flow.begins(), flow.run.has_steps) == (True, True, False)
+    assert flow.step("pay")
+    assert (flow.end(kind, error=error, redispatch=True), flow.begins(), flow.run.has_steps) == (True, True, True)
 
 
 def test_steps_and_waits_keep_their_tasks(house: House) -> None:
