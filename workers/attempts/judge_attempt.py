@@ -164,9 +164,9 @@ def _from_step(name: str) -> str:
     return f"redrive the run with --from-step={word(name)}, unless its handler has undone earlier steps"
 
 
-def off_path(step: str, why: str) -> NoRetry:
+def off_path(step: str, why: str, **details: object) -> NoRetry:
     """The error for a resume that has left its stored path at a step. A person has to decide, so `explain` offers no redrive."""
-    vars(error := NoRetry(why))[DETAILS] = {"then": step}
+    vars(error := NoRetry(why))[DETAILS] = {"then": step, **details}
     return error
 
 

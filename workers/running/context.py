@@ -352,7 +352,7 @@ class RunContext:
         """
         if self._attempt.halt:
             self._check_in_time()
-        if connection is None or not (block := self._attempt.block) or connection is not block.connection:
+        if not self._is_of_block(connection):
             self._check_detours()
             self._whole.acted |= self._attempt.step is None
 

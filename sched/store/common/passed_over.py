@@ -1,4 +1,4 @@
-"""Finds the redrives that would run a child of which Rota cannot know whether its parent still wants it.
+"""Finds the redrives that would run a child whose parent may no longer want it.
 
 A parent with tasks or threads can go on while a call is open, as after a failed `gather` or a lost race. Its later steps may have
 undone the child's work, or may be unrelated to it. The same holds for the `on_dead` jobs of both, and for what the parent will do
@@ -101,9 +101,9 @@ def _passed(
 ) -> Steps[Refusal | None]:
     """Says what may have undone the work of an open call, or may do that as soon as its parent resumes."""
     row = next(row for row in rows if row.call_id == call.id)
-    kept = {each.step_name for each in rows} - {
-        *(repeats if row.step_name in repeats else ())
-    }  # unless all begins anew
+    # The steps that may have undone the call stop counting only if the redrive repeats the call, too.
+    deleted = repeats if row.step_name in repeats else ()
+    kept = {each.step_name for each in rows} - {*deleted}
     if past := [step for step in steps_past(row, rows, run["errors"]) if step.step_name in kept]:
         return refusal("passed_call", call=call.name, steps=_names(past))
     if waits := [row for row in rows if row.step_name in kept and row.until and not (row.ended_at or row.call_id)]:

@@ -1,0 +1,438 @@
+"""A handler with steps that submits, signals or commits outside them, as in an undoing."""
+
+import asyncio
+import sys
+from contextlib import nullcontext, suppress
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from rota import AsyncClient, ChildFailed, Context, NoRetry, Retry, after, every
+from rota.cli import common
+from rota.cli.main import app as cli
+from rota.sched.model.attempts import entry
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session
+from typer.testing import CliRunner
+
+from tests.store.steps import test_children
+from tests.store.steps.test_children import on_two, settle
+from tests.store.steps.test_passed_over import HOTEL, outage
+from tests.store.stores import on_every_store, on_servers
+
+shop, day = test_children.shop, test_children.day
+
+
+def approved(shop, flow, errors, number=1):
+    """Runs a job up to its wait, and wakes it during an outage."""
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    settle(shop)
+    errors += [ConnectionError() for _ in range(number)]
+    shop.client.signal(job, "approved")
+    return job
+
+
+def cut_off(shop):
+    """Lets a handler run, but its worker reports nothing of that."""
+    (attempt,) = shop.begin()
+    shop.call(attempt)
+    lost = attempt.end("release", error=entry(1, "WorkerCutOff", "its worker is gone"), redispatch=True)
+    shop.house.run(shop.place.store.settle([lost]))
+
+
+def assert_refunds_only(shop, job):
+    for _ in range(3):
+        settle(shop, 60)
+    assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
+
+
+@on_every_store
+@pytest.mark.parametrize("fails", ["child", "step"])
+def test_a_redrive_asks_before_it_repeats_an_undoing_outside_the_steps(shop, day, fails):
+    def flow(ctx: Context):
+        try:
+            ctx.call("hotel", day.call(HOTEL)) if fails == "child" else ctx.step("hotel", int, "none")
+        except (ChildFailed, ValueError):
+            ctx.submit(day.call(9))
+            raise
+
+    job = outage(shop, flow)
+    assert shop.client.explain(job)[0].remedy.split()[1] == "show"
+    done = shop.client.redrive(everything=True)
+    settle(shop)
+    assert (done.runs, "acted_outside" in done.kinds.values(), shop.calls) == ([], True, [])
+    assert len(shop.client.redrive(job, still_wanted=True)) == 1
+
+
+def step_and_submit(ctx, day):
+    try:
+        ctx.call("hotel", day.call(HOTEL))
+    except ChildFailed:
+        ctx.step("release", int)
+        ctx.submit(day.call(9))
+        raise
+
+
+def submit_and_step(ctx, day):
+    try:
+        ctx.call("hotel", day.call(HOTEL))
+    except ChildFailed:
+        ctx.submit(day.call(9))
+        ctx.step("release", int)
+
+
+def error_outside_the_steps(ctx, day):
+    try:
+        int("none")
+    except ValueError:
+        ctx.submit(day.call(9))
+        raise
+
+
+def later_error(ctx, day):
+    try:
+        int("none")
+    except ValueError:
+        ctx.submit(day.call(9))
+    raise ConnectionError
+
+
+def exits(ctx, day):
+    try:
+        int("none")
+    except ValueError:
+        ctx.submit(day.call(9))
+        sys.exit(1)
+
+
+def failing_write(ctx, day):
+    try:
+        ctx.step("hotel", int, "none")
+    except ValueError:
+        ctx.submit(day.call(9))
+        ctx.write("insert into no_such_table values (1)")
+
+
+def default_of_a_wait(ctx, day):
+    if not ctx.wait_for("approved", timeout="1s", default=False):
+        ctx.submit(day.call(9))
+        raise NoRetry
+
+
+@on_two
+@pytest.mark.parametrize(
+    "undo",
+    [step_and_submit, submit_and_step, error_outside_the_steps, later_error, exits, failing_write, default_of_a_wait],
+)
+def test_no_retry_or_plain_redrive_repeats_an_undoing_outside_the_steps(shop, day, undo):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        undo(ctx, day)
+
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    shop.failing = {HOTEL}
+    for _ in range(4):
+        settle(shop, 60)
+    shop.failing = set()
+    assert [*shop.client.redrive(job).kinds.values()] == ["acted_outside"]
+    assert shop.calls.count(9) == 1
+
+
+@on_two
+@pytest.mark.parametrize("around", [lambda submit: submit, asyncio.gather, asyncio.shield])
+@pytest.mark.parametrize("where", ["above", "below"])
+def test_a_resume_that_has_submitted_a_refund_for_an_error_outside_the_steps_never_ships(shop, day, around, where):
+    errors = []
+
+    def load(here):
+        if here == where and errors:
+            raise errors.pop()
+
+    async def flow(ctx: Context):
+        try:
+            load("above")
+            await ctx.await_for("approved")
+            load("below")
+            await ctx.astep("ship", shop.calls.append, "ship")
+        except ConnectionError:
+            await around(ctx.asubmit(day.call(9)))
+            raise
+
+    assert_refunds_only(shop, approved(shop, flow, errors))
+
+
+@on_every_store
+@pytest.mark.parametrize("block", ["own", "portion"])
+def test_a_refund_in_a_transaction_counts_above_the_first_step_of_a_resume(shop, day, block):
+    errors = []
+
+    def flow(ctx: Context):
+        try:
+            if errors:
+                raise errors.pop()
+            ctx.wait_for("approved")
+            ctx.step("ship", shop.calls.append, "ship")
+        except ConnectionError:
+            with shop.place.engine.begin() if block == "own" else ctx.transaction(checkpoint=1) as connection:
+                shop.client.submit(day.call(9), connection=connection)
+            raise
+
+    assert_refunds_only(shop, approved(shop, flow, errors))
+
+
+@on_servers
+def test_a_refund_beside_an_open_transaction_is_not_rolled_back_and_so_counts(shop, day):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        with ctx.transaction():
+            try:
+                int("none")
+            except ValueError:
+                shop.client.submit(day.call(9))
+            raise ConnectionError
+
+    assert_refunds_only(shop, shop.submit(flow, handler={"retry": Retry(attempts=3)}))
+
+
+@on_two
+@pytest.mark.parametrize("kind", ["sync", "async"])
+def test_a_submit_through_a_session_of_the_block_rolls_back_and_so_is_retried(shop, day, kind):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        with ctx.transaction() as connection, Session(connection) as session:
+            try:
+                int("none")
+            except ValueError:
+                shop.client.submit(day.call(9), connection=session)
+            if ctx.attempt == 1:
+                raise ConnectionError
+
+    async def aflow(ctx: Context):
+        await ctx.astep("charge", int)
+        async with ctx.transaction() as connection, AsyncSession(connection) as session:
+            try:
+                int("none")
+            except ValueError:
+                await AsyncClient(shop.place.store).submit(day.call(9), connection=session)
+            if ctx.attempt == 1:
+                raise ConnectionError
+
+    shop.submit(flow if kind == "sync" else aflow, handler={"retry": Retry(attempts=3)})
+    for _ in range(3):
+        settle(shop, 60)
+    assert (shop.calls, [*shop.client.dead()]) == ([9], [])
+
+
+@on_two
+def test_a_run_with_steps_and_portions_outside_them_needs_only_a_plain_redrive(shop, day):
+    def flow(ctx: Context):
+        ctx.step("prepare", int)
+        if not ctx.last_checkpoint:
+            with ctx.transaction(checkpoint=1):
+                ctx.submit(day.call(9))
+            raise NoRetry
+
+    job = shop.submit(flow)
+    settle(shop)
+    assert len(shop.client.redrive(job)) == 1
+    settle(shop)
+    assert (shop.calls, shop.client.wait(job, timeout=0)) == ([9], None)
+
+
+@on_two
+def test_a_hooks_error_after_a_refund_above_the_first_step_is_not_retried(shop, day):
+    errors = []
+
+    @shop.app.around_run
+    def metrics(ctx):
+        yield
+        if errors:
+            raise errors.pop()
+
+    def flow(ctx: Context):
+        try:
+            if errors:
+                raise errors.pop()
+        except ConnectionError:
+            ctx.submit(day.call(9))
+            return
+        ctx.wait_for("approved")
+        ctx.step("ship", shop.calls.append, "ship")
+
+    assert_refunds_only(shop, approved(shop, flow, errors, 2))
+
+
+@on_two
+def test_a_retried_handler_without_steps_submits_its_fallback_in_a_transaction(shop, day):
+    def flow(ctx: Context):
+        try:
+            int("none")
+        except ValueError:
+            if not ctx.is_last_attempt:
+                ctx.submit(day.call(8))
+                raise
+            with ctx.transaction():
+                ctx.submit(day.call(9))
+
+    shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    for _ in range(4):
+        settle(shop, 60)
+    assert (shop.calls, [*shop.client.dead()]) == ([8, 8, 9], [])
+
+
+@on_every_store
+def test_a_backfill_leaves_out_a_tick_that_was_discarded_after_an_undoing_outside_the_steps(shop, day, monkeypatch):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        error_outside_the_steps(ctx, day)
+
+    job = shop.submit(flow, every("1h"))
+    ticks = datetime.now(UTC) - timedelta(minutes=150), datetime.now(UTC) - timedelta(minutes=90)
+    assert len(shop.client.backfill(job, *ticks, unknown=True).runs) == 1
+    settle(shop)
+    shop.client.discard(job)
+    done = shop.client.backfill(job, *ticks)
+    assert (done.runs, done.left, shop.calls) == ([], {"acted_outside": 1}, [9])
+    monkeypatch.setattr(common, "client", lambda _: nullcontext(shop.client))
+    said = CliRunner().invoke(cli, ["backfill", job.id, "--from", ticks[0].isoformat(), "--to", ticks[1].isoformat()])
+    assert "1 acted outside the steps" in said.output
+
+
+@on_two
+@pytest.mark.parametrize("where", ["in a step", "outside"])
+def test_the_alert_of_a_hook_costs_no_retries(shop, day, where):
+    errors = [ConnectionError()]
+
+    def stock():
+        if errors:
+            raise errors.pop()
+
+    @shop.app.around_run
+    def alert(ctx):
+        try:
+            yield
+        except ConnectionError:
+            ctx.submit(day.call(9))
+
+    def flow(ctx: Context):
+        ctx.step("prepare", int)
+        stock() if where == "outside" else ctx.step("stock", stock)
+        return "done"
+
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    for _ in range(2):
+        settle(shop, 60)
+    assert (shop.calls, shop.client.wait(job, timeout=0)) == ([9], "done")
+
+
+@on_every_store
+@pytest.mark.parametrize("where", ["above", "below"])
+@pytest.mark.parametrize("way", ["ctx", "client", "async"])
+def test_a_run_that_was_cut_off_after_its_refund_ships_only_if_it_is_still_wanted(shop, day, where, way):
+    errors = []
+
+    def load(here):
+        if here == where and errors:
+            raise errors.pop()
+
+    def flow(ctx: Context):
+        try:
+            load("above")
+            ctx.wait_for("approved")
+            load("below")
+            ctx.step("ship", shop.calls.append, "ship")
+        except ConnectionError:
+            (ctx if way == "ctx" else shop.client).submit(day.call(9))
+
+    async def aflow(ctx: Context):
+        try:
+            load("above")
+            await ctx.await_for("approved")
+            load("below")
+            await ctx.astep("ship", shop.calls.append, "ship")
+        except ConnectionError:
+            await ctx.asubmit(day.call(9))
+
+    job = approved(shop, aflow if way == "async" else flow, errors)
+    cut_off(shop)
+    assert_refunds_only(shop, job)
+    assert len(shop.client.redrive(job, still_wanted=True)) == 1
+    settle(shop)
+    assert (shop.calls, shop.client.wait(job, timeout=0)) == ([9, "ship"], None)
+
+
+@on_two
+@pytest.mark.parametrize("then", ["the same error", "returns", "writes"])
+def test_a_resume_neither_repeats_a_refund_nor_succeeds_beside_it(shop, day, then):
+    errors = []
+
+    def flow(ctx: Context):
+        ctx.wait_for("approved")
+        try:
+            if errors:
+                raise errors.pop()
+        except ConnectionError:
+            ctx.submit(day.call(9))
+            return
+        if then == "writes":
+            with ctx.transaction():
+                shop.calls.append("ship")
+
+    job = approved(shop, flow, errors, 1 + (then == "the same error"))
+    cut_off(shop)
+    assert_refunds_only(shop, job)
+
+
+@on_two
+@pytest.mark.parametrize("number", [1, 2, 9], ids=["once", "twice", "lasting"])
+def test_a_run_that_has_gone_on_after_a_signal_for_an_error_goes_on_at_each_resume(shop, day, number):
+    errors, monitor = [], shop.client.submit(day.call(1), after("1d"))
+
+    def flow(ctx: Context):
+        ctx.wait_for("approved")
+        try:
+            if errors:
+                raise errors.pop()
+        except ConnectionError:
+            shop.client.signal(monitor, "cache is down")
+        for n in range(3):
+            ctx.sleep(f"rest {n}", "50s")
+        return ctx.step("ship", str, "shipped")
+
+    job = approved(shop, flow, errors, number)
+    for _ in range(4):
+        settle(shop, 60)
+    assert shop.client.wait(job, timeout=0) == "shipped"
+
+
+@on_two
+def test_a_plain_redrive_after_a_death_by_other_causes_does_not_ship_either(shop, day):
+    errors = []
+
+    def flow(ctx: Context):
+        ctx.wait_for("approved")
+        try:
+            if errors:
+                raise errors.pop()
+            ctx.step("ship", shop.calls.append, "ship")
+        except ConnectionError:
+            ctx.submit(day.call(9))
+
+    job = approved(shop, flow, errors)
+    (attempt,) = shop.begin()
+    shop.call(attempt)
+    shop.house.run(shop.place.store.settle([attempt.end("dead", "its process has timed out")]))
+    assert len(shop.client.redrive(job)) == 1
+    assert_refunds_only(shop, job)
+
+
+@on_two
+def test_a_submit_through_a_session_of_a_block_that_rolls_back_lets_steps_follow(shop, day):
+    def flow(ctx: Context):
+        with suppress(KeyError), ctx.transaction() as connection, Session(connection) as session:
+            shop.client.submit(day.call(9), connection=session)
+            raise KeyError
+        return ctx.step("ship", str, "shipped")
+
+    job = shop.submit(flow)
+    settle(shop)
+    assert (shop.calls, shop.client.wait(job, timeout=0)) == ([], "shipped")
