@@ -10,8 +10,7 @@ earlier release reads the row as one. It is one of these:
   handler has acted on that error, or on the call's cancellation, the row has ended, and is the outcome of the call.
 - A note that a step began because of an error outside the steps. It has the name of call 0 (`step_detours.py`).
 - A timer of asyncio that has fired (`timer_name`).
-- A note on the handler's asyncio tasks, on a deploy, or on an effect outside the steps (`StepState.note`). It is named like
-  a timer, but has not ended.
+- A note on the handler's asyncio tasks or on a deploy (`StepState.note`). It is named like a timer, but has not ended.
 
 While a run waits it is *asleep*: its state is `retrying`, it has no message, and both `retry_at` and `claimed_at` are
 its future wake-up time. The schedulers' search for lost runs reads only runs that were claimed in the past, so it skips
@@ -107,12 +106,6 @@ class Step(NamedTuple):
     @property
     def is_note(self) -> bool:
         return self.step_name.startswith(" 0 ")
-
-    @property
-    def answered(self) -> str | None:
-        """In the note of a submit or signal outside the steps, the error that has caused it (`step_detours.py`)."""
-        note = json.loads(str(self.result)) if self.is_timer and not self.ended_at else {}
-        return next(iter(note.get("answered", ())), None)
 
     @property
     def seen_at(self) -> int:

@@ -176,8 +176,6 @@ class Steps(StepState):
         if stores and known:
             run_now(step_outcomes.go_on(self, call))
         if handled is not None and not self.failures.behind(handled):  # an error of code outside the steps
-            if stores and by == "itself":
-                run_now(self.detours.answer(call, handled))
             self.failures.add(Failure(handled, FailedStep()))
             self.failures.has_answered |= by != "block"
         for failure in (*known, *self.failures.behind(handled)):
@@ -424,13 +422,14 @@ class Steps(StepState):
                 if step.call_of and step.checkpoint:
                     self._checkpoints[step.call_of] = step.checkpoint
             self._gaps.replay(rows)
-            self.detours.replay(rows)
             self.added_errors.replay(rows)
             self._lock_order.replay(rows)
             rows = self._shifts.replay(rows)
             self.threads.replay(rows)
             self.doubts.replay(rows)
-            self.stored = {step.step_name: step for step in rows}
+            stored = {step.step_name: step for step in rows}
+            self.detours.replay(stored)
+            self.stored = stored
             self._unsettled = Unsettled.of(self.stored, self.number)
             if self._order:
                 self._order.replay(in_turns(rows))

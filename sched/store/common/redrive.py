@@ -32,13 +32,12 @@ from rota.sched.store.common.order import after_redrive
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.store.common.redrive_rules import choose, comes_later, leave, not_dead
 from rota.sched.store.common.steps import keeping_steps
-from rota.sched.store.optional import KeptSteps, Needs, StartSignals, lacks
+from rota.sched.store.optional import Needs, StartSignals, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rota.sched.store.common.steps import Stepping
     from rota.sched.store.transaction import Steps
 
     Write = Callable[[Sequence[RunKey]], Steps[dict[RunKey, datetime]]]
@@ -114,8 +113,6 @@ def _take(
     batch.keys_back = {job_id: batch.keys_back[job_id] for job_id in ids if job_id in batch.keys_back}
     for key in written.keys() & repeats.keys():
         batch.discarded += yield from _forget(keeping_steps(store), key, repeats[key])
-    for key in written if how and how.still_wanted and not lacks(store, KeptSteps) else ():
-        yield from _forget_answers(keeping_steps(store), key)
     for job_id in batch.keys_back:
         yield from store.give_key_back(job_id)
     yield from after_redrive(
@@ -148,12 +145,6 @@ def _forget(store: Any, key: RunKey, names: Sequence[str]) -> Steps[list[RunKey]
             discarded += yield from drop_children(store, row.call_id, key.job_id, cancel=True)
     yield from store.forget_steps(key, names, give_back=False)
     return discarded
-
-
-def _forget_answers(store: Stepping, key: RunKey) -> Steps[None]:
-    """Deletes the notes that would stop a resume after an undoing outside the steps."""
-    if names := [row.step_name for row in (yield from store.steps_of(key)) if row.answered]:
-        yield from store.forget_steps(key, names, give_back=False)
 
 
 def _redrive_children(

@@ -18,7 +18,7 @@ from servers.install import postgres_bin
 from tests.waiting import until
 
 GUIDE = (Path(__file__).parents[3] / "docs/guides/replication.md").read_text(encoding="utf-8")
-_, VIA_ROOT, ANY_DAY, REFRESH, _ = re.findall(r"```sql\n(.*?);\n```", GUIDE, re.DOTALL)
+_, VIA_ROOT, ANY_DAY, REFRESH, _, COPY = re.findall(r"```sql\n(.*?);\n```", GUIDE, re.DOTALL)
 RUN = """insert into rota.history (job_id, scheduled_for, ended_at, outcome, queue, handler, args, due_at, attempt, losses)
 values (gen_random_uuid(), now(), now() + make_interval(days => %s), 'succeeded', 'q', 'h', '{}', now(), 1, 0)"""
 
@@ -65,7 +65,7 @@ def test_a_publication_without_history_is_no_problem(store_url):
         db.execute("drop publication jobs")
 
 
-def test_with_the_remedy_of_doctor_a_subscriber_continues_on_a_new_day(make_postgres):
+def test_with_the_remedies_a_stopped_subscriber_loses_no_row_and_continues_on_a_new_day(make_postgres):
     source = make_postgres(settings={"wal_level": "logical"}).url
     target = make_postgres(settings={"wal_retrieve_retry_interval": "100ms"}).url
     open_store(source).migrate()
@@ -81,6 +81,16 @@ def test_with_the_remedy_of_doctor_a_subscriber_continues_on_a_new_day(make_post
         subscriber.execute(f"create subscription everything connection '{source}' publication everything")
         copying = "select from pg_subscription_rel where srsubstate not in ('s', 'r')"
         until(lambda: not subscriber.execute(copying).fetchall(), "the first copy")
+
+        make_day(source, 10)
+        publisher.execute(RUN, [10])
+        publisher.execute("insert into orders values (2)")
+        bounds = "select relname, pg_get_expr(relpartbound, oid) from pg_class where relispartition and relkind = 'r'"
+        for day, bound in {*publisher.execute(bounds)} - {*subscriber.execute(bounds)}:
+            subscriber.execute(f"create table rota.{day} partition of rota.history {bound}")
+        arrives("select * from orders")
+        subscriber.execute(COPY)
+        arrives("select * from rota.history")
 
         (check,) = checks(source, "replication")
         assert check.state == "warning"

@@ -4,8 +4,6 @@ Rota cannot replay such an error. If it does not come again, a saga that has ref
 So each call of a detour first stores a note, and a resume has to come back to those calls before it does anything new.
 It may skip a finished detour if it goes on as the handler has gone on after it. The detour may have removed its own
 cause, as one does that creates a missing row. In turn, a resume may begin no detour where the run has gone on without it.
-
-A submit or signal for such an error, an *answer*, stores a note in the same way. A redrive with `still_wanted` deletes it.
 """
 
 from __future__ import annotations
@@ -20,9 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.errors import Refused
 from rota.sched.base.shell import word
-from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
-from rota.sched.model.attempts import ACTED_OUTSIDE
 from rota.sched.model.steps import Step, call_name
 from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import UNDONE, off_path, summary_of, verdict_in
@@ -32,7 +28,7 @@ from rota.workers.steps.step_outcomes import is_passing
 from rota.workers.steps.tasks import branches
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping
 
     from rota.sched.store.transaction import Work
     from rota.workers.steps.replay.step_order import Call
@@ -74,18 +70,13 @@ class Detours:
         """The calls to which this attempt has to come back."""
         self._ends: dict[str, float] = {}
         """The number of each stored detour's last step. Infinite if one of its calls has not ended."""
-        self._answers: dict[tuple[int, str], int] = {}
-        """The numbers of the answers to which this attempt has not come back, by their turns and errors."""
         self._warned_of: BaseException | None = None
         self._reached = 0
         """The highest number of a stored step to which this attempt has come back."""
 
-    def replay(self, rows: Sequence[Step]) -> None:
-        stored = {row.step_name: row for row in rows}
-        for row in sorted(rows, key=lambda row: row.number):
-            if error := row.answered:
-                self._answers[row.after_turn or 0, error] = row.number
-            elif (name := row.call_of) and row.is_note:
+    def replay(self, stored: Mapping[str, Step]) -> None:
+        for row in sorted(stored.values(), key=lambda row: row.number):
+            if (name := row.call_of) and row.is_note:
                 note = self._owed[name] = _Note(*json.loads(str(row.result)))
                 own = (stored.get(call_name(name, note.occurrence)), stored.get(name))
                 end = next((max(row.number, each.number) for each in own if each and each.ended_at), math.inf)
@@ -110,12 +101,6 @@ class Detours:
         if error is not None:
             self._warn_of_gather(call, error)
             yield from self.go_on(call, error)
-
-    def answer(self, call: Call, error: BaseException) -> Work[None]:
-        """Stores the note of an answer, unless the handler has come back to a stored one."""
-        turn, summary = self._steps.seen, summary_of(error)
-        if self._answers.pop((turn, summary), None) is None:
-            yield from self._steps.note(call, turn, answered=[summary])
 
     def has_begun(self, error: BaseException | None) -> bool:
         return id(error) in self._begun
@@ -164,7 +149,7 @@ class Detours:
     def check(self, call: Call, handled: BaseException | None) -> Work[None]:
         """Refuses a call without a stored outcome, unless the handler's other tasks and threads come back to their detours."""
         steps, limit = self._steps, time.monotonic() + branches.PATIENCE
-        if not (self._owed or self._answers):
+        if not self._owed:
             return
         if row := call.outcome or call.stored or call.row:
             self._reached = max(self._reached, row.number)
@@ -202,12 +187,4 @@ class Detours:
                     "another path in this resume: move that code into a step. Check what the handler has done. "
                     f"{UNDONE}. Otherwise redrive the run with --from-step={word(name)}",
                 )
-        for (after_turn, error), number in self._answers.copy().items():
-            if self._reached <= number and after_turn <= turn:
-                why = (
-                    f"the handler has begun {OUTSIDE} because code outside the steps raised {error}, and that attempt has not "
-                    "ended in order. This resume could repeat or contradict that: move that code into a step. Check what the "
-                    f"handler has done. {UNDONE}. Otherwise redrive the run with --still-wanted"
-                )
-                return off_path(OUTSIDE, why, **{ACTED_OUTSIDE: True})
         return None
