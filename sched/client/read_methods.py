@@ -116,7 +116,7 @@ class ReadMethods(Base):
             limit: read only this many rows. The latest run then comes first, but sleeping runs come last.
             recent: as for `jobs`. With `until`, search the latest runs before that time. If the search has omitted
                 older history, `searched_since` of the iterator is the earliest time that it covered.
-            error: only runs with this text in their reason or errors. Case does not matter.
+            error: only runs with this text in their stored reason, their errors or their backfill note. Case does not matter.
             backfilled: True selects only the runs of backfills, and False only the others.
             awaits: only runs with a wait that this signal would end now. A dead or ended run is judged at its end.
             cause: only dead runs with this cause, as `rota dead --causes` prints it.
