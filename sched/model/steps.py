@@ -9,6 +9,7 @@ earlier release reads the row as one. It is one of these:
 - A *call* of a step that has no result (`call_name`). It has the step's checkpoint, and its latest error. Once the
   handler has acted on that error, or on the call's cancellation, the row has ended, and is the outcome of the call.
 - A note that a step began because of an error outside the steps. It has the name of call 0 (`step_detours.py`).
+  The note ANSWER says the same of a submit or signal.
 - A timer of asyncio that has fired (`timer_name`).
 - A note on the handler's asyncio tasks or on a deploy (`StepState.note`). It is named like a timer, but has not ended.
 
@@ -30,6 +31,7 @@ from rota.sched.base.errors import Conflict, NotFound, Refused, UsageError
 from rota.sched.base.ids import new_job_id, short
 from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import for_jsonb
+from rota.sched.base.stored_words import OUTSIDE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -120,6 +122,9 @@ class Step(NamedTuple):
 def call_name(name: str, occurrence: int) -> str:
     """The name of the row of a call. A handler may call a step again after an error, so calls are counted by name."""
     return f" {occurrence} {hashlib.sha256(name.encode()).hexdigest()[:32]}"
+
+
+ANSWER = call_name(OUTSIDE, 0)
 
 
 def timer_name(number: int) -> str:

@@ -41,7 +41,7 @@ DETAILS = "_rota_details"
 FOOTNOTE = "_rota_footnote"
 """The attribute of an exception for a last line of its stored traceback. `add_note` does not work on every exception."""
 ONE_BLOCK = "a transaction block completes the run, so put it last, and give each earlier block checkpoint=..."
-UNDONE = "If it has undone earlier steps, finish any undoing that is missing, and submit a new job with a new key"
+UNDONE = "If it has undone earlier steps, finish any undoing that is missing, discard the run, and submit a new job with a new key"
 WITHOUT_RESULT = "; to go on without it, catch ResultLost and redrive, unless the handler has undone earlier steps"
 _SUSPECT = 2
 """After this many errors, the run itself may be the cause of its next error, and not the service that it calls.

@@ -160,6 +160,15 @@ class Steps(StepState):
         self.added_errors.before_effect()
         self.detours.before_effect(opens_block=opens_block)
 
+    def before_answer(self, handled: BaseException) -> None:
+        """Comes before a change of the store that a resume makes outside the steps while it handles an error."""
+        self.read_now()
+        try:
+            run_now(self.detours.before_answer(Call(OUTSIDE, current_task()), handled))
+        except RotaError as error:
+            self.refuse(error)
+            raise
+
     def note_effect(self, *, stores: bool, by: Literal["itself", "block", "portion"]) -> None:
         """Notes that the handler changes the store outside the steps. It thereby acts on errors, as it does with a step.
 
@@ -168,6 +177,8 @@ class Steps(StepState):
         """
         self.added_errors.before_effect()
         call, handled = Call(OUTSIDE, current_task()), handled_here()
+        if handled is None and by == "itself":
+            self.detours.before_plain_effect()
         known = [each for each in self.failures.known_to(call.task) if isinstance(each.error, Exception)]
         self.attempt.acted_outside |= bool(by == "itself" or known or handled is not None or self.failures.missed)
         self.expected.pop(OUTSIDE, None)
@@ -175,9 +186,13 @@ class Steps(StepState):
         self.failures.has_effect = True
         if stores and known:
             run_now(step_outcomes.go_on(self, call))
-        if handled is not None and not self.failures.behind(handled):  # an error of code outside the steps
-            self.failures.add(Failure(handled, FailedStep()))
-            self.failures.has_answered |= by != "block"
+        if self.failures.is_outside(handled):
+            if stores and by != "block":
+                self.read_now()
+                run_now(self.detours.answer(call, handled))
+            if not self.failures.behind(handled):
+                self.failures.add(Failure(handled, FailedStep()))
+                self.failures.has_answered |= by != "block"
         for failure in (*known, *self.failures.behind(handled)):
             failure.step = failure.step._replace(then=failure.step.then or OUTSIDE)
 
@@ -231,6 +246,7 @@ class Steps(StepState):
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
+                yield from self.detours.follow_answers(call)
                 if call.row and call.row.ended_at:
                     if call.row.error is None:  # it waits until the handler cancels it again
                         yield from self.parking.park(call, None, math.inf, self.tasks_of(call))

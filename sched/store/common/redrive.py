@@ -24,6 +24,7 @@ from rota.sched.model.dead import LEAST_PORTION, DeadFilter, DeadResult, DeadRow
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.refusals import GIVEN_UP, refusal
+from rota.sched.model.steps import ANSWER
 from rota.sched.store.common.dead_children import cancel_given_up, reopen_calls, still_dead_below
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, drop_children, pass_on_end
@@ -32,7 +33,7 @@ from rota.sched.store.common.order import after_redrive
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
 from rota.sched.store.common.redrive_rules import choose, comes_later, leave, not_dead
 from rota.sched.store.common.steps import keeping_steps
-from rota.sched.store.optional import Needs, StartSignals, lacks
+from rota.sched.store.optional import KeptSteps, Needs, StartSignals, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -113,6 +114,8 @@ def _take(
     batch.keys_back = {job_id: batch.keys_back[job_id] for job_id in ids if job_id in batch.keys_back}
     for key in written.keys() & repeats.keys():
         batch.discarded += yield from _forget(keeping_steps(store), key, repeats[key])
+    for key in written if how and how.still_wanted and not lacks(store, KeptSteps) else ():
+        yield from keeping_steps(store).forget_steps(key, [ANSWER], give_back=False)
     for job_id in batch.keys_back:
         yield from store.give_key_back(job_id)
     yield from after_redrive(

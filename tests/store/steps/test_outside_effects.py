@@ -9,6 +9,7 @@ import pytest
 from rota import AsyncClient, ChildFailed, Context, NoRetry, Retry, after, every
 from rota.cli import common
 from rota.cli.main import app as cli
+from rota.sched.handlers.exceptions import Suspend
 from rota.sched.model.attempts import entry
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
@@ -20,6 +21,18 @@ from tests.store.steps.test_passed_over import HOTEL, outage
 from tests.store.stores import on_every_store, on_servers
 
 shop, day = test_children.shop, test_children.day
+
+
+@pytest.fixture
+def desk(shop, day):
+    """Sends a signal to another job, and records it in `shop.calls`."""
+    job = shop.client.submit(day.call(1), after("1d"))
+
+    def send(name):
+        shop.client.signal(job, name)
+        shop.calls.append(name)
+
+    return send
 
 
 def approved(shop, flow, errors, number=1):
@@ -37,6 +50,16 @@ def cut_off(shop):
     shop.call(attempt)
     lost = attempt.end("release", error=entry(1, "WorkerCutOff", "its worker is gone"), redispatch=True)
     shop.house.run(shop.place.store.settle([lost]))
+
+
+def assert_one_path(shop, job, where):
+    """An error above a wait that the run has begun before is retried."""
+    if where == "below":
+        return assert_refunds_only(shop, job)
+    for _ in range(3):
+        settle(shop, 60)
+    assert (shop.calls, shop.client.wait(job, timeout=0)) == (["ship"], None)
+    return None
 
 
 def assert_refunds_only(shop, job):
@@ -140,7 +163,7 @@ def test_no_retry_or_plain_redrive_repeats_an_undoing_outside_the_steps(shop, da
 @on_two
 @pytest.mark.parametrize("around", [lambda submit: submit, asyncio.gather, asyncio.shield])
 @pytest.mark.parametrize("where", ["above", "below"])
-def test_a_resume_that_has_submitted_a_refund_for_an_error_outside_the_steps_never_ships(shop, day, around, where):
+def test_a_resume_with_an_error_outside_the_steps_either_refunds_or_ships(shop, day, around, where):
     errors = []
 
     def load(here):
@@ -157,26 +180,48 @@ def test_a_resume_that_has_submitted_a_refund_for_an_error_outside_the_steps_nev
             await around(ctx.asubmit(day.call(9)))
             raise
 
-    assert_refunds_only(shop, approved(shop, flow, errors))
+    assert_one_path(shop, approved(shop, flow, errors), where)
 
 
 @on_every_store
 @pytest.mark.parametrize("block", ["own", "portion"])
-def test_a_refund_in_a_transaction_counts_above_the_first_step_of_a_resume(shop, day, block):
+@pytest.mark.parametrize("where", ["above", "below"])
+def test_a_refund_in_a_transaction_counts(shop, day, block, where):
     errors = []
 
     def flow(ctx: Context):
         try:
-            if errors:
+            if errors and where == "above":
                 raise errors.pop()
             ctx.wait_for("approved")
+            if errors:
+                raise errors.pop()
             ctx.step("ship", shop.calls.append, "ship")
         except ConnectionError:
             with shop.place.engine.begin() if block == "own" else ctx.transaction(checkpoint=1) as connection:
                 shop.client.submit(day.call(9), connection=connection)
             raise
 
-    assert_refunds_only(shop, approved(shop, flow, errors))
+    assert_one_path(shop, approved(shop, flow, errors), where)
+
+
+@on_two
+@pytest.mark.parametrize("way", ["submit", "signal", "follow", "transaction"])
+def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order(shop, day, desk, way):
+    errors = []
+
+    def flow(ctx: Context):
+        try:
+            if errors:
+                raise errors.pop()
+        except ConnectionError:
+            with ctx.transaction() if way == "transaction" else nullcontext():
+                desk("refund") if way == "signal" else (ctx.follow if way == "follow" else ctx.submit)(day.call(9))
+            return
+        ctx.step("ship", shop.calls.append, "ship")
+        ctx.wait_for("approved")
+
+    assert_one_path(shop, approved(shop, flow, errors), "above")
 
 
 @on_servers
@@ -239,7 +284,7 @@ def test_a_run_with_steps_and_portions_outside_them_needs_only_a_plain_redrive(s
 
 
 @on_two
-def test_a_hooks_error_after_a_refund_above_the_first_step_is_not_retried(shop, day):
+def test_a_hooks_error_after_a_refund_is_not_retried(shop, day):
     errors = []
 
     @shop.app.around_run
@@ -249,13 +294,13 @@ def test_a_hooks_error_after_a_refund_above_the_first_step_is_not_retried(shop, 
             raise errors.pop()
 
     def flow(ctx: Context):
+        ctx.wait_for("approved")
         try:
             if errors:
                 raise errors.pop()
         except ConnectionError:
             ctx.submit(day.call(9))
             return
-        ctx.wait_for("approved")
         ctx.step("ship", shop.calls.append, "ship")
 
     assert_refunds_only(shop, approved(shop, flow, errors, 2))
@@ -325,29 +370,33 @@ def test_the_alert_of_a_hook_costs_no_retries(shop, day, where):
 
 
 @on_every_store
-@pytest.mark.parametrize("where", ["above", "below"])
-@pytest.mark.parametrize("way", ["ctx", "client", "async"])
-def test_a_run_that_was_cut_off_after_its_refund_ships_only_if_it_is_still_wanted(shop, day, where, way):
+@pytest.mark.parametrize("way", ["ctx", "client", "async", "fallback", "portion"])
+def test_a_run_that_was_cut_off_after_its_refund_ships_only_if_it_is_still_wanted(shop, day, way):
     errors = []
 
-    def load(here):
-        if here == where and errors:
+    def load():
+        if errors:
             raise errors.pop()
 
-    def flow(ctx: Context):
+    def fallback(ctx):
         try:
-            load("above")
-            ctx.wait_for("approved")
-            load("below")
+            ctx.step("load", int, "none")
+        except ValueError:
+            load()
+
+    def flow(ctx: Context):
+        ctx.wait_for("approved")
+        try:
+            fallback(ctx) if way == "fallback" else load()
             ctx.step("ship", shop.calls.append, "ship")
         except ConnectionError:
-            (ctx if way == "ctx" else shop.client).submit(day.call(9))
+            with ctx.transaction(checkpoint=1) if way == "portion" else nullcontext():
+                (shop.client if way == "client" else ctx).submit(day.call(9))
 
     async def aflow(ctx: Context):
+        await ctx.await_for("approved")
         try:
-            load("above")
-            await ctx.await_for("approved")
-            load("below")
+            load()
             await ctx.astep("ship", shop.calls.append, "ship")
         except ConnectionError:
             await ctx.asubmit(day.call(9))
@@ -384,16 +433,19 @@ def test_a_resume_neither_repeats_a_refund_nor_succeeds_beside_it(shop, day, the
 
 @on_two
 @pytest.mark.parametrize("number", [1, 2, 9], ids=["once", "twice", "lasting"])
-def test_a_run_that_has_gone_on_after_a_signal_for_an_error_goes_on_at_each_resume(shop, day, number):
-    errors, monitor = [], shop.client.submit(day.call(1), after("1d"))
+def test_a_run_that_has_gone_on_after_a_signal_for_an_error_goes_on_at_each_resume(shop, desk, number):
+    errors = []
 
     def flow(ctx: Context):
+        desk("begun")
         ctx.wait_for("approved")
+        desk("approved")
         try:
             if errors:
-                raise errors.pop()
+                raise ConnectionError(errors.pop(), len(errors))  # noqa: TRY301 - its text varies
         except ConnectionError:
-            shop.client.signal(monitor, "cache is down")
+            desk("cache is down")
+        desk("going on")
         for n in range(3):
             ctx.sleep(f"rest {n}", "50s")
         return ctx.step("ship", str, "shipped")
@@ -405,11 +457,93 @@ def test_a_run_that_has_gone_on_after_a_signal_for_an_error_goes_on_at_each_resu
 
 
 @on_two
-def test_a_plain_redrive_after_a_death_by_other_causes_does_not_ship_either(shop, day):
+def test_a_run_that_is_cut_off_in_the_step_after_an_alert_goes_on(shop, desk):
+    errors = []
+
+    def ship():
+        if len(shop.calls) == 1:
+            shop.calls.append("cut off")
+            raise Suspend
+        shop.calls.append("ship")
+
+    def flow(ctx: Context):
+        ctx.wait_for("approved")
+        try:
+            if errors:
+                raise errors.pop()
+        except ConnectionError:
+            desk("alert")
+        ctx.step("ship", ship)
+
+    job = approved(shop, flow, errors)
+    cut_off(shop)
+    settle(shop)
+    assert (shop.calls, shop.client.wait(job, timeout=0)) == (["alert", "cut off", "ship"], None)
+
+
+@on_two
+def test_a_signal_for_a_lasting_error_above_the_first_step_is_sent_at_each_resume(shop, desk):
+    def flow(ctx: Context):
+        try:
+            int("none")
+        except ValueError:
+            desk("alert")
+        ctx.sleep("rest", "10s")
+
+    shop.submit(flow)
+    assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["succeeded"], ["alert"] * 2)
+
+
+@on_two
+def test_the_alert_of_a_resume_does_not_stand_for_a_refund(shop, desk):
     errors = []
 
     def flow(ctx: Context):
         ctx.wait_for("approved")
+        for tries_left in (1, 0):
+            try:
+                if errors:
+                    raise errors.pop()
+                break
+            except ConnectionError:
+                desk("alert" if tries_left else "refund")
+                if not tries_left:
+                    return
+        ctx.step("ship", shop.calls.append, "ship")
+
+    approved(shop, flow, errors, 3)
+    cut_off(shop)
+    assert (settle(shop), shop.calls) == (["dead"], ["alert", "refund"])
+
+
+@on_two
+@pytest.mark.parametrize("refund", ["step", "signal"])
+def test_a_resume_that_leaves_an_undoing_sends_no_new_signal(shop, desk, refund):
+    errors = []
+
+    def flow(ctx: Context):
+        ctx.wait_for("approved")
+        desk("approved")
+        try:
+            if errors:
+                raise errors.pop()
+        except ConnectionError:
+            desk("refund") if refund == "signal" else ctx.step("refund", shop.calls.append, "refund")
+            ctx.sleep("wait for the bank", "10s")
+        else:
+            desk("ship")
+
+    approved(shop, flow, errors)
+    assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["dead"], ["approved", "refund", "approved"])
+
+
+@on_every_store
+@pytest.mark.parametrize("way", ["redrive", "from a step", "backfill"])
+def test_a_run_whose_last_attempt_was_cut_off_after_its_refund_does_not_ship_either(shop, day, way):
+    errors = [ConnectionError()]
+
+    def flow(ctx: Context):
+        ctx.step("charge", int)
         try:
             if errors:
                 raise errors.pop()
@@ -417,11 +551,17 @@ def test_a_plain_redrive_after_a_death_by_other_causes_does_not_ship_either(shop
         except ConnectionError:
             ctx.submit(day.call(9))
 
-    job = approved(shop, flow, errors)
+    job = shop.submit(flow, every("1h"))
+    ticks = datetime.now(UTC) - timedelta(minutes=150), datetime.now(UTC) - timedelta(minutes=90)
+    shop.client.backfill(job, *ticks, unknown=True)
     (attempt,) = shop.begin()
     shop.call(attempt)
     shop.house.run(shop.place.store.settle([attempt.end("dead", "its process has timed out")]))
-    assert len(shop.client.redrive(job)) == 1
+    if way == "backfill":
+        shop.client.discard(job)
+        assert len(shop.client.backfill(job, *ticks).runs) == 1
+    else:
+        assert len(shop.client.redrive(job, from_step="charge" if way == "from a step" else None)) == 1
     assert_refunds_only(shop, job)
 
 

@@ -4,6 +4,9 @@ Rota cannot replay such an error. If it does not come again, a saga that has ref
 So each call of a detour first stores a note, and a resume has to come back to those calls before it does anything new.
 It may skip a finished detour if it goes on as the handler has gone on after it. The detour may have removed its own
 cause, as one does that creates a missing row. In turn, a resume may begin no detour where the run has gone on without it.
+
+A submit or signal for such an error, an *answer*, has no name to which a resume could come back. So it first stores the note
+ANSWER, which makes each resume dead. The handler's next call replaces that with a note of its own, as if it were a detour.
 """
 
 from __future__ import annotations
@@ -18,8 +21,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.errors import Refused
 from rota.sched.base.shell import word
+from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Suspend
-from rota.sched.model.steps import Step, call_name
+from rota.sched.model.attempts import ACTED_OUTSIDE
+from rota.sched.model.steps import ANSWER, Step, call_name
 from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import UNDONE, off_path, summary_of, verdict_in
 from rota.workers.steps import log
@@ -48,7 +53,7 @@ class _Note(NamedTuple):
     detour: the name of the detour's first call.
     occurrence, after_turn: as in `Call`.
     in_thread: another thread than the handler's own has made the call.
-    after_block: as `Attempt.had_block`.
+    after_block, effects: as `Attempt.had_block` and `Attempt.plain_effects`.
     """
 
     detour: str
@@ -57,6 +62,7 @@ class _Note(NamedTuple):
     after_turn: int
     in_thread: bool
     after_block: bool = False
+    effects: float = math.inf
 
 
 class Detours:
@@ -70,11 +76,22 @@ class Detours:
         """The calls to which this attempt has to come back."""
         self._ends: dict[str, float] = {}
         """The number of each stored detour's last step. Infinite if one of its calls has not ended."""
+        first = steps.attempt.first_answer
+        self._answers: dict[asyncio.Task[object] | None, str] = {None: first} if first else {}
+        """The errors that tasks have answered since their latest call."""
         self._warned_of: BaseException | None = None
-        self._reached = 0
-        """The highest number of a stored step to which this attempt has come back."""
+        self._reached = self._last = 0
+        """The highest number of a stored step to which this attempt has come back, and that of any stored step."""
 
     def replay(self, stored: Mapping[str, Step]) -> None:
+        if answer := stored.get(ANSWER):
+            why = (
+                f"the handler has begun {OUTSIDE} because code outside the steps raised {_Note(*json.loads(str(answer.result))).error}, "
+                "and has then come neither to its end nor to another step. A resume could repeat or contradict that: move the "
+                "code that has failed into a step"
+            )
+            raise self._steps.refuse(off_path(OUTSIDE, why, **{ACTED_OUTSIDE: True}))
+        self._last = max((row.number for row in stored.values() if not row.is_timer), default=0)
         for row in sorted(stored.values(), key=lambda row: row.number):
             if (name := row.call_of) and row.is_note:
                 note = self._owed[name] = _Note(*json.loads(str(row.result)))
@@ -102,6 +119,30 @@ class Detours:
             self._warn_of_gather(call, error)
             yield from self.go_on(call, error)
 
+    def before_answer(self, call: Call, error: BaseException | None) -> Work[None]:
+        """Refuses to change the store for an error that has not come when the run passed this place."""
+        steps = self._steps
+        counts = isinstance(error, Exception) and not (is_passing(error) or isinstance(verdict_in(error), Cancel))
+        if counts and steps.failures.is_outside(error) and all(n.after_turn != steps.seen for n in self._owed.values()):
+            yield from self._refuse_if_passed(call, error)
+
+    def answer(self, call: Call, error: BaseException) -> Work[None]:
+        """Stores the note ANSWER. Its turn is 0, so that a redrive from a step keeps it."""
+        steps, summary = self._steps, summary_of(error)
+        if not self._answers:
+            note = json.dumps(_Note(OUTSIDE, summary, 0, 0, in_thread=False))
+            yield from steps.keep(
+                call, steps.keeping([Step(ANSWER, steps.number, "", None, note, after_turn=0, call_of=OUTSIDE)])
+            )
+        self._answers[call.task] = summary
+
+    def follow_answers(self, call: Call) -> Work[None]:
+        """Replaces ANSWER once each task that has answered has ended, or has come to a call."""
+        tasks = [task for task in self._answers.copy() if task in {None, call.task} or (task and task.done())]
+        if errors := [error for task in tasks if (error := self._answers.pop(task, None))]:
+            rows, over = self._note(call, call.name, errors[0]), [] if self._answers else [ANSWER]
+            yield from self._steps.keep(call, self._steps.keeping(rows, cancelled=over))
+
     def has_begun(self, error: BaseException | None) -> bool:
         return id(error) in self._begun
 
@@ -114,7 +155,7 @@ class Detours:
         if not is_left_behind(call.task) and (other := next(running, None)):
             log.warning(_RUNS_ON, self._steps.attempt.run.key, call.name, other.name)
 
-    def _refuse_if_passed(self, call: Call, error: Exception) -> Work[None]:
+    def _refuse_if_passed(self, call: Call, error: BaseException) -> Work[None]:
         """Fails the attempt before a new detour from a place that an earlier attempt has passed without the error."""
         steps, summary = self._steps, summary_of(error)
         if call.stored or call.row or steps.in_thread(call) or any(n.error == summary for n in self._owed.values()):
@@ -126,25 +167,31 @@ class Detours:
             if look.working or look.locked:  # another task may yet come to those steps
                 return
         if name := min(later - steps.occurrences.keys(), default=None):
+            what = OUTSIDE if call.name == OUTSIDE else f"step {call.name!r}"
             raise Refused(
-                f"step {call.name!r} cannot begin: code outside the steps has raised {summary} in this resume, but the run "
+                f"{what} cannot begin: code outside the steps has raised {summary} in this resume, but the run "
                 f"has already gone on to step {name!r} without that error. Move that code into a step"
             ) from error
 
     def go_on(self, call: Call, handled: BaseException | None) -> Work[None]:
         """Stores the note of a call that is part of a detour. A wait begins none, so a loop may sleep until an error is gone."""
-        steps, name = self._steps, call_name(call.name, 0)
-        if not self._begun or call.outcome or (call.occurrence == 1 and name in (steps.stored or {})):
+        if not self._begun:
             return
         error, seen = handled_around(call.task) if handled is None else handled, set()
         while error is not None and id(error) not in self._begun and id(error) not in seen:
             seen.add(id(error))
             error = error.__context__
-        if begun := self._begun.get(id(error)):
-            place = call.occurrence, steps.seen, steps.in_thread(call), steps.attempt.had_block
-            note = _Note(begun[0], summary_of(begun[1]), *place)
-            row = Step(name, steps.new_number(call), "", None, json.dumps(note), call_of=call.name)
-            yield from steps.keep(call, steps.keeping([row._replace(after_turn=steps.seen)]))
+        if (begun := self._begun.get(id(error))) and (rows := self._note(call, begun[0], summary_of(begun[1]))):
+            yield from self._steps.keep(call, self._steps.keeping(rows))
+
+    def _note(self, call: Call, detour: str, error: str) -> list[Step]:
+        """The row of a call's note, unless it needs none."""
+        steps, name = self._steps, call_name(call.name, 0)
+        if call.outcome or (call.occurrence == 1 and name in (steps.stored or {})):
+            return []
+        place = call.occurrence, steps.seen, steps.in_thread(call), steps.attempt.had_block, steps.attempt.plain_effects
+        note = json.dumps(_Note(detour, error, *place))
+        return [Step(name, steps.new_number(call), "", None, note, after_turn=steps.seen, call_of=call.name)]
 
     def check(self, call: Call, handled: BaseException | None) -> Work[None]:
         """Refuses a call without a stored outcome, unless the handler's other tasks and threads come back to their detours."""
@@ -175,6 +222,13 @@ class Detours:
             return
         if error := self.left_out() or self._steps.doubts.left_out():
             raise self._steps.refuse(error)
+
+    def before_plain_effect(self) -> None:
+        """Refuses a signal that the handler had not sent before a detour, unless the run has gone on after that detour."""
+        steps = self._steps
+        notes = (n for n in self._owed.values() if n.after_turn <= steps.seen and self._ends[n.detour] >= self._last)
+        if any(note.effects < steps.attempt.plain_effects for note in notes) and (error := self.left_out(steps.seen)):
+            raise steps.refuse(error)
 
     def left_out(self, turn: float = math.inf, handling: str | None = None) -> NoRetry | None:
         """The error for a resume that has skipped a detour. A deploy may add steps before its `turn`, or while `handling` its error."""
