@@ -233,7 +233,7 @@ class Backfilling(Protocol):
         raise UsageError(_NO_BACKFILLS)
 
     def kept_seconds(self) -> Steps[float | None]:
-        """The seconds for which the store keeps ended runs. None if it has never dropped any."""
+        """How many seconds back the store has all ended runs. None if it has never dropped any."""
         raise UsageError(_NO_BACKFILLS)
 
     def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:

@@ -119,6 +119,18 @@ def test_a_skipped_row_that_has_outlived_the_later_success_makes_no_gap(nightly)
     assert gap.reason == "unknown"
 
 
+def test_a_tick_whose_success_may_be_in_a_detached_day_is_unknown(nightly):
+    nightly.wait(days=1)
+    nightly.client.backfill("nightly", "2030-01-01", "2030-01-01")
+    assert nightly.run_all() == ["01", "05"]
+    nightly.wait(days=3)
+    assert nightly.run_all() == ["08"]
+    nightly.house.bed.sql("alter table rota.history detach partition rota.history_20300105")
+    gaps = nightly.client.backfill("nightly", "2030-01-01", "2030-01-07", dry_run=True).gaps
+    nightly.house.bed.sql("drop table rota.history_20300105")
+    assert [gap.reason for gap in gaps] == ["unknown"] * 4 + ["misfire"] * 2
+
+
 def test_a_backfill_needs_the_grants_of_a_worker_and_a_dry_run_those_of_a_reader(house, store_url):
     house.submit(house.job(when=cron("0 2 * * *", overlap="skip"), name="nightly"))
     for role, dry in (("reader", True), ("worker", False)):

@@ -43,7 +43,14 @@ select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
     order by scheduled_for desc limit 1)) x
 """
 
-KEPT = "select (told ->> 'keep_s')::float8 from rota.duty where name = 'retention'"
+# A detached day may hold the success of a tick that an earlier day records as skipped. So only later days count.
+KEPT = """
+select least(
+  (select (told ->> 'keep_s')::float8 from rota.duty where name = 'retention'),
+  extract(epoch from (clock_timestamp() at time zone 'utc') - (max(substr(relname, 9, 8))::date + interval '36 hours'))::float8)
+from pg_class where relnamespace = 'rota'::regnamespace and relkind = 'r' and not relispartition
+  and relname ~ '^history_[0-9]{4}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])(_kept_[0-9]+)?$'
+"""
 
 # Each run gets its column `limits` now, and not when it is due to start. That column also records that the job's runs
 # must not overlap, so the rule still holds if the schedule ends in between.
