@@ -147,7 +147,6 @@ class Attempt:
     had_failed_step: the function of a step has raised an error, so it may have left work behind.
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     plain_effects: how often the handler has changed the store outside its steps, while it was handling no error.
-    first_answer: an error for which it has done so before its first step.
     acted_outside: the handler has steps, and has had an effect outside them that a redrive may repeat or contradict.
     unwinding: the handler has ended, and its hooks are running. What they submit, such as an alert, undoes no step.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
@@ -191,7 +190,6 @@ class Attempt:
     acted: bool = False
     acted_outside: bool = False
     plain_effects: int = 0
-    first_answer: str | None = None
     unwinding: bool = False
     halt: Halt | None = None
     steps: Any = None

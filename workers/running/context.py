@@ -29,7 +29,6 @@ from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers.attempts import results
 from rota.workers.attempts.handover import MOST_WRITES
-from rota.workers.attempts.judge_attempt import summary_of
 from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
 from rota.workers.running import call_handler
@@ -268,7 +267,7 @@ class RunContext:
         return self._pools.client_line.take_turn(self._attempt, call, awaited=awaited)
 
     def _record(self, more: Pending) -> None:
-        self._join_steps()
+        self._join_steps(last=True)
         with TURN:
             self._check_in_time()
             self._note_successors(more.jobs)
@@ -284,7 +283,7 @@ class RunContext:
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         check_flags(raw=raw)
         self._read_notes()
-        self._join_steps()
+        self._join_steps(last=True)
         return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
 
     def result(self, value: Any) -> None:
@@ -354,6 +353,7 @@ class RunContext:
         """
         if self._attempt.halt:
             self._check_in_time()
+        self._join_steps(last=True)
         if not self._is_of_block(connection):
             self._check_detours()
             self._whole.acted |= self._attempt.step is None
@@ -373,12 +373,10 @@ class RunContext:
         attempt = self._attempt
         if attempt.step is not None or attempt.over or attempt.halt or attempt.completed or attempt.unwinding:
             return
-        attempt.plain_effects += (handled := handled_here()) is None
+        attempt.plain_effects += handled_here() is None
         self._read_notes()
         self._join_steps()
-        if not self._own_steps and handled is not None:
-            attempt.first_answer = summary_of(handled)
-        elif self._own_steps:
+        if self._own_steps:
             locks_all = connection is not None and self._pools.store.dialect == "sqlite"
             joins = self._is_of_block(connection)
             self._own_steps.note_effect(stores=not (attempt.block or locks_all), by="block" if joins else "itself")
@@ -390,13 +388,18 @@ class RunContext:
 
         return driver_of(connection) is driver_of(block.connection)
 
-    def _join_steps(self) -> None:
-        """Lets the effects of an `except` block count as outside the steps, even above the first step of a resume."""
+    def _join_steps(self, *, last: bool = False) -> None:
+        """Lets the effects of an `except` block count as outside the steps, even above the first step of a resume.
+
+        last: no step can follow the effect.
+        """
         attempt = self._attempt
         if attempt.step is None and attempt.run.has_steps and not (attempt.over or attempt.halt or attempt.completed):
             handled = None if attempt.unwinding else handled_here()
             if handled is not None:
-                self._steps.before_answer(handled)
+                self._steps.read_now()
+            if handled is not None and last:
+                self._steps.detours.before_last_effect(handled)
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if the attempt no longer owns its run. Requests after the run's success are allowed."""

@@ -15,7 +15,7 @@ from inspect import getclosurevars, isbuiltin
 from itertools import takewhile
 from traceback import walk_tb
 from types import FunctionType, MethodType
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeGuard
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.callables import is_of_app
@@ -260,11 +260,6 @@ class Failures:
 
     def of(self, error: BaseException | None) -> Failure | None:
         return self._of.get(id(error))
-
-    def is_outside(self, error: BaseException | None) -> TypeGuard[BaseException]:
-        """Whether code outside the steps has raised an error by itself, even if it was handling the error of a step."""
-        causes = self.behind(error if isinstance(error, BaseExceptionGroup | None) else error.__cause__)
-        return error is not None and not (self.of(error) or causes)
 
     def known_to(self, task: asyncio.Task[Any] | None) -> list[Failure]:
         """The pending failures on which the caller may be acting."""

@@ -128,6 +128,7 @@ class Steps(StepState):
             or self.strayed()
             or self.overtaken()
             or self.detours.left_out()
+            or self.detours.ended_early()
             or self.doubts.left_out()
             or self._shifts.left_out(self._order)
         ):
@@ -160,15 +161,6 @@ class Steps(StepState):
         self.added_errors.before_effect()
         self.detours.before_effect(opens_block=opens_block)
 
-    def before_answer(self, handled: BaseException) -> None:
-        """Comes before a change of the store that a resume makes outside the steps while it handles an error."""
-        self.read_now()
-        try:
-            run_now(self.detours.before_answer(Call(OUTSIDE, current_task()), handled))
-        except RotaError as error:
-            self.refuse(error)
-            raise
-
     def note_effect(self, *, stores: bool, by: Literal["itself", "block", "portion"]) -> None:
         """Notes that the handler changes the store outside the steps. It thereby acts on errors, as it does with a step.
 
@@ -186,10 +178,9 @@ class Steps(StepState):
         self.failures.has_effect = True
         if stores and known:
             run_now(step_outcomes.go_on(self, call))
-        if self.failures.is_outside(handled):
-            if stores and by != "block":
-                self.read_now()
-                run_now(self.detours.answer(call, handled))
+        if self.detours.is_outside(handled):
+            self.read_now()
+            run_now(self.detours.answer(call, handled, stores=stores, last=self.attempt.acted or by == "portion"))
             if not self.failures.behind(handled):
                 self.failures.add(Failure(handled, FailedStep()))
                 self.failures.has_answered |= by != "block"
@@ -246,7 +237,6 @@ class Steps(StepState):
                 if self.successors:
                     yield from self._notice_hand_over(call)
                 yield from step_outcomes.go_on(self, call)
-                yield from self.detours.follow_answers(call)
                 if call.row and call.row.ended_at:
                     if call.row.error is None:  # it waits until the handler cancels it again
                         yield from self.parking.park(call, None, math.inf, self.tasks_of(call))

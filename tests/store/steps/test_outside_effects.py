@@ -6,7 +6,7 @@ from contextlib import nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import AsyncClient, ChildFailed, Context, NoRetry, Retry, after, every
+from rota import AsyncClient, ChildFailed, Context, NoRetry, Retry, RetryAfter, after, every
 from rota.cli import common
 from rota.cli.main import app as cli
 from rota.sched.handlers.exceptions import Suspend
@@ -206,22 +206,40 @@ def test_a_refund_in_a_transaction_counts(shop, day, block, where):
 
 
 @on_two
-@pytest.mark.parametrize("way", ["submit", "signal", "follow", "transaction"])
-def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order(shop, day, desk, way):
-    errors = []
+@pytest.mark.parametrize(
+    "way", ["submit", "signal", "follow", "transaction", "step", "step after a signal", "retry after"]
+)
+def test_an_error_that_first_comes_at_a_resume_refunds_no_shipped_order_unnoticed(shop, day, desk, way):
+    errors, earlier = [], [ConnectionError()]
 
     def flow(ctx: Context):
         try:
-            if errors:
-                raise errors.pop()
+            if earlier:
+                raise earlier.pop()
         except ConnectionError:
-            with ctx.transaction() if way == "transaction" else nullcontext():
-                desk("refund") if way == "signal" else (ctx.follow if way == "follow" else ctx.submit)(day.call(9))
+            ctx.step("alert", int)
+        ctx.step("pack", int)
+        try:
+            if errors:
+                error = errors.pop()
+                raise RetryAfter(1) if way == "retry after" else error
+        except (ConnectionError, RetryAfter):
+            if "signal" in way:
+                desk("refund" if way == "signal" else "alert")
+            if "step" in way:
+                ctx.step("refund", shop.calls.append, "refund")
+            elif way != "signal":
+                with ctx.transaction() if way == "transaction" else nullcontext():
+                    (ctx.follow if way == "follow" else ctx.submit)(day.call(9))
             return
         ctx.step("ship", shop.calls.append, "ship")
         ctx.wait_for("approved")
 
-    assert_one_path(shop, approved(shop, flow, errors), "above")
+    job = approved(shop, flow, errors)
+    for _ in range(3):
+        settle(shop, 60)
+    ends = {"signal": ("dead", ["ship", "refund"]), "step after a signal": ("dead", ["ship", "alert"])}
+    assert (shop.client.get(job).state, shop.calls) == ends.get(way, ("succeeded", ["ship"]))
 
 
 @on_servers
@@ -495,6 +513,52 @@ def test_a_signal_for_a_lasting_error_above_the_first_step_is_sent_at_each_resum
 
 
 @on_two
+@pytest.mark.parametrize("where", ["before the tasks", "in a task"])
+def test_an_alert_does_not_stop_a_run_whose_tasks_sleep(shop, desk, where, caplog):
+    errors = [KeyError()]
+
+    async def look(here):
+        try:
+            if errors and here == where:
+                raise errors.pop()
+        except KeyError:
+            desk("alert")
+
+    async def late(ctx):
+        await ctx.astep("pack", int)
+        await look("in a task")
+
+    async def flow(ctx: Context):
+        await ctx.astep("charge", int)
+        await look("before the tasks")
+        await asyncio.gather(ctx.asleep("rest", "10s"), late(ctx))
+
+    shop.submit(flow)
+    assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["succeeded"], ["alert"])
+    assert ("send it in a step" in caplog.text) == (where == "in a task")
+
+
+@on_two
+def test_a_loop_does_not_ship_an_item_that_it_has_refunded_by_a_signal(shop, desk):
+    errors = [ConnectionError()]
+
+    def flow(ctx: Context):
+        for item in "ab":
+            ctx.step(f"charge {item}", int)
+            try:
+                if errors:
+                    raise errors.pop()
+            except ConnectionError:
+                desk(f"refund {item}")
+                continue
+            ctx.step(f"ship {item}", shop.calls.append, f"ship {item}")
+        ctx.sleep("rest", "10s")
+
+    shop.submit(flow)
+    assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["dead"], ["refund a", "ship b"])
+
+
+@on_two
 def test_the_alert_of_a_resume_does_not_stand_for_a_refund(shop, desk):
     errors = []
 
@@ -517,7 +581,7 @@ def test_the_alert_of_a_resume_does_not_stand_for_a_refund(shop, desk):
 
 
 @on_two
-@pytest.mark.parametrize("refund", ["step", "signal"])
+@pytest.mark.parametrize("refund", ["step", "signal", "step after a signal"])
 def test_a_resume_that_leaves_an_undoing_sends_no_new_signal(shop, desk, refund):
     errors = []
 
@@ -528,7 +592,10 @@ def test_a_resume_that_leaves_an_undoing_sends_no_new_signal(shop, desk, refund)
             if errors:
                 raise errors.pop()
         except ConnectionError:
-            desk("refund") if refund == "signal" else ctx.step("refund", shop.calls.append, "refund")
+            if "signal" in refund:
+                desk("refund")
+            if "step" in refund:
+                ctx.step("refund", int) if "signal" in refund else ctx.step("refund", shop.calls.append, "refund")
             ctx.sleep("wait for the bank", "10s")
         else:
             desk("ship")
