@@ -18,7 +18,7 @@ from servers.install import postgres_bin
 from tests.waiting import until
 
 GUIDE = (Path(__file__).parents[3] / "docs/guides/replication.md").read_text(encoding="utf-8")
-_, VIA_ROOT, ANY_DAY, REFRESH, _, COPY = re.findall(r"```sql\n(.*?);\n```", GUIDE, re.DOTALL)
+_, VIA_ROOT, ANY_DAY, REFRESH, _, COPY, COPYING = re.findall(r"```sql\n(.*?);\n```", GUIDE, re.DOTALL)
 RUN = """insert into rota.history (job_id, scheduled_for, ended_at, outcome, queue, handler, args, due_at, attempt, losses)
 values (gen_random_uuid(), now(), now() + make_interval(days => %s), 'succeeded', 'q', 'h', '{}', now(), 1, 0)"""
 
@@ -79,8 +79,7 @@ def test_with_the_remedies_a_stopped_subscriber_loses_no_row_and_continues_on_a_
         subprocess.run([postgres_bin() / "psql", "-q", target], input=schema, capture_output=True, check=True)
         publisher.execute("create publication everything for all tables")
         subscriber.execute(f"create subscription everything connection '{source}' publication everything")
-        copying = "select from pg_subscription_rel where srsubstate not in ('s', 'r')"
-        until(lambda: not subscriber.execute(copying).fetchall(), "the first copy")
+        until(lambda: subscriber.execute(COPYING).fetchone() == (0,), "the first copy")
 
         make_day(source, 10)
         publisher.execute(RUN, [10])
@@ -90,7 +89,8 @@ def test_with_the_remedies_a_stopped_subscriber_loses_no_row_and_continues_on_a_
             subscriber.execute(f"create table rota.{day} partition of rota.history {bound}")
         arrives("select * from orders")
         subscriber.execute(COPY)
-        arrives("select * from rota.history")
+        until(lambda: subscriber.execute(COPYING).fetchone() == (0,), "the copy of the skipped day")
+        assert subscriber.execute("select count(*) from rota.history").fetchone() == (1,)
 
         (check,) = checks(source, "replication")
         assert check.state == "warning"
