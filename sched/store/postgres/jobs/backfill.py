@@ -9,6 +9,7 @@ from rota.sched.base.stored_words import SERIES
 from rota.sched.model.attempts import ACTED_OUTSIDE
 from rota.sched.model.backfill import Fill, Recorded
 from rota.sched.model.job import INHERITED
+from rota.sched.store.postgres.create_history_days import ATTACHED, TABLES
 from rota.sched.store.postgres.fragments import (
     ALONE,
     FAILED_AFTER_COMMIT,
@@ -43,13 +44,16 @@ select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
     order by scheduled_for desc limit 1)) x
 """
 
-# A detached day may hold the success of a tick that an earlier day records as skipped. So only later days count.
-KEPT = """
+# A detached day may hold the success of a tick that an earlier day records as skipped. So only the days after the last gap
+# count. An operator may have moved the detached table, and Rota renames it if it needs that day again.
+KEPT = f"""
+with days as (select substr(c.relname, 9) as day from {TABLES} and {ATTACHED})
 select least(
   (select (told ->> 'keep_s')::float8 from rota.duty where name = 'retention'),
-  extract(epoch from (clock_timestamp() at time zone 'utc') - (max(substr(relname, 9, 8))::date + interval '36 hours'))::float8)
-from pg_class where relnamespace = 'rota'::regnamespace and relkind = 'r' and not relispartition
-  and relname ~ '^history_[0-9]{4}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])(_kept_[0-9]+)?$'
+  extract(epoch from (clock_timestamp() at time zone 'utc') - (max(d) + interval '36 hours'))::float8)
+from (select min(day)::timestamp as oldest, max(day)::timestamp as newest from days) span, generate_series(oldest, newest, '1 day') d
+where to_char(d, 'YYYYMMDD') not in (select day from days) or to_char(d, 'YYYYMMDD') in (
+  select substr(relname, 9, 8) from pg_class where relnamespace = 'rota'::regnamespace and relname ~ '^history_[0-9]+_kept_')
 """
 
 # Each run gets its column `limits` now, and not when it is due to start. That column also records that the job's runs
