@@ -33,7 +33,7 @@ from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
 from rota.workers.running import call_handler
 from rota.workers.steps import step_calls, step_waits
-from rota.workers.steps.step_failures import StepStoppedError, handled_here
+from rota.workers.steps.step_failures import StepStoppedError, handled_here, own_exception
 from rota.workers.steps.step_state import IN_STEP
 from rota.workers.steps.steps import Steps as RunSteps
 from rota.workers.steps.tasks.branches import in_branch
@@ -83,6 +83,7 @@ class RunContext:
         self._limit = math.inf if timeout is None else (attempt.started or time.monotonic()) + timeout
         """The deadline on the monotonic clock. `cancelled` uses it, because the clock of `deadline` can jump."""
         self._thread = threading.get_ident()
+        self._callers_error = sys.exception()
 
     @property
     def _attempt(self) -> Attempt:
@@ -173,7 +174,7 @@ class RunContext:
     def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         before = CURRENT.set(self)  # a thread of a pool lacks it
         try:
-            return run_now(self._steps.step(name, function, args, kwargs, sys.exception(), awaited=False))
+            return run_now(self._steps.step(name, function, args, kwargs, own_exception(), awaited=False))
         except StepStoppedError as error:
             stop = self._steps.failures.unwrapped(error)
         finally:
@@ -181,7 +182,7 @@ class RunContext:
         raise stop
 
     def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
-        return self._to_await(name, self._steps.step(name, function, args, kwargs, sys.exception(), awaited=True))
+        return self._to_await(name, self._steps.step(name, function, args, kwargs, own_exception(), awaited=True))
 
     def _to_await(self, name: object, work: Work[T]) -> Coroutine[Any, Any, T]:
         """Notes a step's coroutine, so that a handler which forgets to await it does not succeed."""
@@ -189,10 +190,10 @@ class RunContext:
         return coroutine
 
     def sleep(self, name: str, duration: Duration) -> None:
-        run_now(step_waits.sleep(self._steps, name, duration, sys.exception(), awaited=False))
+        run_now(step_waits.sleep(self._steps, name, duration, own_exception(), awaited=False))
 
     def asleep(self, name: str, duration: Duration) -> Coroutine[Any, Any, None]:
-        return self._to_await(name, step_waits.sleep(self._steps, name, duration, sys.exception(), awaited=True))
+        return self._to_await(name, step_waits.sleep(self._steps, name, duration, own_exception(), awaited=True))
 
     def wait_for(
         self,
@@ -202,7 +203,7 @@ class RunContext:
         default: Any = ...,
         name: str | None = None,
     ) -> Any:
-        return run_now(step_waits.wait_for(self._steps, signal, timeout, default, name, sys.exception(), awaited=False))
+        return run_now(step_waits.wait_for(self._steps, signal, timeout, default, name, own_exception(), awaited=False))
 
     def await_for(
         self,
@@ -212,7 +213,7 @@ class RunContext:
         default: Any = ...,
         name: str | None = None,
     ) -> Coroutine[Any, Any, Any]:
-        waiting = step_waits.wait_for(self._steps, signal, timeout, default, name, sys.exception(), awaited=True)
+        waiting = step_waits.wait_for(self._steps, signal, timeout, default, name, own_exception(), awaited=True)
         return self._to_await(name or signal, waiting)
 
     def call(
@@ -236,7 +237,7 @@ class RunContext:
         return self._to_await(name, step_calls.call_all(self._steps, name, calls, options, **how))
 
     def _calling(self, every: object, *, awaited: bool) -> dict[str, Any]:
-        return {"every": every, "inheriting": self._inheriting, "handled": sys.exception(), "awaited": awaited}
+        return {"every": every, "inheriting": self._inheriting, "handled": own_exception(), "awaited": awaited}
 
     def members(self) -> Iterator[BatchMember]:
         after = None
@@ -371,7 +372,11 @@ class RunContext:
     def _note_effect(self, connection: object) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""
         attempt = self._attempt
-        if attempt.step is not None or attempt.over or attempt.halt or attempt.completed or attempt.unwinding:
+        if attempt.step is not None or attempt.completed or attempt.unwinding:
+            return
+        if self._own_steps and (attempt.lost or attempt.halt) and isinstance(handled_here(), Exception):
+            refuse_if_over(attempt, self._pools)  # the next attempt would know nothing of this undoing
+        if attempt.over or attempt.halt:
             return
         attempt.plain_effects += handled_here() is None
         self._read_notes()

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.callables import is_of_app
+from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry, NoSignal, RetryAfter, Snooze
 from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import FailedStep
@@ -140,9 +141,15 @@ def current_task() -> asyncio.Task[Any] | None:
         return None
 
 
+def own_exception() -> BaseException | None:
+    """The error that the caller is handling. One that the caller of a sandbox is handling does not count."""
+    error = sys.exception()
+    return None if error is None or error is getattr(CURRENT.get(), "_callers_error", None) else error
+
+
 def handled_here() -> BaseException | None:
     """The error that the caller is handling, or else a task that awaits it."""
-    return handled_around(current_task()) if (error := sys.exception()) is None else error
+    return handled_around(current_task()) if (error := own_exception()) is None else error
 
 
 def handled_around(future: Any, depth: int = 20) -> BaseException | None:

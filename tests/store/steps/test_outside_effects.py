@@ -6,11 +6,13 @@ from contextlib import nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import AsyncClient, ChildFailed, Context, NoRetry, Retry, RetryAfter, after, every
+from rota import App, AsyncClient, ChildFailed, Context, NoRetry, Retry, RetryAfter, after, every
 from rota.cli import common
 from rota.cli.main import app as cli
+from rota.sched.base.errors import Superseded
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.model.attempts import entry
+from rota.testing import Sandbox
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 from typer.testing import CliRunner
@@ -556,6 +558,40 @@ def test_a_loop_does_not_ship_an_item_that_it_has_refunded_by_a_signal(shop, des
 
     shop.submit(flow)
     assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["dead"], ["refund a", "ship b"])
+
+
+@on_two
+@pytest.mark.parametrize("way", ["submit", "signal"])
+def test_an_attempt_that_was_given_up_undoes_nothing_beside_its_retry(shop, day, desk, way):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        attempt.phase = "given_up"
+        try:
+            int("none")
+        except ValueError:
+            desk("refund") if way == "signal" else shop.client.submit(day.call(9))
+
+    shop.submit(flow)
+    (attempt,) = shop.begin()
+    assert (type(shop.call(attempt)[1]), settle(shop), shop.calls) == (Superseded, [], [])
+
+
+def test_an_error_of_a_sandboxs_caller_is_none_of_the_handler():
+    app = App("shop")
+
+    @app.handler
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        box.client.signal(ctx.job_id, "progress")
+        ctx.sleep("rest", "10s")
+
+    with Sandbox(app, eager=True) as box:
+        try:
+            int("none")
+        except ValueError:
+            job = flow.call().submit()
+        box.advance("1m")
+        assert box.client.get(job).state == "succeeded"
 
 
 @on_two
