@@ -97,7 +97,7 @@ class RunContext:
             if self._own_steps is not None:
                 return self._own_steps
             self._own_steps = RunSteps(self._whole, self._pools, self._limit, self._thread)
-            self._own_steps.progress = self._progress
+            self._own_steps.progress, self._own_steps.trust = self._progress, self._trust
             early, self._gave_up = self._gave_up, ()
         for race in early:
             self._own_steps.threads.give_up(race=race)
@@ -371,14 +371,13 @@ class RunContext:
 
     def _note_effect(self, connection: object) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""
-        attempt = self._attempt
-        if attempt.step is not None or attempt.completed or attempt.unwinding:
+        attempt, whole, handled = self._attempt, self._whole, handled_here()
+        is_off = handled is not None if whole.lost else attempt.halt and isinstance(handled, Exception)
+        if is_off and (self._own_steps or whole.run.has_steps) and not whole.unwinding:
+            refuse_if_over(whole, self._pools)  # the next attempt would know nothing of this undoing
+        if attempt.step is not None or attempt.over or attempt.halt or attempt.completed or attempt.unwinding:
             return
-        if self._own_steps and (attempt.lost or attempt.halt) and isinstance(handled_here(), Exception):
-            refuse_if_over(attempt, self._pools)  # the next attempt would know nothing of this undoing
-        if attempt.over or attempt.halt:
-            return
-        attempt.plain_effects += handled_here() is None
+        attempt.plain_effects += handled is None
         self._read_notes()
         self._join_steps()
         if self._own_steps:

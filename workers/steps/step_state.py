@@ -32,6 +32,7 @@ from rota.workers.steps.tasks.branches import LOOK_SECONDS, outlasting
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
+    from rota.sched.member.heartbeat import Trust
     from rota.sched.model.attempts import End
     from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempts.attempt import Attempt
@@ -53,6 +54,8 @@ class StepState:
 
     progress: str | None = None
     """The handler's latest report, which a sleeping run keeps showing."""
+    trust: Trust | None = None
+    """The worker's lease, unless another process watches it."""
 
     def __init__(self, attempt: Attempt, pools: Pools, deadline: float, thread: int) -> None:
         if attempt.handler.hosted:
@@ -221,6 +224,11 @@ class StepState:
         if (answer := (yield from self.pools.request(self.attempt, request, awaited=call.awaited))) is None:
             raise superseded(self.attempt)
         return answer
+
+    def check_lease(self, call: Call) -> Work[None]:
+        """Asks the store before a step if the lease has run out. Another attempt may have taken another path meanwhile."""
+        if self.trust and not self.trust.valid:
+            yield from self.ask(call, self.keeping())
 
     def keep(self, call: Call, request: Transaction[Any]) -> Work[Any]:
         return self.to_the_end(call, self.ask(call, request))

@@ -502,6 +502,7 @@ class Steps(StepState):
         while True:
             if self.parking.stopping:
                 yield from self.parking.park(call, self.parking.hand_over(), math.inf, self.tasks_of(call))
+            yield from self.check_lease(call)
             own = StepAttempt(self, call, self._checkpoints.get(call.name))
             self.failures.unfinished[call.name] = None
             try:

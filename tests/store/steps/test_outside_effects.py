@@ -13,6 +13,7 @@ from rota.sched.base.errors import Superseded
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.model.attempts import entry
 from rota.testing import Sandbox
+from rota.workers.simulated import Trusted
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 from typer.testing import CliRunner
@@ -561,19 +562,42 @@ def test_a_loop_does_not_ship_an_item_that_it_has_refunded_by_a_signal(shop, des
 
 
 @on_two
-@pytest.mark.parametrize("way", ["submit", "signal"])
+@pytest.mark.parametrize("way", ["submit", "signal", "cancelled", "in a step", "above the steps"])
 def test_an_attempt_that_was_given_up_undoes_nothing_beside_its_retry(shop, day, desk, way):
+    errors = []
+
+    def load():
+        try:
+            if errors:
+                attempt.phase = "given_up"
+                raise asyncio.CancelledError if way == "cancelled" else errors.pop()
+        except (ConnectionError, asyncio.CancelledError):
+            shop.client.submit(day.call(9)) if way == "submit" else desk("refund")
+
+    def flow(ctx: Context):
+        if way == "above the steps":
+            load()
+        ctx.wait_for("approved")
+        ctx.step("load", load) if way == "in a step" else load()
+
+    approved(shop, flow, errors)
+    (attempt,) = shop.begin()
+    assert (type(shop.call(attempt)[1]), settle(shop), shop.calls) == (Superseded, [], [])
+
+
+@on_two
+@pytest.mark.parametrize("taken", [False, True])
+def test_a_worker_whose_lease_has_run_out_begins_a_step_only_if_the_run_is_still_its_own(shop, monkeypatch, taken):
     def flow(ctx: Context):
         ctx.step("charge", int)
-        attempt.phase = "given_up"
-        try:
-            int("none")
-        except ValueError:
-            desk("refund") if way == "signal" else shop.client.submit(day.call(9))
+        monkeypatch.setattr(Trusted, "valid", False)
+        if taken:
+            shop.house.run(shop.place.store.settle([attempt.end("release", redispatch=True)]))
+        ctx.step("ship", shop.calls.append, "ship")
 
     shop.submit(flow)
     (attempt,) = shop.begin()
-    assert (type(shop.call(attempt)[1]), settle(shop), shop.calls) == (Superseded, [], [])
+    assert (isinstance(shop.call(attempt)[1], Superseded), shop.calls) == (taken, [] if taken else ["ship"])
 
 
 def test_an_error_of_a_sandboxs_caller_is_none_of_the_handler():
