@@ -81,7 +81,7 @@ ACTIONS: dict[str, Action] = {
     "cancel": Action(
         "cancel",
         "Cancel",
-        "Runs that have not started end at once, and running ones get no further attempt. "
+        "Runs that wait, retry or sleep end at once, and running ones get no further attempt. "
         "Cancelling a schedule ends it, but cancelling one of its runs does not.",
         [
             Input("running", "Also stop running attempts", kind="checkbox"),

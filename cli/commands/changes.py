@@ -83,8 +83,8 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
 def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
     """Cancel jobs or single runs.
 
-    Name them, or select them with filters. A schedule that matches the filters ends, too. Runs that have not started end at once.
-    A running attempt continues unless you give --running, but no further one begins.
+    Name them, or select them with filters. A schedule that matches the filters ends, too. Runs that wait, retry, sleep or are held
+    end at once. A running attempt continues unless you give --running, but no further one begins.
     """
     which = keywords(which)
     if not ids:

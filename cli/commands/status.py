@@ -40,7 +40,9 @@ def status(client: Client) -> None:
     },
 )
 def top(
-    interval: Annotated[str, typer.Option(metavar="D", help="Time between two updates, at least 0.1s.")] = "1s",
+    interval: Annotated[
+        str, typer.Option(metavar="D", help="Time between two updates. Below 0.1s, it is 0.1s.")
+    ] = "1s",
     store: str | None = None,
     broker: str | None = None,
     **which: Any,

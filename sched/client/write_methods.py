@@ -64,8 +64,8 @@ class WriteMethods(Base):
             key: an idempotency key. For 7 days, the same request with this key returns the same job, even a cancelled one, unless
                 `on_conflict` is "keep" or "replace". The key of a cancelled schedule raises Conflict.
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
-                same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job
-                and stores this one. If that job is running, it gets no further attempt, and this one waits for it.
+                same, apart from its `meta`. "keep" returns the other job while it waits or runs, even if its request differs.
+                "replace" cancels the other job and stores this one. If that job is running, it gets no further attempt, and this one waits for it.
             max_delay: with "replace", the job is due at most this long after the first submit that it has replaced. From then on, a
                 submit usually gives its arguments to the job that waits, and returns that job.
             signal: with "keep" or "replace", a name and a value, such as `("message", text)`. The job that has the key afterwards gets
@@ -81,14 +81,16 @@ class WriteMethods(Base):
             order_key: jobs with the same order key run one at a time, in the order in which their submits have committed. Other
                 submits of this key wait for the commit. A dead job blocks the later ones until you redrive or discard it.
             release_on_dead: let the later jobs of the order key run if this one dies.
-            name: a unique name for a schedule. It works like a key, but for as long as the schedule exists.
+            name: a unique name for a schedule. While the schedule exists, a submit with its current definition returns it.
+                Any other raises Conflict, even the first request after an `update`.
             queue: the queue of the job. Default: the handler's.
             tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.
             retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. A dict overrides only the numbers in it.
                 A `Retry` always overrides the handler's `attempts`, `base` and `cap`, even with its defaults.
             timeout: the time limit of each attempt. Overrides the handler's.
             expires: the time after the run's due time within which each attempt has to start. Otherwise the run expires. The limit
-                no longer applies once the run has stored a step or waited.
+                no longer applies once the run has stored a step or waited. A time in the past is due at the submit, a paused job's
+                late tick at the resume, and a job with `needs` or an `order_key` once it no longer waits for other jobs.
             expect: the longest time that a schedule may be without a successful run, such as "26h". After that, it is overdue, and
                 `rota status` says so.
 
@@ -136,11 +138,12 @@ class WriteMethods(Base):
         connection: object | None = None,
         **which: Unpack[RunKeywords],
     ) -> Plan[Cancelled]:
-        """Cancels a job and its runs that have not started, or a single run, or all jobs and live runs that match the filters.
+        """Cancels a job and its live runs, or a single run, or all jobs and live runs that match the filters.
 
             client.cancel(handler="send_invoice", arg={"invoice_id": 7}, dry_run=True)
 
-        If the job has already ended, `nothing` is true in the result. Filters select what `jobs` and `runs` list, so a schedule that
+        Runs that wait, retry, sleep or are held end at once. If the job has already ended, `nothing` is true in the result. A dead job
+        stays dead, but one that blocks its order key is discarded. Filters select what `jobs` and `runs` list, so a schedule that
         matches ends, too. If the call is interrupted, the same call continues with the rest.
 
         Args:

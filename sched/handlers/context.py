@@ -161,8 +161,9 @@ class Context(Protocol):
         JSON. If the function raises and the handler goes on to another step or wait, later attempts get that error.
 
         Raises:
-            NoRetry: the name is in use by a step that has not failed, or the result cannot be stored. Catching it does not keep
-                the run alive.
+            NoRetry: the name is in use by a step that has not failed, or the result cannot be stored. Or the step would begin
+                inside another step or an open `transaction`, or after a `write`, `follow` or submit outside the steps. Catching it
+                does not keep the run alive.
             Superseded: the run was taken from this attempt.
         """
 

@@ -45,7 +45,7 @@ held, the store moves the due times of the backfilled runs behind it. A larger b
 move less often. If a postponed run may start before its new due time, its due time becomes the present.
 """
 UNKNOWN = "unknown"
-_NO_RECORD = "history has no record of it, so it may have run"
+_NO_RECORD = "history has no record of it, or lacks a later day, so it may have run"
 _SETTLED = {each: each for each in ("succeeded", "dead", ACTED_OUTSIDE)} | {str(state): "alive" for state in STATES}
 """The states of the ticks that a backfill does not run again, each with its key in `Backfilled.left`."""
 _EARLIEST = datetime.fromisoformat("0010-01-01T00:00Z")

@@ -183,7 +183,7 @@ class Resume(Change[PauseResult]):
 
 @dataclass(frozen=True, slots=True)
 class Cancel(Change[Cancelled]):
-    """Cancels a job and its runs that have not started, or a single run (JOB@T). `running` also stops running runs."""
+    """Cancels a job and its live runs, or a single run (JOB@T). `running` also stops running runs."""
 
     running: bool = False
 

@@ -295,7 +295,7 @@ def repetition(
     if foreign and job.name is not None:
         return Conflict(f"{what} is taken: use another name")
     if request not in {None, job.request} and known != job.id:  # with the same id, the job may have been updated since
-        remedy = "use another key, or send the same handler, args, queue, tenant and time"
+        remedy = "use another key, or send the same handler, args, queue, tenant, time, retry, timeout and expires"
         remedy += ", with the same needs and regardless" if job.needs else ""
         remedy += ", with the same order_key and release_on_dead" if job.order_key else ""
         if job.name is not None:

@@ -140,7 +140,7 @@ class BrokerClient:
     async def cancel(
         self, target: str | JobRef, *, running: bool = False, members: bool = False, reason: str | None = None
     ) -> Cancelled:
-        """Cancels a job and its runs that have not started, or a single run.
+        """Cancels a job and its live runs, or a single run, as `Client.cancel` does.
 
         If the job has already ended, `nothing` is true in the result. `nothing` can also be true after a reconnect, if
         the first copy of the request has already cancelled the job.

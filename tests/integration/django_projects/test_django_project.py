@@ -229,6 +229,12 @@ def test_the_project_serves_the_app_of_an_installed_package(tmp_path):
     code = """from rota.contrib.django.testing import Sandbox; from mailer.jobs import note
 with Sandbox(eager=True) as sandbox: print(sandbox.client.wait(note.call().submit(), 0))"""
     assert Till(tmp_path).manage("shell", "-v0", "-c", code, "--settings=more", f"--pythonpath={tmp_path}") == "sent\n"
+    code = """from rota.contrib.django import worker
+print(*(any(app.name == "mailer" for app in getattr(worker, name).apps) for name in ("app", "django_till.app:app")))"""
+    assert (
+        Till(tmp_path).manage("shell", "-v0", "-c", code, "--settings=more", f"--pythonpath={tmp_path}")
+        == "True False\n"
+    )
 
 
 def test_the_system_check_refuses_an_unknown_option_of_the_backend(tmp_path):
