@@ -125,6 +125,7 @@ def call_name(name: str, occurrence: int) -> str:
 
 
 ANSWER = call_name(OUTSIDE, 0)
+"""The row of a run whose handler has submitted or signalled for an error outside the steps, and has not gone on since."""
 
 
 def timer_name(number: int) -> str:

@@ -154,7 +154,8 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
     watch_running_loop()
     depth, branches = forks.depth, Branches()
     try:
-        if attempt.policy.outcomes:  # a free lock must not yield, so it cannot read its stored order itself
+        # A free lock must not yield to read its stored order, and a deadline that has passed would cancel the first step's read.
+        if attempt.policy.outcomes or attempt.run.has_steps:
             await cast("Any", CURRENT.get())._steps.read_first()  # noqa: SLF001 - it is no part of `Context`
         value = invoke(*args)
         if type(value) is CoroutineType:  # as nearly always

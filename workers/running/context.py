@@ -32,7 +32,7 @@ from rota.workers.attempts.handover import MOST_WRITES
 from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
 from rota.workers.running import call_handler
-from rota.workers.steps import step_calls, step_waits
+from rota.workers.steps import log, step_calls, step_waits
 from rota.workers.steps.step_failures import StepStoppedError, handled_here, own_exception
 from rota.workers.steps.step_state import IN_STEP
 from rota.workers.steps.steps import Steps as RunSteps
@@ -58,6 +58,10 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 T = TypeVar("T")
+_TOO_LATE = (
+    "run %s: Rota refuses a submit, signal or change that the handler makes for %s, because this attempt has to end, and "
+    "a later one would not know of it"
+)
 
 
 class RunContext:
@@ -371,11 +375,14 @@ class RunContext:
 
     def _note_effect(self, connection: object) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""
-        attempt, whole, handled = self._attempt, self._whole, handled_here()
-        is_off = handled is not None if whole.lost else attempt.halt and isinstance(handled, Exception)
-        if is_off and (self._own_steps or whole.run.has_steps) and not whole.unwinding:
-            refuse_if_over(whole, self._pools)  # the next attempt would know nothing of this undoing
-        if attempt.step is not None or attempt.over or attempt.halt or attempt.completed or attempt.unwinding:
+        attempt = self._attempt
+        if attempt.step is not None or attempt.completed or attempt.unwinding:
+            return
+        handled = handled_here()
+        if handled is not None and (attempt.lost or attempt.halt) and (self._own_steps or attempt.run.has_steps):
+            log.warning(_TOO_LATE, attempt.run.key, type(handled).__name__)
+            refuse_if_over(attempt, self._pools)
+        if attempt.over or attempt.halt:
             return
         attempt.plain_effects += handled is None
         self._read_notes()

@@ -43,6 +43,8 @@ if TYPE_CHECKING:
 
 IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
 """The `StepAttempt` whose function is running in this thread or task."""
+_SURE_SECONDS = 1.0
+"""An isolated handler does not see the lease. For this long after its begin or its latest step, it trusts that it has the run."""
 
 
 class StepState:
@@ -87,7 +89,7 @@ class StepState:
         self.doubts = Doubts(self.occurrences, lambda: self.seen)
         self.changes = 0
         """The number of calls that have begun or ended."""
-        self.failures = Failures()
+        self.failures, self.stored_at = Failures(), attempt.began
         attempt.steps = self
 
     def refuse(self, error: BaseException, step: FailedStep | None = None) -> BaseException:
@@ -226,8 +228,8 @@ class StepState:
         return answer
 
     def check_lease(self, call: Call) -> Work[None]:
-        """Asks the store before a step if the lease has run out. Another attempt may have taken another path meanwhile."""
-        if self.trust and not self.trust.valid:
+        """Asks the store before a step if the lease may have run out. Another attempt may have taken another path meanwhile."""
+        if not (self.trust.valid if self.trust else time.monotonic() < self.stored_at + _SURE_SECONDS):
             yield from self.ask(call, self.keeping())
 
     def keep(self, call: Call, request: Transaction[Any]) -> Work[Any]:

@@ -522,7 +522,8 @@ class Steps(StepState):
                     raise
             else:
                 self.failures.unfinished.pop(call.name, None)
-                attempt.renewed, self.bytes = time.monotonic(), self.bytes + len(text)
+                attempt.renewed = self.stored_at = time.monotonic()
+                self.bytes += len(text)
                 if notes := notes | ({"absorbs": call.cancelled} if call.cancelled else {}):
                     row = self.row_of(call)._replace(result=json.dumps(notes | call.notes))
                     yield from self.keep(call, self.keeping([row]))

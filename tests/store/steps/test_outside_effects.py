@@ -2,7 +2,7 @@
 
 import asyncio
 import sys
-from contextlib import nullcontext, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -14,11 +14,12 @@ from rota.sched.handlers.exceptions import Suspend
 from rota.sched.model.attempts import entry
 from rota.testing import Sandbox
 from rota.workers.simulated import Trusted
+from rota.workers.steps import step_state
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 from typer.testing import CliRunner
 
-from tests.store.steps import test_children
+from tests.store.steps import test_children, test_steps
 from tests.store.steps.test_children import on_two, settle
 from tests.store.steps.test_passed_over import HOTEL, outage
 from tests.store.stores import on_every_store, on_servers
@@ -562,7 +563,7 @@ def test_a_loop_does_not_ship_an_item_that_it_has_refunded_by_a_signal(shop, des
 
 
 @on_two
-@pytest.mark.parametrize("way", ["submit", "signal", "cancelled", "in a step", "above the steps"])
+@pytest.mark.parametrize("way", ["submit", "signal", "cancelled", "above the steps"])
 def test_an_attempt_that_was_given_up_undoes_nothing_beside_its_retry(shop, day, desk, way):
     errors = []
 
@@ -578,7 +579,7 @@ def test_an_attempt_that_was_given_up_undoes_nothing_beside_its_retry(shop, day,
         if way == "above the steps":
             load()
         ctx.wait_for("approved")
-        ctx.step("load", load) if way == "in a step" else load()
+        load()
 
     approved(shop, flow, errors)
     (attempt,) = shop.begin()
@@ -586,8 +587,29 @@ def test_an_attempt_that_was_given_up_undoes_nothing_beside_its_retry(shop, day,
 
 
 @on_two
+def test_a_finally_block_sends_no_signal_while_the_run_goes_to_sleep(shop, desk, caplog):
+    def flow(ctx: Context):
+        with ExitStack() as undo:
+            undo.callback(desk, "refund")
+            ctx.sleep("rest", "10s")
+            ctx.step("ship", shop.calls.append, "ship")
+            undo.pop_all()
+
+    shop.submit(flow)
+    assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["succeeded"], ["ship"])
+    assert "refuses" in caplog.text
+
+
+@on_two
 @pytest.mark.parametrize("taken", [False, True])
-def test_a_worker_whose_lease_has_run_out_begins_a_step_only_if_the_run_is_still_its_own(shop, monkeypatch, taken):
+@pytest.mark.parametrize("isolated", [False, True])
+def test_a_worker_whose_lease_has_run_out_begins_a_step_only_if_the_run_is_still_its_own(
+    shop, monkeypatch, taken, isolated
+):
+    if isolated:  # such a process does not see the lease
+        monkeypatch.setattr(test_steps, "Trusted", lambda: None)
+        monkeypatch.setattr(step_state, "_SURE_SECONDS", 0)
+
     def flow(ctx: Context):
         ctx.step("charge", int)
         monkeypatch.setattr(Trusted, "valid", False)

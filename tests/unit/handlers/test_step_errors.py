@@ -1287,6 +1287,19 @@ def test_a_deadline_that_has_passed_by_the_resume_never_takes_a_result_away(star
     assert way == "timeout" or "a deadline has passed" in reason(box, job)
 
 
+def test_a_deadline_around_the_first_step_may_have_passed_by_the_resume(start):
+    left = [BOUND, -1]
+
+    async def flow(ctx: Context):
+        async with asyncio.timeout(left.pop(0)):
+            await ctx.astep("pay", int)
+        await ctx.asleep("rest", 60)
+
+    box, _ = start(flow)
+    box.advance("1h")
+    assert outcomes(box) == ["sleep", "succeeded"]
+
+
 def test_a_step_in_a_thread_that_ended_during_the_handlers_own_step_has_ended_at_the_resume_too(start):
     seen = []
 

@@ -141,18 +141,18 @@ class Detours:
             raise self._steps.refuse(error if is_passing(error) else _too_late(OUTSIDE, error, name))
 
     def answer(self, call: Call, error: BaseException, *, stores: bool, last: bool) -> Work[None]:
-        """Stores the note ANSWER, if it `stores`. `last` says that no call can follow the effect."""
+        """Stores the note ANSWER, if it `stores`. Its turn is 0, so that a redrive from a step keeps it.
+
+        last: no call can follow the effect.
+        """
         steps, summary, is_first = self._steps, summary_of(error), not self._answered
         self._answered[id(error)] = error
-        if (
-            not last and steps.calls and is_first
-        ):  # only a new call replaces the note, and the run could sleep before one
+        # Only a new call replaces a signal's note. With calls in progress, the run could sleep before one.
+        if not last and steps.calls and is_first:
             log.warning(_UNPROTECTED, steps.attempt.run.key, summary)
         if stores and not self._noted and (last or (isinstance(error, Exception) and not steps.calls)):
             note = json.dumps(_Note(OUTSIDE, summary, 0, 0, in_thread=False))
-            row = Step(
-                ANSWER, steps.number, "", None, note, after_turn=0, call_of=OUTSIDE
-            )  # `--from-step` keeps turn 0
+            row = Step(ANSWER, steps.number, "", None, note, after_turn=0, call_of=OUTSIDE)
             yield from steps.keep(call, steps.keeping([row]))
             self._noted, self._early_end = summary, self._ahead(call)
 
