@@ -86,7 +86,7 @@ NEEDS = {
         "handler": argument("[HANDLER]", "The handler. Write APP.HANDLER if several apps have it."),
         **DEFINITION,
         "args": text("The arguments, as a JSON object.", "JSON", callback=json_args),
-        "meta": text("Context for `ctx.meta`, as a JSON object.", "JSON", callback=json_object),
+        "meta": text("Context for `ctx.meta`, as a JSON object. Not for schedules.", "JSON", callback=json_object),
         "name": text("A unique name for a schedule.", "NAME"),
         "key": text(
             "An idempotency key, which prevents duplicates for 7 days. With --file, a name for the batch.", "KEY"

@@ -59,8 +59,8 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 T = TypeVar("T")
 _TOO_LATE = (
-    "run %s: Rota refuses a submit, signal or change that the handler makes for %s, because this attempt has to end, and "
-    "a later one would not know of it"
+    "run %s: Rota refuses a submit, signal or change outside the steps, because the attempt has to end, as for a sleep. To clean "
+    "up at each such end, use an around_run hook"
 )
 
 
@@ -378,13 +378,12 @@ class RunContext:
         attempt = self._attempt
         if attempt.step is not None or attempt.completed or attempt.unwinding:
             return
-        handled = handled_here()
-        if handled is not None and (attempt.lost or attempt.halt) and (self._own_steps or attempt.run.has_steps):
-            log.warning(_TOO_LATE, attempt.run.key, type(handled).__name__)
+        if (attempt.lost or attempt.halt) and (self._own_steps or attempt.run.has_steps):
+            log.warning(_TOO_LATE, attempt.run.key)
             refuse_if_over(attempt, self._pools)
         if attempt.over or attempt.halt:
             return
-        attempt.plain_effects += handled is None
+        attempt.plain_effects += handled_here() is None
         self._read_notes()
         self._join_steps()
         if self._own_steps:

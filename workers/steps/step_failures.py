@@ -25,7 +25,7 @@ from rota.sched.model.policy import Retry
 from rota.workers.attempts.attempt import FailedStep
 from rota.workers.attempts.judge_attempt import summary_of, verdict_in
 from rota.workers.runtime.left_threads import forget
-from rota.workers.steps.tasks.branches import handled_by, held_by, in_branch
+from rota.workers.steps.tasks.branches import handled_above, handled_by, held_by, in_branch
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -144,7 +144,9 @@ def current_task() -> asyncio.Task[Any] | None:
 def own_exception() -> BaseException | None:
     """The error that the caller is handling. One that the caller of a sandbox is handling does not count."""
     error = sys.exception()
-    return None if error is None or error is getattr(CURRENT.get(), "_callers_error", None) else error
+    if error is not None and error is not getattr(CURRENT.get(), "_callers_error", None):
+        return error
+    return handled_above(task) if (task := current_task()) else None
 
 
 def handled_here() -> BaseException | None:

@@ -292,6 +292,7 @@ class Steps(StepState):
         """Returns the branches of an event loop that a sync handler runs. None while another of its loops is running."""
         if BRANCHES in copy_context() or IN_STEP.get() or current_task() is None or (ctx := CURRENT.get()) is None:
             return None
+        self.read_now()  # a deadline that has passed would cancel a read that yields
         with TURN:
             if self.branches is None or not (self.branches.loop.is_running() or self.branches.calls):
                 watch_running_loop()

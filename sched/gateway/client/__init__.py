@@ -165,7 +165,7 @@ class BrokerClient:
         """Sends a signal to a job, which receives it with `ctx.wait_for`. Once this returns, a scheduler has stored the signal.
 
         Args:
-            target: the result of `submit`, the job's full id or its name. For a schedule, name one of its runs, as `JOB@TIME`.
+            target: the result of `submit`, or the job's full id. For a schedule, name one of its runs, as `ID@TIME` or `NAME@TIME`.
             name: the name of the signal.
             value: a JSON value of at most 1 MiB, which the wait returns.
             key: an idempotency key. The job gets only one signal with this key from your user and application.

@@ -587,6 +587,48 @@ def test_an_attempt_that_was_given_up_undoes_nothing_beside_its_retry(shop, day,
 
 
 @on_two
+@pytest.mark.parametrize("way", ["submit", "step"])
+def test_a_helper_that_catches_the_error_of_a_future_does_not_hide_that_of_its_caller(shop, day, way):
+    errors = [ConnectionError()]
+
+    async def undo(ctx):
+        request = asyncio.get_running_loop().create_future()
+        request.get_loop().call_soon(request.set_exception, KeyError())
+        with suppress(KeyError):
+            await request
+        await (ctx.asubmit(day.call(9)) if way == "submit" else ctx.astep("refund", shop.calls.append, 9))
+
+    async def saga(ctx):
+        try:
+            if errors:
+                raise errors.pop()
+        except ConnectionError:
+            await undo(ctx)
+            raise
+        await ctx.astep("ship", shop.calls.append, "ship")
+
+    async def flow(ctx: Context):
+        await ctx.astep("charge", int)
+        await saga(ctx)
+
+    job = shop.submit(flow, handler={"retry": Retry(attempts=3)})
+    for _ in range(3):
+        settle(shop, 60)
+    assert (shop.calls, shop.client.get(job).state) == ([9], "dead")
+
+
+@on_two
+def test_a_handler_that_has_caught_suspend_sends_no_signal(shop, desk):
+    def flow(ctx: Context):
+        with suppress(Suspend):
+            ctx.sleep("rest", "10s")
+        desk("ship")
+
+    shop.submit(flow)
+    assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["succeeded"], ["ship"])
+
+
+@on_two
 def test_a_finally_block_sends_no_signal_while_the_run_goes_to_sleep(shop, desk, caplog):
     def flow(ctx: Context):
         with ExitStack() as undo:

@@ -1287,7 +1287,8 @@ def test_a_deadline_that_has_passed_by_the_resume_never_takes_a_result_away(star
     assert way == "timeout" or "a deadline has passed" in reason(box, job)
 
 
-def test_a_deadline_around_the_first_step_may_have_passed_by_the_resume(start):
+@pytest.mark.parametrize("own_loop", [False, True])
+def test_a_deadline_around_the_first_step_may_have_passed_by_the_resume(start, own_loop):
     left = [BOUND, -1]
 
     async def flow(ctx: Context):
@@ -1295,7 +1296,10 @@ def test_a_deadline_around_the_first_step_may_have_passed_by_the_resume(start):
             await ctx.astep("pay", int)
         await ctx.asleep("rest", 60)
 
-    box, _ = start(flow)
+    def runs(ctx: Context):
+        asyncio.run(flow(ctx))
+
+    box, _ = start(runs if own_loop else flow)
     box.advance("1h")
     assert outcomes(box) == ["sleep", "succeeded"]
 

@@ -15,7 +15,7 @@ import inspect
 from contextvars import Context, ContextVar
 from functools import cached_property
 from itertools import pairwise
-from types import FunctionType, MethodType
+from types import AsyncGeneratorType, CoroutineType, FunctionType, GeneratorType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from rota.sched.handlers.callables import is_of_app
@@ -38,6 +38,7 @@ BRANCHES: ContextVar[Branches | None] = ContextVar("branches", default=None)
 LOOK_SECONDS = 0.005
 PATIENCE = 30.0
 """The time after which Rota warns of a task that keeps its run from sleeping, or from replaying its steps."""
+_RUNNING = {CoroutineType: "cr_running", GeneratorType: "gi_running", AsyncGeneratorType: "ag_running"}
 HOPS = 6
 """The number of event loop iterations within which the end of a task reaches the tasks that await it."""
 
@@ -229,6 +230,24 @@ def handled_by(task: asyncio.Task[Any]) -> BaseException | None:
     """`sys.exception()` for a suspended task. A coroutine lists that error as the last of its objects."""
     last = [each for part, frame in _chain(task) if frame for each in gc.get_referents(part)[-1:]]
     return next((each for each in reversed(last) if isinstance(each, BaseException)), None)
+
+
+def handled_above(task: asyncio.Task[Any]) -> BaseException | None:
+    """The error that a running task is handling in a coroutine through which asyncio has just thrown another error.
+
+    Until the task's next suspension, `sys.exception()` does not see those coroutines. Each lists the one that it awaits, and
+    then its own error, as the last of its objects. While a coroutine runs itself, it does not list them.
+    """
+    part, found = task.get_coro(), None
+    for _ in range(200):
+        *_, below, last = None, None, *gc.get_referents(part)
+        error, part = (last, below) if isinstance(last, BaseException | None) else (None, last)
+        if type(part).__name__ in {"async_generator_asend", "async_generator_athrow", "coroutine_wrapper"}:
+            part = gc.get_referents(part)[0]
+        if not (type(part) in _RUNNING and getattr(part, _RUNNING[type(part)])):
+            break
+        found = found if error is None else error
+    return found
 
 
 def _module(frame: FrameType | None) -> str:
