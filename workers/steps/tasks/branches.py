@@ -238,7 +238,8 @@ def handled_above(task: asyncio.Task[Any]) -> BaseException | None:
     Until the task's next suspension, `sys.exception()` does not see those coroutines. Each lists the one that it awaits, and
     then its own error, as the last of its objects. While a coroutine runs itself, it does not list them.
     """
-    part, found = task.get_coro(), None
+    part: Any = task.get_coro()
+    found = None
     for _ in range(200):
         *_, below, last = None, None, *gc.get_referents(part)
         error, part = (last, below) if isinstance(last, BaseException | None) else (None, last)
