@@ -89,8 +89,8 @@ class WriteMethods(Base):
                 A `Retry` always overrides the handler's `attempts`, `base` and `cap`, even with its defaults.
             timeout: the time limit of each attempt. Overrides the handler's.
             expires: the time after the run's due time within which each attempt has to start. Otherwise the run expires. The limit
-                no longer applies once the run has stored a step or waited. A time in the past is due at the submit, a paused job's
-                late tick at the resume, and a job with `needs` or an `order_key` once it no longer waits for other jobs.
+                no longer applies once the run has stored a step or waited. A time in the past is due at the submit, a paused
+                one-off job at the resume, and a job with `needs` or an `order_key` once it no longer waits for other jobs.
             expect: the longest time that a schedule may be without a successful run, such as "26h". After that, it is overdue, and
                 `rota status` says so.
 

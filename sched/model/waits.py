@@ -59,7 +59,8 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
         return "turn"
     if row.get("state") in {SLEEPING, "retrying"}:
         return "signal" if row["retry_at"] == FOREVER else "time"
-    if is_just_redriven(row):  # a rate may delay it
+    # No scheduler has published it since its redrive or backfill, whose rate may delay it.
+    if row.get("state") == "waiting" and row.get("ready_at") and (row.get("lineage") or row.get("backfill")):
         return "time"
     return "limit" if row.get("state") == "held" and NO_QUEUE not in (row.get("limits") or ())[:1] else "nothing"
 

@@ -100,9 +100,14 @@ def _after_gather(_: object, gathering: Any) -> None:
 
 
 def _shield(shield: Callable[[Any], Any], arg: Any) -> Any:
-    if CURRENT.get() and _is_own(arg := asyncio.ensure_future(arg)):
-        count(arg, awaited=True)
+    for task in filter(_is_own, _gathered(arg := asyncio.ensure_future(arg))) if CURRENT.get() else ():
+        count(task, awaited=True)
     return shield(arg)
+
+
+def _gathered(future: Any) -> list[Any]:
+    """The tasks of a `gather` at all depths, or else the future itself."""
+    return [task for child in getattr(future, "_children", ()) for task in _gathered(child)] or [future]
 
 
 def _wait(wait: Callable[..., Any], fs: Any, **options: Any) -> Any:

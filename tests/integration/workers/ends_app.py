@@ -67,9 +67,10 @@ async def with_tasks(way, name):
     elif way == "leaves-a-generator":
         async for _ in rows(name):
             break
-    elif way == "shields":
+    elif way.startswith("shields"):
+        work = work_in_task(name, 50)
         with suppress(TimeoutError):
-            await asyncio.wait_for(asyncio.shield(work_in_task(name, 50)), 0.05)
+            await asyncio.wait_for(asyncio.shield(work if way == "shields" else asyncio.gather(work)), 0.05)
     else:
         await asyncio.wait([asyncio.create_task(work_in_task(name, 50))], timeout=0.05)
 
@@ -155,7 +156,9 @@ async def act(ctx, way, name, blocking):  # noqa: C901, PLR0912, PLR0915 - one f
                 subprocess.Popen(program).wait(0.05)  # noqa: ASYNC220 - it hardly waits
             except subprocess.TimeoutExpired as error:
                 raise NoRetry("too slow") from error
-        case "leaves-tasks" | "leaves-a-generator" | "shields" | "waits-for-tasks" if blocking is asyncio.to_thread:
+        case "leaves-tasks" | "leaves-a-generator" | "shields" | "shields-a-gather" | "waits-for-tasks" if (
+            blocking is asyncio.to_thread
+        ):
             await with_tasks(way, name)
         case "leaves-tasks":
             raise TimeoutError

@@ -27,6 +27,7 @@ WAYS = {
     "leaves-tasks": "dead",
     "leaves-a-generator": "succeeded",
     "shields": "succeeded",
+    "shields-a-gather": "succeeded",
     "waits-for-tasks": "succeeded",
     "leaves-a-call-of-a-thread-pool": "succeeded",
     "commits-and-leaves-a-call": "succeeded",
@@ -139,7 +140,7 @@ def test_a_limit_waits_for_a_thread_that_was_left_after_the_commit(jobs):
 @pytest.mark.parametrize("jobs", ["process"], indirect=True)
 def test_an_isolated_process_keeps_its_loop_running_for_what_an_async_handler_has_left(jobs):
     jobs.fleet.start("worker", "--concurrency", "2")
-    for way in ("leaves-a-generator", "shields"):
+    for way in ("leaves-a-generator", "shields", "shields-a-gather"):
         jobs.client.submit(async_process.call(way, way), order_key=way)
         jobs.client.submit(follows.call(f"after {way}"), order_key=way)
         jobs.until_noted(f"after {way}")

@@ -1,6 +1,6 @@
 """The filters, the lists and `explain` agree about what a job waits for."""
 
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from rota import Context, Limit, NoRetry, after, every
@@ -275,6 +275,12 @@ def test_a_paced_redrive_waits_for_a_time(shop):
         shop.submit(fails, handler={"name": f"fails{n}"})
     assert shop.run() == ["dead", "dead"]
     shop.client.redrive(queue="shop", per_second=0.001)
+    assert max(rota("runs"), key=lambda run: run["ready_at"])["waits_for"] == "time"
+
+
+def test_a_paced_backfill_waits_for_a_time(shop):
+    job, now = shop.submit(lambda: None, every("1h"), handler={"name": "hourly"}), datetime.now(UTC)
+    shop.client.backfill(job, now - timedelta(hours=4), now, unknown=True, per_second=0.001)
     assert max(rota("runs"), key=lambda run: run["ready_at"])["waits_for"] == "time"
 
 
