@@ -33,7 +33,7 @@ from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
 from rota.workers.running import call_handler
 from rota.workers.steps import log, step_calls, step_waits
-from rota.workers.steps.step_failures import StepStoppedError, handled_here, own_exception
+from rota.workers.steps.step_failures import StepStoppedError, current_task, handled_here, own_exception
 from rota.workers.steps.step_state import IN_STEP
 from rota.workers.steps.steps import Steps as RunSteps
 from rota.workers.steps.tasks.branches import in_branch
@@ -59,8 +59,8 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 T = TypeVar("T")
 _TOO_LATE = (
-    "run %s: Rota refuses a submit, signal or change outside the steps, because the attempt has to end, as for a sleep. To clean "
-    "up at each such end, use an around_run hook"
+    "run %s: Rota refuses a submit, signal or change outside the steps, because the attempt has to end, as for a sleep. Make "
+    "it in a step. To clean up at each such end, use an around_run hook"
 )
 
 
@@ -378,8 +378,12 @@ class RunContext:
         attempt = self._attempt
         if attempt.step is not None or attempt.completed or attempt.unwinding:
             return
-        if (attempt.lost or attempt.halt) and (self._own_steps or attempt.run.has_steps):
-            log.warning(_TOO_LATE, attempt.run.key)
+        # After one thread's wait, another thread may still have to ask for its signal.
+        has_to_end = attempt.lost or (attempt.halt and (current_task() or handled_here() is not None))
+        if has_to_end and (self._own_steps or attempt.run.has_steps):
+            if _TOO_LATE not in attempt.warned:
+                attempt.warned += (_TOO_LATE,)
+                log.warning(_TOO_LATE, attempt.run.key)
             refuse_if_over(attempt, self._pools)
         if attempt.over or attempt.halt:
             return

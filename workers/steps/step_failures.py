@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 _IN_BRANCH, _EXCEPT, _LIBRARIES = in_branch.__code__, opmap["CHECK_EXC_MATCH"], ("asyncio.", "anyio.", "sentry_sdk.")
 _READ_LATER = ("gather.", "as_completed.", "_AsCompleted")
 """The callbacks that show a task's end to other code only by reading its error."""
+_STARTED_FOR = "_rota_started_for"
 _BARE_EXCEPT = bytes([opmap["PUSH_EXC_INFO"], opmap["POP_TOP"]])
 
 
@@ -154,8 +155,16 @@ def handled_here() -> BaseException | None:
     return handled_around(current_task()) if (error := own_exception()) is None else error
 
 
+def note_start(task: Any) -> Any:
+    """Lets a new task count as part of the `except` block that starts it, which may await it only later. Returns the task."""
+    error = own_exception()
+    if isinstance(error := getattr(current_task(), _STARTED_FOR, None) if error is None else error, Exception):
+        setattr(task, _STARTED_FOR, error)
+    return task
+
+
 def handled_around(future: Any, depth: int = 20) -> BaseException | None:
-    """The error that another task is handling while it awaits this one, in any of asyncio's ways."""
+    """The error that another task is handling while it awaits this one, in any of asyncio's ways, or for which it has started it."""
     for watcher in watchers(future) if future is not None and depth else ():
         if isinstance(watcher, FunctionType) and watcher.__module__ == "asyncio.tasks":  # `gather`, `shield` or `wait`
             cells = dict(zip(watcher.__code__.co_freevars, watcher.__closure__ or (), strict=True))
@@ -170,7 +179,7 @@ def handled_around(future: Any, depth: int = 20) -> BaseException | None:
             error = handled_around(outer, depth - 1)
         if error is not None:
             return error
-    return None
+    return getattr(future, _STARTED_FOR, None)
 
 
 def _only_collects(watcher: Any) -> bool:

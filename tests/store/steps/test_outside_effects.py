@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 
@@ -588,7 +589,8 @@ def test_an_attempt_that_was_given_up_undoes_nothing_beside_its_retry(shop, day,
 
 @on_two
 @pytest.mark.parametrize("way", ["submit", "step"])
-def test_a_helper_that_catches_the_error_of_a_future_does_not_hide_that_of_its_caller(shop, day, way):
+@pytest.mark.parametrize("in_a_task", [False, True])
+def test_an_async_helper_undoes_for_the_error_of_its_caller(shop, day, way, in_a_task):
     errors = [ConnectionError()]
 
     async def undo(ctx):
@@ -603,7 +605,7 @@ def test_a_helper_that_catches_the_error_of_a_future_does_not_hide_that_of_its_c
             if errors:
                 raise errors.pop()
         except ConnectionError:
-            await undo(ctx)
+            await (next(asyncio.as_completed([undo(ctx)])) if in_a_task else undo(ctx))
             raise
         await ctx.astep("ship", shop.calls.append, "ship")
 
@@ -618,14 +620,29 @@ def test_a_helper_that_catches_the_error_of_a_future_does_not_hide_that_of_its_c
 
 
 @on_two
-def test_a_handler_that_has_caught_suspend_sends_no_signal(shop, desk):
-    def flow(ctx: Context):
-        with suppress(Suspend):
-            ctx.sleep("rest", "10s")
-        desk("ship")
+def test_a_task_that_has_caught_suspend_sends_no_signal_and_rota_warns_once(shop, desk, caplog):
+    async def flow(ctx: Context):
+        with suppress(Suspend, asyncio.CancelledError):
+            await ctx.asleep("rest", "10s")
+        for name in ("pack", "ship"):
+            with suppress(Suspend):
+                desk(name)
 
     shop.submit(flow)
-    assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["succeeded"], ["ship"])
+    assert (settle(shop), settle(shop, 60), shop.calls) == (["sleep"], ["succeeded"], ["pack", "ship"])
+    assert caplog.text.count("refuses") == 1
+
+
+@on_two
+def test_a_thread_asks_for_the_signal_that_another_thread_waits_for(shop, desk):
+    def flow(ctx: Context):
+        with ThreadPoolExecutor() as pool:
+            wait([answer := pool.submit(ctx.wait_for, "answer")])
+            desk("ask")
+            answer.result()
+
+    shop.submit(flow)
+    assert (settle(shop), shop.calls) == (["sleep"], ["ask"])
 
 
 @on_two

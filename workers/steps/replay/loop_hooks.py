@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.handlers.context import CURRENT
 from rota.workers.runtime.left_threads import around, wrap
 from rota.workers.steps.replay.lock_order import LockOrder, note_user
+from rota.workers.steps.step_failures import note_start
 from rota.workers.steps.tasks.branches import BRANCHES, own_tree
 from rota.workers.steps.tasks.task_marks import is_app, place_of
 from rota.workers.steps.tasks.task_tree import calling_frame
@@ -40,7 +41,7 @@ def _tree(loop: asyncio.AbstractEventLoop, variables: Context | None) -> Tree | 
 
 def _create_task(create: Callable[..., Any], loop: Any, coro: Any, **options: Any) -> Any:
     if tree := _tree(loop, options.get("context")):
-        return tree.start_task(partial(create, loop, coro, **options), coro)
+        return note_start(tree.start_task(partial(create, loop, coro, **options), coro))
     return create(loop, coro, **options)
 
 
