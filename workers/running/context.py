@@ -379,7 +379,8 @@ class RunContext:
         if attempt.step is not None or attempt.completed or attempt.unwinding:
             return
         # After one thread's wait, another thread may still have to ask for its signal.
-        has_to_end = attempt.lost or (attempt.halt and (current_task() or handled_here() is not None))
+        is_undoing = (attempt.halt or attempt.phase == "raised") and handled_here() is not None
+        has_to_end = attempt.lost or is_undoing or (attempt.halt and current_task())
         if has_to_end and (self._own_steps or attempt.run.has_steps):
             if _TOO_LATE not in attempt.warned:
                 attempt.warned += (_TOO_LATE,)
