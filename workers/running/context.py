@@ -62,6 +62,10 @@ _TOO_LATE = (
     "run %s: Rota refuses a submit, signal or change outside the steps, because the attempt has to end, as for a sleep. Make "
     "it in a step. To clean up at each such end, use an around_run hook"
 )
+_LEFT_TASK = (
+    "run %s: a task submits, signals or changes a job after its attempt has failed or gone to sleep. If that undoes a step, the "
+    "next attempt does not know of it: let the handler await the task"
+)
 
 
 class RunContext:
@@ -378,14 +382,8 @@ class RunContext:
         attempt = self._attempt
         if attempt.step is not None or attempt.completed or attempt.unwinding:
             return
-        # After one thread's wait, another thread may still have to ask for its signal.
-        is_undoing = (attempt.halt or attempt.phase == "raised") and handled_here() is not None
-        has_to_end = attempt.lost or is_undoing or (attempt.halt and current_task())
-        if has_to_end and (self._own_steps or attempt.run.has_steps):
-            if _TOO_LATE not in attempt.warned:
-                attempt.warned += (_TOO_LATE,)
-                log.warning(_TOO_LATE, attempt.run.key)
-            refuse_if_over(attempt, self._pools)
+        if (attempt.lost or attempt.halt or attempt.phase == "raised") and (self._own_steps or attempt.run.has_steps):
+            self._check_late_effect()
         if attempt.over or attempt.halt:
             return
         attempt.plain_effects += handled_here() is None
@@ -395,6 +393,21 @@ class RunContext:
             locks_all = connection is not None and self._pools.store.dialect == "sqlite"
             joins = self._is_of_block(connection)
             self._own_steps.note_effect(stores=not (attempt.block or locks_all), by="block" if joins else "itself")
+
+    def _check_late_effect(self) -> None:
+        """Refuses a change by an attempt that has to end, because the next attempt would know nothing of it.
+
+        A task that has outlived the handler may serve other runs, so it only causes a warning. And after one thread's wait,
+        another thread may still have to ask for its signal.
+        """
+        attempt, task = self._attempt, current_task()
+        is_left = attempt.over and task is not None and own_exception() is None
+        refuses = not is_left and bool(attempt.lost or (attempt.halt and (task or handled_here() is not None)))
+        if (refuses or is_left) and (warning := _TOO_LATE if refuses else _LEFT_TASK) not in attempt.warned:
+            attempt.warned += (warning,)
+            log.warning(warning, attempt.run.key)
+        if refuses:
+            refuse_if_over(attempt, self._pools)
 
     def _is_of_block(self, connection: object) -> bool:
         if connection is None or not (block := self._attempt.block):

@@ -158,7 +158,7 @@ def handled_here() -> BaseException | None:
 def note_start(task: Any) -> Any:
     """Lets a new task count as part of the `except` block that starts it, which may await it only later. Returns the task."""
     error = own_exception()
-    if (error := getattr(current_task(), _STARTED_FOR, None) if error is None else error) is not None:
+    if isinstance(error := getattr(current_task(), _STARTED_FOR, None) if error is None else error, Exception):
         setattr(task, _STARTED_FOR, error)
     return task
 

@@ -7,7 +7,7 @@ from contextlib import ExitStack, nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota import App, AsyncClient, ChildFailed, Context, NoRetry, Refused, Retry, RetryAfter, after, every
+from rota import App, AsyncClient, ChildFailed, Context, NoRetry, Retry, RetryAfter, after, every
 from rota.cli import common
 from rota.cli.main import app as cli
 from rota.sched.base.errors import Superseded
@@ -634,26 +634,7 @@ def test_a_task_that_has_caught_suspend_sends_no_signal_and_rota_warns_once(shop
 
 
 @on_two
-def test_a_task_that_a_cancelled_helper_starts_undoes_for_that_cancel(shop, day):
-    async def check(ctx):
-        try:
-            asyncio.current_task().cancel()
-            await asyncio.Event().wait()
-        except asyncio.CancelledError:
-            await next(asyncio.as_completed([ctx.asubmit(day.call(9))]))
-            raise TimeoutError from None
-
-    async def flow(ctx: Context):
-        await ctx.astep("charge", int)
-        if ctx.attempt == 1:
-            await asyncio.create_task(check(ctx))
-        await ctx.astep("ship", shop.calls.append, "ship")
-
-    assert_refunds_only(shop, shop.submit(flow, handler={"retry": Retry(attempts=3)}))
-
-
-@on_two
-def test_a_task_that_outlives_a_failed_attempt_undoes_nothing(shop, desk):
+def test_a_task_that_outlives_a_failed_attempt_may_serve_other_runs_and_so_only_causes_a_warning(shop, desk, caplog):
     tasks, ended = [], asyncio.Event()
 
     async def refund():
@@ -672,7 +653,7 @@ def test_a_task_that_outlives_a_failed_attempt_undoes_nothing(shop, desk):
     assert shop.run() == ["retry"]
     ended.set()
     shop.loop.run(asyncio.wait(tasks))
-    assert (type(tasks[0].exception()), shop.calls) == (Refused, [])
+    assert (shop.calls, "let the handler await the task" in caplog.text) == (["refund"], True)
 
 
 @on_two
