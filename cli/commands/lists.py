@@ -42,7 +42,8 @@ def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) ->
     if it still waits for a worker or a limit: see `rota runs`. Only --state paused lists such a job, if the job itself is paused.
     But if you pause a job that a limit holds before its first attempt, it returns to this list.
     """
-    _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN + 1, **keywords(which)), limit)
+    found = (client.schedules if schedules else client.jobs)(limit=limit or SHOWN + 1, **keywords(which))
+    _print("job", (_with_wait_of_run(client, row) for row in found) if output.scripted.get() else found, limit)
     key = None if schedules else which["order_key"]
     if key and "turn" in map(waits_for, client.runs(order_key=key, state="waiting", limit=SHOWN)):
         output.complain(f"redriven jobs also wait in this line: see `rota runs --order-key={word(key)}`")
@@ -86,6 +87,12 @@ def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> No
     """
     found = (client.causes if causes else client.dead)(limit=limit or SHOWN + 1, **keywords(which))
     _print("cause" if causes else "dead", found, limit)
+
+
+def _with_wait_of_run(client: Client, job: Mapping[str, Any]) -> Mapping[str, Any]:
+    """The row of a paused one-off job may stand for its run."""
+    runs = client.runs(job=job["id"], limit=1) if job["paused"] and not job["schedule"] else ()
+    return next(({**job, "waits_for": waits_for(run)} for run in runs), job)
 
 
 def _print(kind: RowKind, found: Iterable[Mapping[str, Any]], limit: int | None) -> None:

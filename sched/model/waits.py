@@ -76,7 +76,7 @@ def is_waiting(row: Mapping[str, Any]) -> bool:
 
 def with_waits_for(row: Mapping[str, Any]) -> dict[str, Any]:
     """The row of a job or live run as --json prints it."""
-    return {**row, "waits_for": waits_for(row)}
+    return {**row, "waits_for": row.get("waits_for") or waits_for(row)}
 
 
 def due_waits_for(due: str | None) -> WaitsFor:

@@ -284,6 +284,17 @@ def test_a_paced_backfill_waits_for_a_time(shop):
     assert max(rota("runs"), key=lambda run: run["ready_at"])["waits_for"] == "time"
 
 
+def test_a_paused_job_that_was_claimed_waits_for_what_its_run_waits_for(shop):
+    def waits(ctx: Context):
+        ctx.wait_for("go")
+
+    job = shop.submit(waits)
+    assert shop.run() == ["sleep"]
+    for each in (job, shop.submit(lambda: None, after("1h"), handler={"name": "later"})):
+        shop.client.pause(each)
+    assert [row["waits_for"] for row in rota("jobs", "--state", "paused")] == ["signal", "time"]
+
+
 def redriven_in_line(shop):
     """The ids of a delayed job, and of a redriven one behind it."""
 
