@@ -54,7 +54,7 @@ def waits_for(row: Mapping[str, Any]) -> WaitsFor:
     if "next_run_at" in row:
         needs = isinstance(row["policy"], dict) and "needs" in row["policy"]
         due = None if row["next_run_at"] == NEEDS else row["next_run_at"]  # without needs, it is the job's own time
-        return "jobs" if needs else "limit" if row["held"] else due_waits_for(due)
+        return "jobs" if needs else "limit" if row["held"] and not row.get("paused") else due_waits_for(due)
     if row.get("ready_at") == BEHIND:
         return "turn"
     if row.get("state") in {SLEEPING, "retrying"}:

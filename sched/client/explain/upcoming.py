@@ -26,8 +26,8 @@ def blocked(job: Row, status: StatusView) -> list[Finding]:
         found.append(Finding("paused", facts, do("correct_cron" if broken else "resume", target=name)))
     if job["queue_paused"]:
         found.append(queue_paused(queue))
-    if job["held"]:
-        return [*found, Finding("overlap", say("job_overlaps"), do("show", target=name))]
+    if job["held"]:  # no scheduler clears that during a pause
+        return found if job["paused"] else [*found, Finding("overlap", say("job_overlaps"), do("show", target=name))]
     if (job["next_run_at"] or "") > status.now:
         return found
     due = say("job_due", at=job["next_run_at"])

@@ -295,6 +295,20 @@ def test_a_paused_job_that_was_claimed_waits_for_what_its_run_waits_for(shop):
     assert [row["waits_for"] for row in rota("jobs", "--state", "paused")] == ["signal", "time"]
 
 
+def test_a_paused_schedule_does_not_wait_for_a_run_that_has_ended(shop):
+    def waits(ctx: Context):
+        ctx.wait_for("go")
+
+    job = shop.submit(waits, every("1h", overlap="wait"))
+    assert (shop.run(3601), shop.run(3600), rota("jobs")[0]["waits_for"]) == (["sleep"], [], "limit")
+    shop.client.pause(job)
+    shop.client.cancel(f"{job.id}@{next(iter(shop.client.runs()))['scheduled_for']}")
+    assert (rota("jobs")[0]["waits_for"], "overlap" in [each.code for each in shop.client.explain(job)]) == (
+        "time",
+        False,
+    )
+
+
 def redriven_in_line(shop):
     """The ids of a delayed job, and of a redriven one behind it."""
 
