@@ -30,6 +30,7 @@ DOCUMENTED = {"_asdict", "_replace", "_fields", "_make", "_field_defaults", "_ex
 OWN = {
     "_app",
     "_call",
+    "_callers_error",
     "_start",
     "_steps",
     "_as_on_dead",
