@@ -634,7 +634,7 @@ def test_a_task_that_has_caught_suspend_sends_no_signal_and_rota_warns_once(shop
 
 
 @on_two
-def test_a_task_that_outlives_a_failed_attempt_may_serve_other_runs_and_so_only_causes_a_warning(shop, desk, caplog):
+def test_a_task_that_outlives_a_failed_attempt_may_serve_other_runs_and_so_is_not_refused(shop, desk):
     tasks, ended = [], asyncio.Event()
 
     async def refund():
@@ -653,7 +653,7 @@ def test_a_task_that_outlives_a_failed_attempt_may_serve_other_runs_and_so_only_
     assert shop.run() == ["retry"]
     ended.set()
     shop.loop.run(asyncio.wait(tasks))
-    assert (shop.calls, "let the handler await the task" in caplog.text) == (["refund"], True)
+    assert shop.calls == ["refund"]
 
 
 @on_two
