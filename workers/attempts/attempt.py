@@ -148,7 +148,6 @@ class Attempt:
     acted: the handler has submitted a job or committed a transaction outside its steps. A resume would repeat that.
     plain_effects: how often the handler has changed the store outside its steps, while it was handling no error.
     acted_outside: the handler has steps, and has had an effect outside them that a redrive may repeat or contradict.
-    unwinding: the handler has ended, and its hooks are running. What they submit, such as an alert, undoes no step.
     halt: set once the attempt has to end, for a sleep, a step's retry, a hand-over, or because Rota has refused a step.
     steps: the attempt's `Steps`, from the first step or wait until the handler has ended.
     trees: the tasks and timers of the event loops that a sync handler runs itself (`task_tree.py`).
@@ -190,7 +189,6 @@ class Attempt:
     acted: bool = False
     acted_outside: bool = False
     plain_effects: int = 0
-    unwinding: bool = False
     halt: Halt | None = None
     steps: Any = None
     trees: tuple[Any, ...] = ()

@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     Wait = Callable[[Attempt, Coroutine[Any, Any, Any]], Any]
 
 _WAIT: ContextVar[Wait] = ContextVar("wait")
+IN_HOOK: ContextVar[bool] = ContextVar("in hook", default=False)
+"""True for the hooks once the handler has ended, but not for the tasks and threads that it has left. A hook undoes no step."""
 WAITING: ContextVar[RunThread | None] = ContextVar("waiting", default=None)
 """The handler's thread, while it waits for the handler's coroutine and runs its `sync_to_async` calls. Else None."""
 
@@ -92,7 +94,7 @@ def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
             stack.enter_context(_span(ctx, attempt))
             for hook in handler.hooks:
                 stack.enter_context(hook(ctx))
-            stack.callback(setattr, attempt, "unwinding", True)
+            stack.callback(IN_HOOK.set, True)
             return _invoke(ctx, attempt, arguments)
     finally:
         CURRENT.reset(before)
@@ -109,7 +111,7 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
             stack.enter_context(_thread().for_asgiref())
             stack.enter_context(_span(ctx, attempt))
             await enter(stack, handler.hooks, ctx)
-            stack.callback(setattr, attempt, "unwinding", True)
+            stack.callback(IN_HOOK.set, True)
             return await _ainvoke(attempt, handler.invoke, ctx, arguments)
     finally:
         CURRENT.reset(before)

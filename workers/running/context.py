@@ -380,7 +380,7 @@ class RunContext:
     def _note_effect(self, connection: object) -> None:
         """Notes that the handler is about to change the store. Outside the steps, it thereby acts on the errors of steps."""
         attempt = self._attempt
-        if attempt.step is not None or attempt.completed or attempt.unwinding:
+        if attempt.step is not None or attempt.completed or call_handler.IN_HOOK.get():
             return
         if (attempt.lost or attempt.halt or attempt.phase == "raised") and (self._own_steps or attempt.run.has_steps):
             self._check_late_effect()
@@ -423,7 +423,7 @@ class RunContext:
         """
         attempt = self._attempt
         if attempt.step is None and attempt.run.has_steps and not (attempt.over or attempt.halt or attempt.completed):
-            handled = None if attempt.unwinding else handled_here()
+            handled = None if call_handler.IN_HOOK.get() else handled_here()
             if handled is not None:
                 self._steps.read_now()
             if handled is not None and last:

@@ -2,15 +2,17 @@
 
 import asyncio
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, nullcontext, suppress
+from contextvars import copy_context
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from rota import App, AsyncClient, ChildFailed, Context, NoRetry, Retry, RetryAfter, after, every
 from rota.cli import common
 from rota.cli.main import app as cli
-from rota.sched.base.errors import Superseded
+from rota.sched.base.errors import Refused, Superseded
 from rota.sched.handlers.exceptions import Suspend
 from rota.sched.model.attempts import entry
 from rota.testing import Sandbox
@@ -24,6 +26,7 @@ from tests.store.steps import test_children, test_steps
 from tests.store.steps.test_children import on_two, settle
 from tests.store.steps.test_passed_over import HOTEL, outage
 from tests.store.stores import on_every_store, on_servers
+from tests.waiting import BOUND
 
 shop, day = test_children.shop, test_children.day
 
@@ -633,8 +636,77 @@ def test_a_task_that_has_caught_suspend_sends_no_signal_and_rota_warns_once(shop
     assert caplog.text.count("refuses") == 1
 
 
+@pytest.fixture(params=["without a hook", "with a hook"])
+def _hooked(request, shop):
+    """Rota calls a handler in another way if there is a hook, a trace or Django."""
+
+    def hook(ctx):
+        yield
+
+    if request.param == "with a hook":
+        shop.app.around_run(hook)
+
+
 @on_two
-def test_a_task_that_outlives_a_failed_attempt_may_serve_other_runs_and_so_is_not_refused(shop, desk):
+@pytest.mark.usefixtures("_hooked")
+def test_a_thread_that_outlives_its_sleeping_run_sends_no_signal_for_an_error(shop, desk):
+    ended, pool, futures = threading.Event(), ThreadPoolExecutor(), []
+
+    def pack(ctx):
+        ended.wait(BOUND)
+        try:
+            ctx.step("pack", int)
+        except BaseException:
+            desk("refund")
+            raise
+
+    def flow(ctx: Context):
+        futures.append(pool.submit(copy_context().run, pack, ctx))
+        ctx.sleep("rest", "10s")
+
+    shop.submit(flow)
+    with pool:
+        assert shop.run() == ["sleep"]
+        ended.set()
+    assert (shop.calls, type(futures[0].exception())) == ([], Refused)
+
+
+@on_two
+def test_a_task_that_cleans_up_while_a_hook_awaits_is_no_part_of_that_hook(shop):
+    tasks, unwinding = [], asyncio.Event()
+
+    def desk(name):
+        shop.client.signal(job, name)
+        shop.calls.append(name)
+
+    @shop.app.around_run
+    async def flush(ctx):
+        try:
+            yield
+        finally:
+            unwinding.set()
+            await asyncio.wait(tasks)
+            desk("flushed")
+
+    async def watch(ctx):
+        try:
+            await ctx.await_for("stop")
+        finally:
+            await unwinding.wait()
+            with suppress(Suspend):
+                desk("refund")
+
+    async def flow(ctx: Context):
+        tasks.append(asyncio.create_task(watch(ctx)))
+        await ctx.asleep("rest", "10s")
+
+    job = shop.submit(flow)
+    assert (shop.run(), shop.calls) == (["sleep"], ["flushed"])
+
+
+@on_two
+@pytest.mark.usefixtures("_hooked")
+def test_a_task_that_outlives_a_failed_attempt_may_serve_other_runs_and_so_only_causes_a_warning(shop, desk, caplog):
     tasks, ended = [], asyncio.Event()
 
     async def refund():
@@ -653,7 +725,7 @@ def test_a_task_that_outlives_a_failed_attempt_may_serve_other_runs_and_so_is_no
     assert shop.run() == ["retry"]
     ended.set()
     shop.loop.run(asyncio.wait(tasks))
-    assert shop.calls == ["refund"]
+    assert (shop.calls, "let the handler await the task" in caplog.text) == (["refund"], True)
 
 
 @on_two
