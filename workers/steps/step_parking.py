@@ -92,7 +92,8 @@ class Parking:
                 elif (yield from self._end_if_idle(call, tasks)):
                     continue
                 left = began + seconds - (now := time.monotonic())
-                if left <= 0 and self._busy_at > began:  # otherwise many waits would keep each other awake
+                # Without the busy time, many waits would keep each other awake.
+                if left <= 0 and self._busy_at > began and self._leaves(call):
                     return
                 pause = self._pause(call, left, now)
                 if tasks is None:
@@ -105,8 +106,16 @@ class Parking:
                 self._steps.halt(why)
             raise
         finally:
-            del self._parked[call], self._due[call]
+            self._parked.pop(call, None)
+            del self._due[call]
         raise Suspend
+
+    def _leaves(self, call: Call) -> bool:
+        """Lets a call go on, unless the run has just gone to sleep. The sleep relies on its waits being open to wake it."""
+        with TURN:
+            if self._attempt.halt is None:
+                del self._parked[call]
+            return call not in self._parked
 
     def _others_run(self, call: Call) -> bool:
         return len(self._parked) + (call.order.deferred if call.order else 0) < len(self._steps.calls)

@@ -7,6 +7,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, nullcontext, suppress
+from contextvars import Context as Variables
 from contextvars import copy_context
 
 import pytest
@@ -23,11 +24,11 @@ from rota.workers.commits.group_commit import Failure
 from rota.workers.running.context import RunContext
 from rota.workers.running.failure_log import log_attempt
 from rota.workers.simulated import SimulatedWorker, Trusted
-from rota.workers.steps import step_parking
+from rota.workers.steps import step_parking, step_waits
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
 from tests.unit.handlers.test_step_shifts import ADDED, watched_flow
-from tests.waiting import BOUND
+from tests.waiting import BOUND, until_async
 
 INSERT = "insert into charge (id) values (:id)"
 DAY = 86_400
@@ -664,6 +665,33 @@ def test_a_run_whose_task_waits_for_a_lock_wakes_by_itself(shop, monkeypatch):
     assert shop.run() == ["sleep"]
     shop.calls.append("free")
     assert (shop.run(601), shop.run(DAY), shop.calls) == (["sleep"], [], ["free", "asked"])
+
+
+@on_every_store
+def test_a_wait_that_could_end_just_as_its_run_goes_to_sleep_wakes_that_run(shop, monkeypatch):
+    look, looking = step_parking.Parking._end_if_idle, asyncio.Event()
+
+    def outlast_the_other_look(parking, call, tasks):
+        if call.name != "go":
+            yield looking.wait()
+            return (yield from look(parking, call, tasks))
+        looking.set()
+        parking._busy_at = time.monotonic()
+        yield until_async(lambda: parking._attempt.halt)
+        Variables().run(shop.client.signal, job, "go")
+        yield asyncio.sleep(step_waits.POLL_SECONDS[0])
+        return False
+
+    async def flow(ctx: Context):
+        waits = [asyncio.create_task(ctx.await_for(name)) for name in ("go", "stop")]
+        await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        waits[1].cancel()
+
+    job = shop.submit(flow)
+    with monkeypatch.context() as patches:
+        patches.setattr(step_parking.Parking, "_end_if_idle", outlast_the_other_look)
+        assert shop.run() == ["sleep"]
+    assert shop.run() == ["succeeded"]
 
 
 @on_every_store
