@@ -377,15 +377,13 @@ class Worker:
                 heart.lost.wait(),
                 asyncio.wait([beginning, ending], return_when=asyncio.FIRST_COMPLETED),
                 self._take_runs(pipeline, stop),
-                self._compare_often(pipeline),
-                self._watch_handlers(pipeline, stop),
+                self._watch_runs(pipeline, stop),
                 every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(member)),
-                every(min(10.0, settings.longest_hold / 4), lambda: self._guard(pipeline)),
                 self._server.watch(settings.beat),
                 broker_care.keep_declared(self._consumer, settings, self._declare_queues, pipeline.messages.failed),
             )
             if stop.is_set():
-                await self._drain(pipeline)
+                await self._drain(pipeline, stop)
                 report, ends = self._report(trust, pipeline, final=True), pipeline.last_ends()
                 if outlived := bool(ends) or any(map(pipeline.executor.works, pipeline.running.values())):
                     log.warning(
@@ -458,6 +456,14 @@ class Worker:
                 )
             del self._cut_off[member]
 
+    async def _watch_runs(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
+        """Looks after the runs that have begun. They need that during a drain, too, which may take hours."""
+        await until_first(
+            self._compare_often(pipeline),
+            self._watch_handlers(pipeline, stop),
+            every(min(10.0, self._settings.longest_hold / 4), lambda: self._guard(pipeline)),
+        )
+
     async def _compare_often(self, pipeline: Pipeline) -> None:
         """Compares the runs with the store at each heartbeat, and at once when a user cancels a run."""
         while True:
@@ -478,7 +484,8 @@ class Worker:
         If there are more of them than slots, the process exits for its supervisor to replace it.
         """
         pipeline.executor.give_up_overdue()
-        if (stuck := max(len(pipeline.executor.stuck), run_threads.stuck(PATIENCE))) > self._settings.concurrency:
+        stuck = max(len(pipeline.executor.stuck), run_threads.stuck(PATIENCE))
+        if stuck > self._settings.concurrency and not stop.is_set():
             log.critical("%s handlers do not end despite their timeout or cancel: draining and exiting", stuck)
             self.code = 1
             stop.set()
@@ -491,7 +498,7 @@ class Worker:
         except Unreachable as error:
             log.info("cannot check the consumers: %s", error)
 
-    async def _drain(self, pipeline: Pipeline) -> None:
+    async def _drain(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         """Stops beginning runs and waits for the current ones.
 
         Hands back runs that do not end in time, which costs them no attempt.
@@ -504,7 +511,8 @@ class Worker:
         await self._consumer.cancel()
         pipeline.messages.return_waiting()
         pipeline.return_unstarted()
-        await until(lambda: pipeline.idle, self._settings.drain_timeout - rest)
+        idle = until(lambda: pipeline.idle, self._settings.drain_timeout - rest)
+        await until_first(idle, self._watch_runs(pipeline, stop))
         for attempt in list(pipeline.running.values()):
             if attempt not in pipeline.held.ends:  # such a run has its outcome
                 log.warning("handing back run %s, which did not end in time", attempt.run.key)

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import psycopg
 from field_app import blocks, hangs, hangs_in_a_thread, held, mends, swallows
-from rota import Client
+from rota import Client, Retry
 from rota.sched.broker.topology import work_queue
 from rota.sched.model.attempts import End
 from rota.sched.store import open_store
@@ -314,6 +314,22 @@ def test_lse_19_a_hanging_thread_loses_its_run_at_its_timeout(field):
     field.until("the stuck thread to be reported", lambda: field.status()["degraded"] == ["stuck_threads"])
     field.open("k-1")
     field.until("the thread to be free again", lambda: not field.status()["degraded"])
+
+
+def test_a_draining_worker_still_obeys_timeouts_and_cancels(field):
+    field.start("scheduler")
+    worker = field.start("worker", "--drain-timeout", "1h")
+    field.until_working()
+    with Client.open(field.store) as client:
+        late = client.submit(hangs_in_a_thread.call(key="late"), retry=Retry(attempts=1))
+        cancelled = client.submit(swallows.call(key="cancelled"))
+        field.until("both to begin", lambda: field.executions("late") and field.executions("cancelled"))
+        worker.terminate()
+        field.until("the drain", lambda: "draining" in field.log_of(worker))
+        client.cancel(cancelled, running=True)
+        states = ["dead", "cancelled"]
+        field.until("both ends", lambda: [client.get(job).state for job in (late, cancelled)] == states)
+    assert worker.wait(BOUND) == 0
 
 
 def test_lse_19_a_coroutine_that_swallows_its_cancel_loses_its_run(field):
