@@ -19,6 +19,7 @@ from rota.sched.base.shell import argument
 from rota.sched.client.alarm import Alarm, Nap
 from rota.sched.client.show import naming, showing
 from rota.sched.model.attempts import NEVER_CAME, has_failed_after_commit, result_of
+from rota.sched.model.celery_tasks import task_of
 from rota.sched.model.job import JobRef
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
@@ -96,7 +97,12 @@ class _Looks:
             if (self.view.job or self.view.runs) and not (self.view.dead or self.view.history):
                 return None
         skipped = (row for row in self.view.history if tick and not self.view.runs and row["outcome"] == "skipped")
-        return next(iter((yield _ended(self._store, self.which)) or skipped), None)
+        row: Row | None = next(iter((yield _ended(self._store, self.which)) or skipped), None)
+        if row and task_of(row).id == self._name:  # it may have been retried as another job meanwhile
+            self.view = yield from showing(self._store, self._name, None, past=2, steps=False)
+            self.which = _run_of(self.view, None)
+            return row if self.view.id == row["job_id"] else (yield from self.ended())
+        return row
 
 
 def _run_of(view: JobView, tick: str | None) -> Filter:

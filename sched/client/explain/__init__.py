@@ -163,10 +163,6 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         if tick or not (whole := full_id(job)):
             raise
         view = JobView(whole, None)
-    if not (view.job or view.runs or view.dead) and any(task_of(row).id == target for row in view.history):
-        with suppress(NotFound):  # a retry of a Celery task can be another job (`contrib/celery/sending.py`)
-            other = yield from showing(store, f"key:{target}#2", None)
-            view = view if other.history and other.history[0]["ended_at"] < view.history[0]["ended_at"] else other
     schedule = (yield from single(store.show(view.id, None, 1))).job if tick else None
     status = known or (yield from single(store.status()))
     view = yield from _judged(store, view)

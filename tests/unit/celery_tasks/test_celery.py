@@ -19,9 +19,9 @@ from kombu import Connection, Exchange, Queue
 from kombu.common import Broadcast
 from kombu.exceptions import EncodeError, OperationalError
 from psycopg.errors import InsufficientPrivilege
-from rota import Call, Each, Limit, Unreachable, UsageError
+from rota import Call, Each, Limit, RunFailed, Unreachable, UsageError
 from rota.contrib.celery import adopt, beat, groups, messages, sending
-from rota.sched.client import plans
+from rota.sched.client import plans, wait
 from rota.sched.client.explain import explain
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.scheduler.simulated import SimulatedScheduler
@@ -723,7 +723,7 @@ def test_a_retry_with_other_arguments_is_a_new_job_that_revoke_finds(celery, sta
 
 
 @pytest.mark.parametrize("retries", [1, 2, 3])
-def test_explain_follows_a_task_to_the_job_of_its_last_retry(celery, start, retries):
+def test_the_id_of_a_task_names_the_job_of_its_last_retry(celery, start, retries):
     @celery.task(bind=True, shared=False, max_retries=retries)
     def count(self, n):
         raise self.retry(args=[n + 1], countdown=1)
@@ -732,6 +732,23 @@ def test_explain_follows_a_task_to_the_job_of_its_last_retry(celery, start, retr
     result = count.delay(0)
     box.advance("1m")
     assert [each.code for each in box.client.explain(result.id)] == ["dead"]
+    assert box.client.get(result.id).state == "dead"
+    assert len(box.client.redrive(result.id).runs) == 1
+    assert not box.client.cancel(result.id).nothing
+    assert (outcomes(box.advance("1m")), box.client.get(result.id).state) == ([], "cancelled")
+
+
+def test_a_wait_for_the_id_of_a_task_outlasts_a_retry_as_another_job(celery, start, monkeypatch):
+    @celery.task(bind=True, shared=False, max_retries=2)
+    def count(self, n):
+        raise self.retry(args=[n + 1], countdown=60)
+
+    box = start()
+    result = count.delay(0)
+    nap = wait.Nap
+    monkeypatch.setattr(wait, "Nap", lambda *args: (box.advance("1m"), nap(*args))[1])
+    with pytest.raises(RunFailed, match="MaxRetriesExceededError"):
+        box.client.wait(result.id, timeout=BOUND)
 
 
 def test_a_failure_is_reported_once_even_if_it_is_an_error_of_rota(celery, start, heard):
