@@ -137,13 +137,14 @@ def test_a_tick_has_the_arguments_route_and_options_of_its_entry_and_stays_the_s
     celery.conf.task_routes = {"shop.note": {"queue": "slow"}}
     value = {"z": datetime(2027, 1, 1, tzinfo=UTC), "a": 1}
     options = {"exchange": "post", "routing_key": "mail.paris", "headers": {"shop": 7}, "time_limit": 900}
+    options["expect"] = "1h"
     celery.conf.beat_schedule = {
         "full": {"task": "shop.note", "schedule": 60, "args": [value], "kwargs": {"b": 2}, "options": options},
         "stale": {"task": "shop.note", "schedule": 60, "options": {"expires": -(10**10)}},
     }
     app = adopt(celery)
     assert [app.schedules[name].call.queue for name in ("full", "stale")] == ["mail-eu", "slow"]
-    assert app.schedules["full"].options["timeout"] == 900
+    assert (app.schedules["full"].options["timeout"], app.schedules["full"].expect) == (900, 3600)
     with Sandbox(app) as box:
         box.client.apply(app)
         beat.declare(again := app_of.__wrapped__(celery), celery)
@@ -171,6 +172,7 @@ def test_a_tick_has_the_arguments_route_and_options_of_its_entry_and_stays_the_s
         ({"options": {"countdown": 5}}, "option countdown"),
         ({"options": {"headers": {"id": "mine"}}}, "only Celery may set"),
         ({"options": {"expires": datetime(2027, 1, 1, tzinfo=UTC)}}, "number of seconds"),
+        ({"options": {"expect": "often"}}, "often"),
         ({"enabled": False}, "key 'enabled'"),
     ],
     ids=lambda each: each if isinstance(each, str) else "",

@@ -61,7 +61,7 @@ def declare_entry(app: App, celery: Any, name: str, entry: Mapping[str, Any]) ->
             headers = {"periodic_task_name": name, **options.get("headers", {})}
             entry = {**entry, "options": options | {"headers": headers}}
         when, tick = times_of(celery, entry["schedule"], relative=bool(entry.get("relative"))), tick_of(celery, entry)
-        app.schedule(own, tick.call, when, timeout=tick.timeout)
+        app.schedule(own, tick.call, when, (entry.get("options") or {}).get("expect"), timeout=tick.timeout)
     return own
 
 
@@ -179,7 +179,7 @@ def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
     name, args, kwargs = entry["task"], list(entry.get("args") or ()), dict(entry.get("kwargs") or {})
     task = celery.tasks.get(name)
     options = {option: value for option, value in (entry.get("options") or {}).items() if value is not None}
-    if unknown := options.keys() - _OPTIONS - _OF_THE_WIRE:
+    if unknown := options.keys() - _OPTIONS - _OF_THE_WIRE - {"expect"}:
         raise UsageError(
             f"a schedule cannot have the option {min(unknown)}: schedule a task that sends {name} with that option"
         )
