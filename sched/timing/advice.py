@@ -62,8 +62,14 @@ def warn_of_exclusions(name: str, when: object, now: datetime) -> None:
 
 def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
     """Warns about steps that do not divide their field evenly: `*/45` fires at minutes 0 and 45, not every 45 minutes."""
-    minute, hour = fields[-5:-3]
-    for field, name, whole, values in ((minute, "minute", 60, cron.minutes), (hour, "hour", 24, cron.hours)):
+    second, minute, hour, day, _, weekday = ["0", *fields][-6:]
+    if (step := _step(day)) > 1 and weekday in {"*", "?"}:
+        yield (
+            f"{day} in the day field fires on day {_listed(sorted(cron.dates.values))} of each month: "
+            f"for a run every {step} days, use an interval ({step}d) instead of a cron expression"
+        )
+    times = ((second, "second", 60, cron.seconds), (minute, "minute", 60, cron.minutes), (hour, "hour", 24, cron.hours))
+    for field, name, whole, values in times:
         step = _step(field)
         if whole % step:
             yield (

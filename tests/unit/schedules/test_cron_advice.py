@@ -27,6 +27,8 @@ from typer.testing import CliRunner
         ("*/45 * * * *", "fires at minute 0 and 45:", "a run every 45 minutes, use an interval (45m)"),
         ("*/90 * * * *", "fires at minute 0:", "a run every 90 minutes, use an interval (90m)"),
         ("0 */7 * * *", "fires at hour 0, 7, 14 and 21:", "a run every 7 hours, use an interval (7h)"),
+        ("*/45 * * * * *", "fires at second 0 and 45:", "a run every 45 seconds, use an interval (45s)"),
+        ("0 0 */10 * *", "fires on day 1, 11, 21 and 31 of each month:", "a run every 10 days, use an interval (10d)"),
     ],
 )
 def test_a_misleading_step_gets_one_sentence_of_advice(expression, does, instead):
