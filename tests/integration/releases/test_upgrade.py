@@ -11,7 +11,7 @@ from contextlib import closing, contextmanager
 import psycopg
 import pytest
 from app import app
-from rota import Client, Context, Refused, Submission, __version__
+from rota import Client, Context, Refused, Submission, __version__, after
 from rota.sched.store.postgres import versions as schema
 
 from tests import forks, previous, trust
@@ -280,12 +280,20 @@ def test_members_refuse_a_schema_that_they_cannot_use(store_url, broker_url, tmp
         assert fleet.value("select count(*) from rota.handler") == 0
 
 
-def test_a_client_of_0_5_can_redrive_only_jobs_that_have_no_part_in_a_call(tmp_path, house, store_url):
+def test_a_client_of_0_5_can_redrive_only_jobs_that_have_no_part_in_a_call_or_an_undoing(tmp_path, house, store_url):
     def fails(role: str):
         raise KeyError(role)
 
     def flow(ctx: Context):
         ctx.call_all("both", [fail.call("child"), Submission(fail.call("waiter"), needs=[fail.call("need")])])
+
+    def saga(ctx: Context, role: str):
+        ctx.step("charge", int)
+        try:
+            ctx.step("ship", fails, role) if role == "saga" else fails(role)
+        except KeyError:
+            ctx.submit(fail.call("refund"), after("1d"))
+            raise
 
     def dead():
         return {run["args"].get("role", "parent"): run["job_id"] for run in shop.client.dead()}
@@ -293,12 +301,20 @@ def test_a_client_of_0_5_can_redrive_only_jobs_that_have_no_part_in_a_call(tmp_p
     old = install("0.5.0", tmp_path / "old") / ".venv" / "bin" / "rota"
     with closing(Shop(Place(house, store_url))) as shop:
         fail = child(shop, fails)
+        undoes = child(shop, saga)
         shop.submit(flow)
+        settle(shop)
+        shop.client.submit(undoes.call("cut off"))
+        (attempt,) = shop.begin()
+        shop.call(attempt)
+        house.run(shop.place.store.settle([attempt.end("dead", "its worker was lost")]))
+        shop.client.submit(undoes.call("saga"))
         shop.client.submit(fail.call("batch"), needs=[fail.call("member")])
         settle(shop)
         said = {role: forks.run([str(old), "redrive", job, "--store", store_url]) for role, job in dead().items()}
         refused = {role for role, done in said.items() if done.returncode and "too old to redrive" in done.stderr}
-        assert refused == dead().keys() == {"parent", "child", "need"}
+        assert refused == dead().keys() == {"parent", "child", "need", "saga", "cut off"}
         assert said["member"].returncode == 0
+        shop.client.redrive(dead()["saga"], still_wanted=True)
         shop.client.redrive(everything=True)
         assert not dead()
