@@ -110,6 +110,11 @@ def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
     row = limits.get(name)
     text_ = f"{name}: {row['rules'] or 'no rules'}, {_state(row)}" if row else f"{name}: no limit"
     output.report(row or {"name": name}, text_)
+    kind, _, queue = name.partition(":")
+    if row and queue and kind == "queue" and queue not in {each["name"] for each in client.status().queues}:
+        output.complain(
+            f"there is no queue {queue!r} so far, so this limit holds no run: `rota status` lists the queues"
+        )
 
 
 def _state(row: Row) -> str:

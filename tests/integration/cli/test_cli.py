@@ -563,6 +563,7 @@ def test_limits_can_be_changed_on_the_command_line(rota):
     assert "open" in rota("limits", "resume", "queue:mail").output
     assert rota("limits", "unset", "queue:mail").output == "queue:mail: no limit\n"
     assert "limit 'mail' is unknown" in rota("limits", "pause", "mail").stderr
+    assert "there is no queue 'mial' so far" in rota("limits", "pause", "queue:mial").stderr
 
 
 def test_one_key_of_a_limit_can_be_paused_on_the_command_line(rota):

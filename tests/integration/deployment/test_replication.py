@@ -18,7 +18,7 @@ from servers.install import postgres_bin
 from tests.waiting import until
 
 GUIDE = (Path(__file__).parents[3] / "docs/guides/replication.md").read_text(encoding="utf-8")
-_, VIA_ROOT, ANY_DAY, REFRESH, _, COPY, COPYING = re.findall(r"```sql\n(.*?);\n```", GUIDE, re.DOTALL)
+_, VIA_ROOT, ANY_DAY, REFRESH, _, COPY, COPYING, BEHIND = re.findall(r"```sql\n(.*?);\n *```", GUIDE, re.DOTALL)
 RUN = """insert into rota.history (job_id, scheduled_for, ended_at, outcome, queue, handler, args, due_at, attempt, losses)
 values (gen_random_uuid(), now(), now() + make_interval(days => %s), 'succeeded', 'q', 'h', '{}', now(), 1, 0)"""
 
@@ -106,3 +106,18 @@ def test_with_the_remedies_a_stopped_subscriber_loses_no_row_and_continues_on_a_
         publisher.execute("delete from rota.access; update rota.store set id = default; insert into orders values (1)")
         for table in ("orders", "rota.store", "rota.access", "rota.history"):
             arrives(f"select * from {table} order by 1")
+
+        with subscriber.transaction():
+            subscriber.execute("lock orders")
+            publisher.execute("insert into orders values (3)")
+            (place,) = publisher.execute("select pg_current_wal_lsn()").fetchone()
+            behind = BEHIND.replace("0/1A2B3C4", place)
+            assert publisher.execute(behind).fetchall() == [("everything",)]
+        until(lambda: not publisher.execute(behind).fetchall(), "the subscriber to catch up")
+        assert subscriber.execute("select max(id) from orders").fetchone() == (3,)
+
+
+def test_doctor_warns_if_commits_do_not_wait_for_the_synchronous_standby(make_postgres):
+    url = make_postgres(settings={"synchronous_commit": "local", "synchronous_standby_names": "missing"}).url
+    open_store(url).migrate()
+    assert [check.state for check in checks(url, "standby")] == ["warning"]

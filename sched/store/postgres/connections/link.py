@@ -102,11 +102,14 @@ def _outage(error: Exception) -> str:  # noqa: PLR0911 - one for each cause
         return f"the store is a standby or read-only: {line}; wait for the failover to end, or add the primary to ROTA_STORE"
     if isinstance(error, errors.QueryCanceled) and (table := _KEY_TABLE.search(error.diag.context or "")):
         key = "an order key" if table[1] == "order_line" else "an idempotency key"
-        return f"another open transaction has submitted a job with {key} of this request: end that transaction, and try again"
+        return (
+            f"another open transaction has submitted a job with {key} of this request: end that transaction, unless its commit "
+            "waits for a standby, and try again"
+        )
     if isinstance(error, errors.DiskFull):
         return f"the store cannot write: {line}; free some disk space"
     if isinstance(error, (TimeoutError, DeadlineError)):
-        return "the store does not answer: is its host overloaded, or does a commit wait for a standby?"
+        return "the store does not answer: its host may be overloaded, or a commit may wait for a standby"
     if isinstance(error, NoAnswerError):
         return f"{line}: Rota opens a new one"
     return f"the store cannot be reached: {line}; is Postgres running, and is ROTA_STORE right?"

@@ -111,6 +111,8 @@ from pg_publication p join pg_publication_tables t using (pubname)
 where p.pubinsert and t.schemaname = 'rota' and t.tablename ~ '^history(_[0-9]{8})?$' group by p.pubname, p.pubviaroot order by 1
 """
 
+SKIPS_STANDBY = "select where current_setting('synchronous_commit') = 'local' and current_setting('synchronous_standby_names') <> ''"
+
 # Postgres refuses updates and deletes in a published table without a replica identity.
 UNIDENTIFIED = """
 select c.oid::regclass::text from pg_class c
@@ -142,13 +144,13 @@ where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not reli
 
 @transaction()
 def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
-    """Checks schema, connections, history, publications, bloat, snapshots, ids, handler names and numbers."""
+    """Checks schema, connections, history, replication, bloat, snapshots, ids, handler names and numbers."""
     schema = yield from _schema(store.masked_url)
     if schema.state == "failed":
         return [schema]  # the other statements may not work with this schema
     checks = [schema, (yield from connection_check(pooled=store.pooled))]
     checks += [*(yield from search_path_checks()), *(yield from _history())]
-    checks += [*(yield from _publications()), *(yield from _bloat())]
+    checks += [*(yield from _replication()), *(yield from _bloat())]
     checks += [id_check(*row) for row in (yield Query(COUNTERS))]
     checks += [event_check((yield from event_view())), *clash_checks((yield from store.clashes()))]
     return [*checks, (yield from _numbers(seen, renumber=renumber))]
@@ -204,10 +206,10 @@ def _history() -> Steps[list[Check]]:
     return checks
 
 
-def _publications() -> Steps[list[Check]]:
-    """Checks publications for logical replication.
+def _replication() -> Steps[list[Check]]:
+    """Checks publications, and that commits wait for a synchronous standby if there is one.
 
-    Replication does not create tables, so a subscriber stops at the first run of a day whose table it lacks.
+    Logical replication does not create tables, so a subscriber stops at the first run of a day whose table it lacks.
     """
     checks = []
     for name, by_day in (yield Query(PUBLICATIONS)):
@@ -220,11 +222,15 @@ def _publications() -> Steps[list[Check]]:
             "table stops replicating, even your own tables"
         )
         remedy = (
+            "read docs/guides/replication.md first, because a change can lose rows of your own partitioned tables. Then "
             f"publish only your own tables; or run `alter publication {name} set (publish_via_partition_root = true)` "
             f"here, and on each subscriber `{_ANY_DAY}` and "
-            "`alter subscription NAME refresh publication with (copy_data = false)` (docs/guides/replication.md)"
+            "`alter subscription NAME refresh publication with (copy_data = false)`"
         )
         checks.append(Check("replication", "warning", text, remedy))
+    if (yield Query(SKIPS_STANDBY)):
+        text = "synchronous_commit is local, so Rota's commits do not wait for the synchronous standby, and a failover can lose jobs"
+        checks.append(Check("standby", "warning", text, "set synchronous_commit to on for the role of ROTA_STORE"))
     if tables := [name for (name,) in (yield Query(UNIDENTIFIED))]:
         text = (
             f"Postgres refuses updates and deletes in published tables without a replica identity: {', '.join(tables)}"
