@@ -178,6 +178,8 @@ PARTS = (
          "The console handles signals itself, and uvicorn has no setting for that."),
     Part("sys", "_current_frames", (),
          "The log shows where a handler or a blocked event loop hangs."),
+    Part("gc", "get_referents", (),
+         "The order of its results shows the error that a coroutine is handling, and the `async with` blocks that it has open."),
     Part("multiprocessing.resource_tracker", "ensure_running", (_WORKER,),
          "A worker starts this helper early, because its start would unblock the signals that a new process must not get yet."),
     Part("concurrent.futures._base", "_create_and_install_waiters(fs,when)", (_WORKER,),

@@ -233,7 +233,7 @@ class Backfilling(Protocol):
         raise UsageError(_NO_BACKFILLS)
 
     def kept_seconds(self) -> Steps[float | None]:
-        """How many seconds back the store has all ended runs. None if it has never dropped any."""
+        """The age in seconds up to which the store still has every ended run. None if it has never dropped any."""
         raise UsageError(_NO_BACKFILLS)
 
     def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:

@@ -358,7 +358,8 @@ class RunContext:
         """Notes that the handler submits a job, through `ctx` or any `Client`.
 
         Each resume would repeat a submit that is outside the steps. So after such a submit, no step or wait may begin.
-        One on the connection of the open block counts only with that block's commit.
+        One on the connection of the open block counts only with that block's commit. After a halt, even a hook or a task
+        that has outlived the handler is refused, unlike in `_check_late_effect`, because its job would be stored once per attempt.
         """
         if self._attempt.halt:
             self._check_in_time()

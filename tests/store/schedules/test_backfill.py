@@ -120,19 +120,26 @@ def test_a_skipped_row_that_has_outlived_the_later_success_makes_no_gap(nightly)
     assert gap.reason == "unknown"
 
 
-@pytest.mark.parametrize("then", ["drop table {}", "alter table {} rename to history_20300231", "renew"])
+@pytest.mark.parametrize("then", ["drop table {}", "alter table {} rename to history_20300231", "renew", "pending"])
 def test_a_tick_whose_success_may_be_in_a_detached_day_is_unknown(nightly, then):
     nightly.wait(days=1)
     nightly.client.backfill("nightly", "2030-01-01", "2030-01-01")
     assert nightly.run_all() == ["01", "05"]
     nightly.wait(days=3)
     assert nightly.run_all() == ["08"]
-    nightly.house.bed.sql("alter table rota.history detach partition rota.history_20300105")
+    if then == "pending":  # as an interrupted `detach ... concurrently` leaves it
+        nightly.house.bed.sql(
+            "update pg_inherits set inhdetachpending = true where inhrelid = 'rota.history_20300105'::regclass"
+        )
+    else:
+        nightly.house.bed.sql("alter table rota.history detach partition rota.history_20300105")
     if then == "renew":
         nightly.house.run(transaction()(make_days)(-3, -3))
-    else:
+    elif then != "pending":
         nightly.house.bed.sql(then.format("rota.history_20300105"))
     gaps = nightly.client.backfill("nightly", "2030-01-01", "2030-01-07", dry_run=True).gaps
+    if then == "pending":
+        nightly.house.bed.sql("update pg_inherits set inhdetachpending = false")
     for (table,) in nightly.house.bed.sql("select tablename from pg_tables where tablename ~ '0231$|_kept_'"):
         nightly.house.bed.sql(f"drop table rota.{table}")
     assert [gap.reason for gap in gaps] == ["unknown"] * 4 + ["misfire"] * 2
