@@ -45,7 +45,7 @@ CHOSEN = {
 def list_(reason: str | None, limit: int | None, *, body: bool, **links: Any) -> None:
     """List parked messages with their origin, time and reason.
 
-    The oldest message comes first.
+    The oldest message comes first. A message without a time, which RabbitMQ has parked itself, has no fixed place.
     """
     columns: output.Columns = {"ID": "id", "TYPE": "type", "QUEUE": "queue", "PARKED AT (UTC)": "parked_at"}
     columns = {**columns, "BYTES": "size", "REASON": "reason", **({"BODY": "body"} if body else {})}

@@ -32,7 +32,7 @@ from rota.sched.broker.topology import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Mapping
+    from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 
     from rota.sched.broker.messages import Delivery, Got, Properties
     from rota.sched.broker.protocol import Consumer, Link, Publisher
@@ -184,15 +184,27 @@ async def parked(link: Link) -> AsyncGenerator[tuple[Parked, Callable[[], None]]
             yield _read(got), remove
 
 
+def oldest_first(messages: Sequence[Got]) -> list[Got]:
+    """Sorts messages by the time at which they were parked. Those without that time keep their places."""
+    timed = iter(sorted(filter(_parked_at, messages), key=lambda got: str(_parked_at(got))))
+    return [next(timed) if _parked_at(got) else got for got in messages]
+
+
+def _parked_at(got: Got) -> str | None:
+    headers = got.properties.headers or {}
+    died_at = newest_death(headers).get("time")
+    return _text(headers.get(TIME_HEADER)) or (rfc3339(died_at) if isinstance(died_at, datetime) else None)
+
+
 def _read(got: Got) -> Parked:
     properties, headers = got.properties, got.properties.headers or {}
-    died_at, size = newest_death(headers).get("time"), headers.get(SIZE_HEADER)
+    size = headers.get(SIZE_HEADER)
     queue, reason = traced(got.exchange, got.routing_key, headers)
     return Parked(
         id=_text(properties.message_id) or hashlib.sha256(got.body).hexdigest()[:16],
         type=_text(properties.type),
         queue=queue,
-        parked_at=_text(headers.get(TIME_HEADER)) or (rfc3339(died_at) if isinstance(died_at, datetime) else None),
+        parked_at=_parked_at(got),
         size=size if isinstance(size, int) else len(got.body),
         reason=reason,
         got=got,

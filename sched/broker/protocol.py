@@ -111,7 +111,8 @@ class Browsing(Protocol):
     def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
         """Yields the first messages of a queue, each with a function that removes it. May raise NotFound for a missing queue.
 
-        Messages that are not removed keep their place in the queue, even if this process dies during the iteration.
+        Messages that are not removed stay in the queue, even if this process dies during the iteration. If that changes their
+        order, the link has to yield them oldest first (`parked.oldest_first`).
         """
 
 

@@ -18,6 +18,7 @@ from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import NotFound, RotaError, Unreachable
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Publish
+from rota.sched.broker.parked import oldest_first
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, LoginRefused, Wire, connect, guarded
 from rota.sched.broker.rabbitmq.declare import Declarer
@@ -147,13 +148,13 @@ class BrokerLink:
 
     async def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
         with closing(await Calls.open(self.wire)) as calls:
-            for _ in range(most):
-                try:
-                    got = await calls.get(queue)
-                except ChannelGone as gone:
-                    raise NotFound(f"the queue {queue} cannot be read: {gone}") from gone
-                if got is None:
-                    break
+            found: list[Got] = []
+            try:
+                while len(found) < most and (got := await calls.get(queue)):
+                    found.append(got)
+            except ChannelGone as gone:
+                raise NotFound(f"the queue {queue} cannot be read: {gone}") from gone
+            for got in oldest_first(found):  # RabbitMQ has put back those of earlier readers in any order
                 yield got, partial(calls.cast, calls.raw.basic_ack, delivery_tag=got.tag)
 
     async def passive(self, queue: str) -> Depth | None:

@@ -98,6 +98,23 @@ async def test_parked_messages_are_listed_replayed_and_dropped(store_url, broker
         assert "in several ways" in await rota("drop", "--all", "--reason", "any", code=2)
 
 
+async def test_a_listing_leaves_the_order_of_a_replay_as_it_is(broker_url, rota):
+    publisher, ids = Publisher(broker_url, "test"), [f"{n:03}" for n in range(70)]
+    await publisher.start(BOUND)
+    await publisher.declare()
+    await publisher.declare_work_queue("mail")
+    await publisher.close()
+    with channel(broker_url) as publishing:
+        for each in ids:
+            headers = {"x-rota-queue": work_queue("mail"), "x-rota-parked-at": f"2030-01-01T00:00:00.{each}000Z"}
+            publishing.basic_publish(PARKED, "", b"{}", pika.BasicProperties(message_id=each, headers=headers))
+    for limit in (1, 70, 1):
+        await until_async(lambda: ready(broker_url, PARKED) == 70, "all to be in the queue")
+        assert [row["id"] for row in await rota("list", "--json", "--limit", str(limit))] == ids[:limit]
+    await until_async(lambda: ready(broker_url, PARKED) == 70, "all to be in the queue")
+    assert [row["id"] for row in await rota("replay", "--all", "--json")] == ids
+
+
 async def test_an_interrupted_replay_loses_no_message(broker_url):
     """It may publish a message twice, because it removes the parked one only after the confirm."""
     publisher = Publisher(broker_url, "test")
