@@ -18,7 +18,6 @@ from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.cancel_order import Dependents, dependents_of
 from rota.sched.client.lists import by_task_name, check_state, only_of_dead
 from rota.sched.client.members import cancelling_members
-from rota.sched.client.show import retry_of_task
 from rota.sched.model.dead import PORTION, mentions
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
@@ -84,7 +83,8 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         if members:
             plan = cancelling_members(store, target, cancel, change.sender, dry_run=dry_run, borrowed=borrowed)
             return total_of((yield from plan))
-        return (yield from _cancel_one(store, target, cancel, dry_run=dry_run))
+        done: Cancelled = yield replace(cancel(target), dry=dry_run)
+        return done
     if name := only_of_dead(which):
         raise UsageError(
             f"only dead runs have a {name}, and they cannot be cancelled: discard them, or select by error"
@@ -107,15 +107,6 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         rest = replace(chosen, state=None, limit=len(done.targets) + 1 if dry_run else 1, page=None)
         left = bool({row["id"] for row in (yield store.find("job", rest)).rows} - {*done.targets})
     return _warned(replace(done, left_in_line=left), with_jobs="job" in kinds)
-
-
-def _cancel_one(
-    store: Store, target: str, cancel: Callable[[str], Transaction[Cancelled]], *, dry_run: bool
-) -> Plan[Cancelled]:
-    done: Cancelled = yield replace(cancel(target), dry=dry_run)
-    if done.nothing and (retry := (yield from retry_of_task(store, target))):
-        done = yield replace(cancel(retry), dry=dry_run)
-    return done
 
 
 def _warned(done: Cancelled, *, with_jobs: bool) -> Cancelled:

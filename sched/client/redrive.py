@@ -17,7 +17,7 @@ from rota.sched.base.shell import argument
 from rota.sched.client.lists import by_task_name
 from rota.sched.client.members import dead_below
 from rota.sched.client.plans import Plan, named
-from rota.sched.client.show import naming, retry_of_task
+from rota.sched.client.show import naming
 from rota.sched.model import request as requests
 from rota.sched.model.dead import LEAST_PORTION, PORTION, DeadFilter, DeadResult, Earlier, Redrive
 from rota.sched.model.edits import check_new_args
@@ -131,8 +131,6 @@ def named_runs(store: Store, names: Sequence[str | RunKey], until: datetime | No
             runs.append(RunKey(job, tick))
             continue
         page: Page = yield store.find("dead", Filter(job=job, until=until, limit=PORTION + 1))
-        if not page.rows and (retry := (yield from retry_of_task(store, job))):
-            page = yield store.find("dead", Filter(job=retry, until=until))
         if not page.rows:
             when = "" if until is None else f" from before {rfc3339(until)}"
             raise NotFound(

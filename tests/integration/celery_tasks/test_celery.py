@@ -2,6 +2,7 @@
 
 import os
 import random
+import re
 import secrets
 import signal
 import subprocess
@@ -232,6 +233,18 @@ def test_rota_worker_serves_handlers_too_and_stops_at_its_drain_timeout(project)
     project.fleet.until("the end of the programs", lambda: [*map(alive, programs)] == [False] * 3)
     with Client.open(project.fleet.store) as client:  # only the end of its process has given up the run
         project.fleet.until("the loss", lambda: [run["losses"] for run in client.get(in_thread.id).runs] == [1])
+
+
+@pytest.mark.parametrize("command", [["celery"], ["rota", "--drain-timeout", "1h"]], ids=["celery", "rota"])
+def test_a_worker_that_waits_for_its_last_task_obeys_a_cancel(project, command):
+    worker, last = project.start(*command), project.hanging()
+    worker.send_signal(signal.SIGTERM)
+    project.fleet.until(
+        "the shutdown", lambda: re.search("draining|retires|Warm shutdown", project.fleet.log_of(worker))
+    )
+    with Client.open(project.fleet.store) as client:
+        client.cancel(last.id, running=True)
+    assert (project.outcome(last), worker.wait(BOUND), last.state) == ("cancelled", 0, "REVOKED")
 
 
 def test_only_a_task_that_has_started_dies_with_its_worker(project):

@@ -106,10 +106,13 @@ class Intake:
         """
         self._bridges_started = 0
         self._check_at, self._backoff, self._thread = 0.0, Backoff(1.0, 30.0), 0
+        self._reader: threading.Thread | None = None
+        """Reads from the bridges while Celery's loop does not run, as during a warm shutdown."""
 
     # The bootstep.
 
     def start(self) -> None:
+        self._end_reader()
         self.feeder.transport, self._thread = self._consumer.connection.transport, threading.get_ident()
         self.feeder.transport.intake = self
         adoption.apply_schedules(self._celery, everything=self._launch is not None)
@@ -121,7 +124,23 @@ class Intake:
         hub.call_soon(self._tick)
 
     def stop(self) -> None:
-        """Stops taking runs. Tasks that are already in the pool continue without a time limit."""
+        """Stops taking runs. Tasks that are already in the pool continue without a time limit, but a bridge can still kill them."""
+        self._stop_taking()
+        self._reader = threading.Thread(target=self._read_alone, name="rota", daemon=True)
+        self._reader.start()
+
+    def _read_alone(self) -> None:
+        while self._reader is not None:
+            self.wait(LOOK_SECONDS)
+
+    def _end_reader(self) -> None:
+        reader, self._reader = self._reader, None
+        if reader is not None:
+            self._wake()
+            reader.join()
+
+    def _stop_taking(self) -> None:
+        self._end_reader()
         if self._timer is not None:
             self._timer.cancel()
         self._retire()
@@ -135,7 +154,7 @@ class Intake:
 
     def close(self) -> None:
         """Abandons the remaining tasks, and waits until the bridges have stored the last outcomes."""
-        self.stop()
+        self._stop_taking()
         self.feeder.abandon()
         self._hub, deadline = None, time.monotonic() + self._settings.drain_timeout + EXIT_SECONDS
         for each in self._bridges:
@@ -267,5 +286,8 @@ class Intake:
         if self._hub is not None and threading.get_ident() == self._thread:
             self._hub.call_soon(self.feeder.deliver)
         else:
-            with suppress(OSError):  # the buffer is full, so the main thread will wake anyway
-                self._waker.send(b"!")
+            self._wake()
+
+    def _wake(self) -> None:
+        with suppress(OSError):  # the buffer is full, so the reader will wake anyway
+            self._waker.send(b"!")
