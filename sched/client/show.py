@@ -16,7 +16,6 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.base.stored_words import SERIES, Skip
-from rota.sched.model.celery_tasks import task_of
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.states import SLEEPING
 from rota.sched.store.common.children import family
@@ -58,7 +57,6 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
         if whole.job and _is_to_come(whole.job, tick) and tick <= (yield store.status()).now:
             return JobView(whole.id, whole.job)
         raise
-    view = yield from _last_of_task(store, job, view, past)
     if steps and any(row.get("order_key") for row in (view.job or {}, *view.runs, *view.dead, *view.history)):
         view = replace(view, order=(yield place_in_line(keeping_order(store), view.id)))
     if not steps or lacks(store, KeptSteps):
@@ -67,24 +65,6 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20, *, steps: 
     stored, signals = yield shown(keeping_steps(store), view.id, ticks)
     stored, parents = (stored, []) if lacks(store, Children) else (yield family(store, view.id, stored))
     return replace(view, runs=[*map(_with_progress, view.runs)], steps=stored, signals=signals, parents=parents)
-
-
-def _last_of_task(store: Store, target: str, view: JobView, past: int) -> Plan[JobView]:
-    """If `target` is the id of a Celery task, its retry can be another job (`contrib/celery/sending.py`). Returns the later one."""
-    if not (view.job or view.runs or view.dead) and any(task_of(row).id == target for row in view.history):
-        with suppress(NotFound):
-            other: JobView = yield store.show(f"key:{target}#2", None, past)
-            return view if other.history and other.history[0]["ended_at"] < view.history[0]["ended_at"] else other
-    return view
-
-
-def retry_of_task(store: Store, target: str) -> Plan[str | None]:
-    """The id of the job in which a Celery task goes on, if the job with its key has ended."""
-    with suppress(NotFound):
-        view: JobView = yield store.show(target, None, 1)
-        if (last := (yield from _last_of_task(store, target, view, 1))) is not view:
-            return last.id
-    return None
 
 
 def _with_progress(run: Any) -> Any:

@@ -5,10 +5,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import IdRange, id_range, short
+from rota.sched.model.celery_tasks import task_of
 from rota.sched.model.limits.held import is_paused
 from rota.sched.store.common.limits.admission import add_causes
 from rota.sched.store.views import Filter
@@ -40,31 +42,56 @@ class Finding(Protocol):
         """Whether the sender has the required rights on a job or on any of its remaining runs."""
 
 
-def find_job(store: Finding, text: str, sender: Sender | None = None) -> Steps[str]:
+def find_job(store: Finding, text: str, sender: Sender | None = None, *, tasks: bool = True) -> Steps[str]:
     """The full id of the job that `text` identifies: an id, a unique prefix of one, a name or an idempotency key.
 
     `key:KEY` finds a key that is also the name or the id of another job.
 
     Raises NotFound, or Refused if several jobs match. An AMQP user finds only jobs on which it has the required rights, and
     must give the full id or the name, because an ambiguous prefix would reveal other jobs.
+
+    tasks: the text may be the id of a Celery task. False saves a statement.
     """
     ids = yield from store.jobs_named(text)
     span = id_range(text)
     # A short key such as `0199` can be the prefix of an id by chance, so keys are searched first. But a text that has
     # as many digits as the short ids that Rota prints is taken as an id first.
     printed = span is not None and short(span.low) == short(span.high)
+    with_key = partial(_jobs_of_task, store) if tasks else store.jobs_with_key
     if not ids and sender is None and not printed:
-        ids = yield from store.jobs_with_key(text)
+        ids = yield from with_key(text)
     if not ids and span and (sender is None or span.low == span.high):
         ids = yield from store.jobs_between(span)
     if not ids and sender is None and (printed or text.startswith("key:")):
-        ids = yield from store.jobs_with_key(text.removeprefix("key:"))
+        ids = yield from with_key(text) if printed else store.jobs_with_key(text.removeprefix("key:"))
     if not ids or not (sender is None or (yield from store.permitted(sender, ids[0]))):
         ways = "a full id or a name" if sender else "an id, the beginning of one, a name or a key"
         raise NotFound(f"there is no job {text!r}: give {ways}")
     if len(ids) > 1:
         raise Refused(f"{text!r} matches several jobs: {', '.join(map(short, ids))}; give more digits")
     return ids[0]
+
+
+def _jobs_of_task(store: Any, key: str) -> Steps[Sequence[str]]:
+    """Like `jobs_with_key`, but follows a Celery task whose retry has become another job (`contrib/celery/sending.py`).
+
+    The keys `ID` and `ID#2` then take turns, so this returns the job that was the last to start.
+    """
+    ids: Sequence[str] = yield from store.jobs_with_key(key)
+    for other in (yield from store.jobs_with_key(f"{key}#2")):
+        start, task = yield from _last_start(store, other)
+        if task == key and (not ids or start > (yield from _last_start(store, ids[0]))[0]):
+            return [other]
+    return ids
+
+
+def _last_start(store: Any, job_id: str) -> Steps[tuple[str, str]]:
+    """When a job has last started, by the store's clock, and the id of its task. A job that has not ended sorts last."""
+    for kind in ("job", "run", "dead", "history"):  # the order in which a job moves
+        for row in (yield from store.rows(kind, Filter(jobs=[job_id], limit=1))):
+            end = row.get("ended_at") or row.get("died_at")
+            return min(row.get("claimed_at") or end, end) if end else "~", task_of(row).id
+    return "", ""
 
 
 # Labels for lists. Their cost depends on the length of the list, and not on the size of the store.

@@ -209,9 +209,11 @@ def send_signal(
         by_id = sender is None and span is not None and span.low == target  # try a full id without a search
         if by_id and (verdict := (yield from store.add_signal(target, tick, signal))) in {"sent", "duplicate"}:
             return signalled(verdict, target, tick, signal)
-        job_id = yield from find_job(store, target, sender)
+        job_id = yield from find_job(store, target, sender, tasks=False)
         while (verdict := (yield from store.add_signal(job_id, tick, signal))) == "ended":
-            if job_id == (job_id := (yield from find_job(store, target, sender))):  # a successor may have its key now
+            if job_id == (
+                job_id := (yield from find_job(store, target, sender, tasks=False))
+            ):  # a successor may have its key now
                 break
         return signalled(verdict, job_id, tick, signal)
 

@@ -734,8 +734,40 @@ def test_the_id_of_a_task_names_the_job_of_its_last_retry(celery, start, retries
     assert [each.code for each in box.client.explain(result.id)] == ["dead"]
     assert box.client.get(result.id).state == "dead"
     assert len(box.client.redrive(result.id).runs) == 1
+    assert [run["state"] for run in box.client.runs(job=result.id)] == ["waiting"]
     assert not box.client.cancel(result.id).nothing
     assert (outcomes(box.advance("1m")), box.client.get(result.id).state) == ([], "cancelled")
+
+
+def test_the_id_of_a_task_names_neither_a_former_task_nor_the_job_that_has_passed_on_a_cancel(celery, start):
+    @celery.task(bind=True, shared=False, max_retries=1)
+    def count(self, way):
+        if way == "cancels":
+            box.client.cancel(self.request.id)
+        if way != "succeeds":
+            raise self.retry(args=["fails"], countdown=1)
+
+    box, states = start(), []
+    for way in ("retries", "succeeds", "cancels"):
+        count.apply_async([way], task_id="same")
+        box.advance("1m")
+        states.append(box.client.get("same").state)
+    assert states == ["dead", "succeeded", "cancelled"]
+
+
+def test_the_retry_of_a_task_can_be_paused_and_moved_by_the_id_of_the_task(celery, start):
+    @celery.task(bind=True, shared=False)
+    def count(self, n):
+        if not n:
+            raise self.retry(args=[1], countdown=3600)
+
+    box, result = start(), count.delay(0)
+    box.advance("1s")
+    box.client.pause(result.id)
+    box.client.update(result.id, rota.after(0))
+    assert outcomes(box.advance("1m")) == []
+    box.client.resume(result.id)
+    assert outcomes(box.advance("1m")) == ["succeeded"]
 
 
 def test_a_wait_for_the_id_of_a_task_outlasts_a_retry_as_another_job(celery, start, monkeypatch):
