@@ -52,15 +52,20 @@ POOL_CALL: ContextVar[PoolCall | None] = ContextVar("pool call", default=None)
 
 
 class PoolCall:
-    """A call that an attempt has given to a pool. `awaited`: something has waited for its future."""
+    """A call that an attempt has given to a pool.
 
-    awaited = False
+    awaited: something has waited for its future.
+    thread: the thread that runs it, or 0 before it begins.
+    pool, room: the id of the pool, and its number of threads.
+    """
 
-    def __init__(self, attempt: Any) -> None:
-        self.attempt = attempt
+    awaited, thread = False, 0
+
+    def __init__(self, attempt: Any, pool: ThreadPoolExecutor) -> None:
+        self.attempt, self.pool, self.room = attempt, id(pool), getattr(pool, "_max_workers", 0)
 
     def run(self, function: Callable[[], Any]) -> Any:
-        before = POOL_CALL.set(self)
+        before, self.thread = POOL_CALL.set(self), threading.get_ident()
         try:
             return function()
         finally:
@@ -89,12 +94,14 @@ def works_for(attempt: object, *, failed: bool) -> bool:
     return bool(_WORK or STARTED) and next(working_for(attempt, failed=failed), None) is not None
 
 
-def has_threads(attempt: object) -> bool:
-    """Whether a pool or a plain thread has unfinished work of an attempt. Unlike `works_for`, this starts no time limit."""
+def threads_of(attempt: object) -> list[Work]:
+    """The unfinished calls in pools and plain threads of an attempt. Unlike `works_for`, this starts no time limit."""
     started = (work for work, its in STARTED.copy().items() if its.attempt is attempt)
-    return any(
-        isinstance(work, Future | threading.Thread) and _is_working(work) for work in (*counted(attempt), *started)
-    )
+    return [
+        work
+        for work in (*counted(attempt), *started)
+        if isinstance(work, Future | threading.Thread) and _is_working(work)
+    ]
 
 
 def working_for(attempt: Any, *, failed: bool) -> Iterator[Work]:
@@ -192,7 +199,7 @@ def _submit(submit: Callable[..., Future[Any]], pool: Any, function: Any, /, *ar
     if (attempt := current_attempt()) is None:
         return submit(pool, function, *args, **more)
     if isinstance(pool, ThreadPoolExecutor) and "Interpreter" not in type(pool).__name__:  # that one pickles its calls
-        future = submit(pool, (call := PoolCall(attempt)).run, partial(function, *args, **more))
+        future = submit(pool, (call := PoolCall(attempt, pool)).run, partial(function, *args, **more))
         vars(future)["rota_call"] = call
     else:
         future = submit(pool, function, *args, **more)

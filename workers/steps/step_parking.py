@@ -28,6 +28,7 @@ from rota.workers.steps.step_failures import watchers
 from rota.workers.steps.step_outcomes import go_on
 from rota.workers.steps.tasks import branches
 from rota.workers.steps.tasks.branches import LOOK_SECONDS
+from rota.workers.steps.tasks.idle_threads import thread_works
 
 if TYPE_CHECKING:
     from rota.sched.store.transaction import Work
@@ -39,6 +40,10 @@ if TYPE_CHECKING:
 ACTED = (
     "the handler has submitted a job or committed a transaction outside the steps, which each resume would do again: "
     "move that into a step"
+)
+_CUTS_OFF = (
+    "run %s goes to sleep in step %r, although one of its threads still works outside the steps, or waits for a lock. The next "
+    "step of that thread begins only after the sleep: move its work into a step, or end the thread before the wait"
 )
 LOCK_SECONDS, NAP_SECONDS = 1.0, (5.0, 600.0)
 """A run waits this long in the worker for a lock. Then it sleeps, but only for a time in this range, and tries again."""
@@ -57,6 +62,8 @@ class Parking:
         self._looked = self._since = self._busy_at = 0.0
         """When the tasks may be checked next, since when no step has run, and when something last kept the run awake."""
         self._warned = False
+        self._patient_until = -1, 0.0
+        """The steps' count of changes, and how long the run stays awake for a thread while that count stays the same."""
         self._in_sandbox = not lacks(steps.store, Throwaway)
         self.tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
         self.watched: WeakSet[asyncio.Task[Any]] = WeakSet()
@@ -89,7 +96,7 @@ class Parking:
                     needed = call.signals is None and (call.inserted or call.holds_up)  # the replay waits for it
                     if needed or self._steps.failures.unfinished:
                         self._since = self._busy_at = time.monotonic()
-                elif (yield from self._end_if_idle(call, tasks)):
+                elif not self._waits_for_thread(call, tasks) and (yield from self._end_if_idle(call, tasks)):
                     continue
                 left = began + seconds - (now := time.monotonic())
                 # Without the busy time, many waits would keep each other awake.
@@ -154,7 +161,8 @@ class Parking:
             self._looked = 0.0
             return True
         with TURN:
-            if not (self._attempt.halt or self._others_run(call)):
+            if not (self._attempt.halt or self._others_run(call) or self._waits_for_thread(call, tasks)):
+                stopping = stopping or (self.stopping and self._thread_works(tasks))
                 rests = (
                     rest_mark(self._attempt.run, self._steps.seen)
                     if tasks and tasks.tree.born > 1 and not shut
@@ -166,6 +174,25 @@ class Parking:
             for task in [each for each in self.tasks if each.done() and not each.cancelled()]:
                 task.exception()  # the resume raises it again, so asyncio must not log it
         return self._attempt.halt is not None
+
+    def _thread_works(self, tasks: Branches | None) -> bool:
+        parked = {call.thread for call in self._parked.copy()}
+        return not (tasks and tasks.main) and thread_works(self._attempt, self._steps.thread, parked)
+
+    def _waits_for_thread(self, call: Call, tasks: Branches | None) -> bool:
+        """Whether the run stays awake for a thread that works. It does so only for a while, because that may be a blocked one."""
+        if not self._thread_works(tasks) or self._for_limit() or self.stopping:
+            return False
+        now, changes = time.monotonic(), self._steps.changes
+        if changes != self._patient_until[0]:
+            self._patient_until = changes, now + min(branches.PATIENCE, (self._steps.deadline - now) / 2)
+        if now < self._patient_until[1]:
+            self._busy_at = now
+            return True
+        if not self._warned:
+            self._warned = True
+            log.warning(_CUTS_OFF, self._attempt.run.key, call.name)
+        return False
 
     def _for_limit(self) -> bool:
         """Whether a step's error has to reach the handler's limit or breaker, which only the end of the attempt does."""

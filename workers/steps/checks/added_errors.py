@@ -26,7 +26,7 @@ from rota.sched.base.shell import word
 from rota.sched.handlers.exceptions import Suspend
 from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import DETAILS, off_path, summary_of
-from rota.workers.runtime.left_threads import has_threads
+from rota.workers.runtime.left_threads import threads_of
 from rota.workers.steps import log
 from rota.workers.steps.tasks import branches
 
@@ -176,7 +176,7 @@ class AddedErrors:
         """Other tasks and threads may be on their way to the stored calls. A halt would also cut their running steps off."""
         steps, tasks, limit = self._steps, self._steps.tasks_of(call), time.monotonic() + branches.PATIENCE
         while is_away() and time.monotonic() < limit and not steps.attempt.halt:
-            busy = early.thread or has_threads(steps.attempt) or steps.runs_a_function()
+            busy = early.thread or threads_of(steps.attempt) or steps.runs_a_function()
             if not (busy or (tasks and (yield tasks.look_from_outside()).working)):
                 return
             yield (asyncio.sleep if call.awaited else time.sleep)(branches.LOOK_SECONDS)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import threading
 import time
 from dataclasses import dataclass
 from itertools import islice
@@ -83,6 +84,7 @@ class CallState:
     def __post_init__(self) -> None:
         self._cancels = self.task.cancelling() if self.task else 0
         self.began = self.turn_at = time.monotonic()
+        self.thread = threading.get_ident()
 
     @property
     def cancelled(self) -> int:
