@@ -12,10 +12,11 @@ from __future__ import annotations
 
 import os
 import re
-import sys
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.imported import imported
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -29,7 +30,7 @@ _PROCESS = {"messaging.system": "rota", "messaging.operation.name": "process", "
 
 def _api() -> Any:
     """The module `opentelemetry.trace`. None if the program does not use it."""
-    return sys.modules.get("opentelemetry.trace")
+    return imported("opentelemetry.trace")
 
 
 _followed: ContextVar[str | None] = ContextVar("followed", default=None)

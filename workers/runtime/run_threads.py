@@ -19,6 +19,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.imported import imported
 from rota.sched.handlers.context import CURRENT
 from rota.workers.runtime.left_threads import count
 
@@ -175,7 +176,7 @@ class RunThread(Executor):
             call.run()
         SERVING.thread = None
         # Otherwise a later `async_to_sync` of this thread would use the worker's loop.
-        if sync := sys.modules.get("asgiref.sync"):
+        if sync := imported("asgiref.sync"):
             vars(sync.SyncToAsync.threadlocal).clear()
 
     def _help(self) -> None:
@@ -190,7 +191,7 @@ class RunThread(Executor):
     @contextmanager
     def for_asgiref(self) -> Iterator[None]:
         """Makes asgiref send the `sync_to_async` calls of the current context to this thread. Closes the thread at the end."""
-        if sync := sys.modules.get("asgiref.sync"):
+        if sync := imported("asgiref.sync"):
             sync.SyncToAsync.thread_sensitive_context.set(own := sync.ThreadSensitiveContext())
             sync.SyncToAsync.context_to_thread_executor[own] = self
         try:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
-import sys
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.imported import imported
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -15,7 +16,7 @@ _OF_A_RUN = ("user", "tags", "extra", "contexts", "breadcrumbs")
 
 def _sdk() -> Any:
     """The module, if the program has initialised version 2 or later."""
-    sdk: Any = sys.modules.get("sentry_sdk")
+    sdk = imported("sentry_sdk")
     return sdk if hasattr(sdk, "get_isolation_scope") and sdk.is_initialized() else None
 
 

@@ -14,6 +14,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
+from rota.sched.base.durations import seconds_between
 from rota.sched.handlers.exceptions import NoRetry, NoSignal, Suspend
 from rota.sched.model.attempts import entry
 from rota.sched.model.steps import Step
@@ -42,7 +43,7 @@ ACTED = (
     "move that into a step"
 )
 _CUTS_OFF = (
-    "run %s goes to sleep in step %r, although one of its threads still works outside the steps, or waits for a lock. The next "
+    "run %s goes to sleep in step %r, although one of its threads still works outside the steps, or is blocked. The next "
     "step of that thread begins only after the sleep: move its work into a step, or end the thread before the wait"
 )
 LOCK_SECONDS, NAP_SECONDS = 1.0, (5.0, 600.0)
@@ -96,7 +97,7 @@ class Parking:
                     needed = call.signals is None and (call.inserted or call.holds_up)  # the replay waits for it
                     if needed or self._steps.failures.unfinished:
                         self._since = self._busy_at = time.monotonic()
-                elif not self._waits_for_thread(call, tasks) and (yield from self._end_if_idle(call, tasks)):
+                elif not self._waits_for_thread(call) and (yield from self._end_if_idle(call, tasks)):
                     continue
                 left = began + seconds - (now := time.monotonic())
                 # Without the busy time, many waits would keep each other awake.
@@ -161,8 +162,8 @@ class Parking:
             self._looked = 0.0
             return True
         with TURN:
-            if not (self._attempt.halt or self._others_run(call) or self._waits_for_thread(call, tasks)):
-                stopping = stopping or (self.stopping and self._thread_works(tasks))
+            if not (self._attempt.halt or self._others_run(call) or self._waits_for_thread(call)):
+                stopping = stopping or (self.stopping and self._thread_works())
                 rests = (
                     rest_mark(self._attempt.run, self._steps.seen)
                     if tasks and tasks.tree.born > 1 and not shut
@@ -175,24 +176,38 @@ class Parking:
                 task.exception()  # the resume raises it again, so asyncio must not log it
         return self._attempt.halt is not None
 
-    def _thread_works(self, tasks: Branches | None) -> bool:
-        parked = {call.thread for call in self._parked.copy()}
-        return not (tasks and tasks.main) and thread_works(self._attempt, self._steps.thread, parked)
+    def _thread_works(self) -> bool:
+        parked = self._parked.copy()
+        if self._attempt.handler.is_async or any(call.in_async_handler for call in parked):
+            return False
+        return thread_works(self._attempt, self._steps.thread, {call.thread for call in parked})
 
-    def _waits_for_thread(self, call: Call, tasks: Branches | None) -> bool:
-        """Whether the run stays awake for a thread that works. It does so only for a while, because that may be a blocked one."""
-        if not self._thread_works(tasks) or self._for_limit() or self.stopping:
+    def _waits_for_thread(self, call: Call) -> bool:
+        """Whether the run stays awake for a thread that works. It does so only for a while, because the thread may never end.
+
+        No wait ends in the worker for this reason, or the time would count towards the timeout of the following steps.
+        """
+        if (
+            not self._thread_works()
+            or self._for_limit()
+            or self.stopping
+            or any(map(self._is_due, self._parked.copy().items()))
+        ):
             return False
         now, changes = time.monotonic(), self._steps.changes
         if changes != self._patient_until[0]:
             self._patient_until = changes, now + min(branches.PATIENCE, (self._steps.deadline - now) / 2)
-        if now < self._patient_until[1]:
-            self._busy_at = now
-            return True
-        if not self._warned:
+        if now > self._patient_until[1] and not self._warned:
             self._warned = True
             log.warning(_CUTS_OFF, self._attempt.run.key, call.name)
-        return False
+        return now <= self._patient_until[1]
+
+    def _is_due(self, parked: tuple[Call, Step | Halt | None]) -> bool:
+        """Whether a call would surely wake the run at once."""
+        call, why = parked
+        if isinstance(why, Step):
+            return why.until is not None and call.began + seconds_between(why.begun_at, why.until) <= time.monotonic()
+        return self._due.get(call, 0) <= time.monotonic()
 
     def _for_limit(self) -> bool:
         """Whether a step's error has to reach the handler's limit or breaker, which only the end of the attempt does."""

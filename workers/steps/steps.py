@@ -21,6 +21,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageError
+from rota.sched.base.imported import imported
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, Suspend
@@ -593,8 +594,9 @@ class Steps(StepState):
 
 def _django_transaction() -> str | None:
     """The alias of a database on which Django has a transaction open in this thread. That of a TestCase does not count."""
-    configured = getattr(sys.modules["django.conf"].settings, "configured", False)
-    for each in sys.modules["django.db"].connections.all(initialized_only=True) if configured else ():
+    db = imported("django.db")
+    configured = getattr(imported("django.conf").settings, "configured", False)
+    for each in db.connections.all(initialized_only=True) if configured else ():
         if not all(getattr(block, "_from_testcase", False) for block in each.atomic_blocks):
             return str(each.alias)
     return None

@@ -18,6 +18,7 @@ from rota.sched.model.attempts import entry
 from rota.testing import Sandbox
 from rota.workers.simulated import Trusted
 from rota.workers.steps import step_state
+from rota.workers.steps.tasks import branches
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 from typer.testing import CliRunner
@@ -649,7 +650,8 @@ def _hooked(request, shop):
 
 @on_two
 @pytest.mark.usefixtures("_hooked")
-def test_a_thread_that_outlives_its_sleeping_run_sends_no_signal_for_an_error(shop, desk):
+def test_a_thread_that_outlives_its_sleeping_run_sends_no_signal_for_an_error(shop, desk, monkeypatch):
+    monkeypatch.setattr(branches, "PATIENCE", 0)
     ended, pool, futures = threading.Event(), ThreadPoolExecutor(), []
 
     def pack(ctx):

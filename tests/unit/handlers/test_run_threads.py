@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 from contextlib import suppress
+from importlib import import_module
 
 import pytest
 from asgiref.sync import sync_to_async
+from rota.sched.base.imported import imported
 from rota.sched.handlers.context import CURRENT
 from rota.workers.runtime import run_threads
 from rota.workers.runtime.run_threads import PER_RUN, RunThread, Threads
@@ -62,3 +65,13 @@ async def test_each_run_has_one_thread_for_asgiref_and_a_late_task_still_gets_on
     threads = [thread for each in await asyncio.gather(run(), run()) for thread in each]
     assert len(set(threads)) == len(threads) == 4
     await until_async(lambda: not any(thread.is_alive() for thread in threads))
+
+
+def test_a_library_that_another_thread_is_still_importing_is_used_only_once_it_is_whole(tmp_path, monkeypatch):
+    (tmp_path / "slow_library.py").write_text("import time\ntime.sleep(0.2)\nWHOLE = True\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert imported("slow_library") is None
+    threading.Thread(target=import_module, args=["slow_library"]).start()
+    until(lambda: "slow_library" in sys.modules)
+    assert imported("slow_library").WHOLE
+    del sys.modules["slow_library"]

@@ -1,27 +1,38 @@
 """A sync run sleeps only when none of its threads works."""
 
+import asyncio
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor, as_completed, wait
 from contextlib import suppress
 
 import pytest
+from asgiref.sync import sync_to_async
 from rota import Context
 from rota.sched.handlers.exceptions import Suspend
 from rota.workers.steps.tasks import branches
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import outcomes
+from tests.waiting import BOUND
 
 start = test_steps.start
 
 
-@pytest.mark.parametrize("asker", ["the handler", "a pool", "a plain thread", "a queued call", "a woken thread"])
+@pytest.mark.parametrize(
+    "asker",
+    ["the handler", "a pool", "a plain thread", "a queued call", "a woken thread", "a timer", "a loop", "a semaphore"],
+)
 def test_a_thread_that_is_on_its_way_to_a_step_keeps_the_run_awake(start, asker):
     asked = []
 
     def ask(ctx):
-        time.sleep(0.05)
+        if asker == "a loop":
+            asyncio.run(asyncio.sleep(0.2))
+        elif asker == "a semaphore":
+            threading.Semaphore(0).acquire(timeout=0.2)
+        elif asker != "a timer":
+            time.sleep(0.05)
         ctx.step("ask", asked.append, asker)
 
     def flow(ctx: Context):
@@ -30,6 +41,8 @@ def test_a_thread_that_is_on_its_way_to_a_step_keeps_the_run_awake(start, asker)
             if asker == "a plain thread":
                 (thread := threading.Thread(target=ask, args=[ctx])).start()
                 thread.join()
+            elif asker == "a timer":
+                threading.Timer(0.2, ask, [ctx]).start()
             elif asker in {"a queued call", "a pool"}:
                 wait([pool.submit(time.sleep, 0.05 * (asker == "a queued call")), pool.submit(ask, ctx)])
             else:
@@ -46,7 +59,7 @@ def test_a_thread_that_is_on_its_way_to_a_step_keeps_the_run_awake(start, asker)
     assert (box.client.wait(job, timeout=0), asked) == ("yes", [asker])
 
 
-@pytest.mark.parametrize("join", ["result", "wait", "exit", "event"])
+@pytest.mark.parametrize("join", ["result", "wait", "exit", "as_completed", "with a heartbeat"])
 def test_threads_that_only_wait_let_the_run_sleep(start, caplog, join):
     def flow(ctx: Context):
         with ThreadPoolExecutor(2) as pool:
@@ -55,10 +68,12 @@ def test_threads_that_only_wait_let_the_run_sleep(start, caplog, join):
                 rests[0].result()
             elif join == "wait":
                 wait(rests)
-            elif join == "event":
-                ended = threading.Event()
-                rests[0].add_done_callback(lambda _: ended.set())
-                ended.wait()
+            elif join == "as_completed":
+                next(as_completed(rests))
+            elif join == "with a heartbeat":
+                threading.Thread(target=(ended := threading.Event()).wait, args=[BOUND]).start()
+                wait(rests)
+                ended.set()
 
     box, _ = start(flow)
     assert (outcomes(box), "still works" in caplog.text) == (["sleep"], False)
@@ -78,3 +93,32 @@ def test_a_thread_that_may_be_blocked_delays_the_sleep_only_for_a_while(start, c
     monkeypatch.setattr(branches, "PATIENCE", 0.1)
     box, _ = start(flow)
     assert (outcomes(box), caplog.text.count("still works outside the steps")) == (["sleep"], 1)
+
+
+def test_a_sleep_that_a_thread_has_kept_in_the_worker_ends_in_a_new_attempt(start, caplog):
+    def poll(ended):
+        while not ended:
+            time.sleep(0.01)
+
+    def flow(ctx: Context):
+        threading.Thread(target=poll, args=[ended := []]).start()
+        try:
+            ctx.sleep("rest", 0.2)
+        finally:
+            ended.append(True)
+
+    box, _ = start(flow)
+    box.advance("1s")
+    assert (outcomes(box), "still works" in caplog.text) == (["sleep", "succeeded"], False)
+
+
+@pytest.mark.parametrize("decorated", [False, True])
+def test_a_wait_in_a_thread_of_an_async_handler_lets_the_run_sleep(start, caplog, decorated):
+    async def flow(ctx: Context):
+        await sync_to_async(ctx.sleep)("rest", "1d")
+
+    def wrapped(ctx: Context):
+        return flow(ctx)
+
+    box, _ = start(wrapped if decorated else flow)
+    assert (outcomes(box), "still works" in caplog.text) == (["sleep"], False)

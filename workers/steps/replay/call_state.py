@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
+from rota.workers.steps.tasks.branches import BRANCHES
+
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import Sequence
@@ -84,7 +86,7 @@ class CallState:
     def __post_init__(self) -> None:
         self._cancels = self.task.cancelling() if self.task else 0
         self.began = self.turn_at = time.monotonic()
-        self.thread = threading.get_ident()
+        self.thread, self.in_async_handler = threading.get_ident(), bool((tasks := BRANCHES.get()) and tasks.main)
 
     @property
     def cancelled(self) -> int:

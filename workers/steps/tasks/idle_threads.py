@@ -1,7 +1,8 @@
 """Guesses whether the threads of a sync handler only wait, as `branches.py` does for tasks.
 
 A run may sleep only then, because a thread that works may be on its way to a step that ends the wait. A thread is idle
-if it waits for a future, an event, a queue or another thread of the run. Anything else counts as work, even a plain lock.
+if it waits for the run's other threads. Anything else counts as work, because another run may free a lock or a connection.
+Only a plain thread may also wait for an event or a queue, since it may be meant to run until the handler stops it.
 """
 
 from __future__ import annotations
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
     from collections.abc import Collection
     from types import FrameType
 
+_FOR_FUTURES = {"Future.result", "Future.exception", "wait", "as_completed"}
+_FOR_ORDERS = {"Event.wait", "Queue.get"}
+
 
 def thread_works(attempt: Any, own: int, parked: Collection[int]) -> bool:
     """Whether a thread works for an attempt outside its parked calls.
@@ -29,18 +33,19 @@ def thread_works(attempt: Any, own: int, parked: Collection[int]) -> bool:
     """
     if (threads := _threads(attempt, own)) is None:
         return True
-    if not (others := threads.difference(parked)):
+    if not (others := threads.keys() - parked):
         return False
     frames = sys._current_frames()  # noqa: SLF001 - documented
     # Two passes over the same frames, because a thread can give work to another one, and then become idle.
     return not all(
-        all(_is_idle(frames.get(each), threads) for each in others) and _threads(attempt, own) == threads
+        all(_is_idle(frames.get(each), threads, plain=threads[each]) for each in others)
+        and _threads(attempt, own) == threads
         for _ in range(2)
     )
 
 
-def _threads(attempt: Any, own: int) -> set[int] | None:
-    """The threads of an attempt. None if a call is about to begin, or works in another process or event loop."""
+def _threads(attempt: Any, own: int) -> dict[int, bool] | None:
+    """The threads of an attempt, and whether each is a plain one. None if a call is about to begin, or works in another process or event loop."""
     works = threads_of(attempt)
     calls: list[Any] = [vars(work).get("rota_call") for work in works if isinstance(work, Future)]
     if None in calls:
@@ -49,19 +54,25 @@ def _threads(attempt: Any, own: int) -> set[int] | None:
     running = Counter(call.pool for call, thread in places if thread)
     if any(running[call.pool] < call.room for call, thread in places if not thread):
         return None
-    plain = {work.ident or 0 for work in works if isinstance(work, threading.Thread)}
-    return {thread for _, thread in places if thread} | plain | (set() if attempt.handler.is_async else {own})
+    plain = {
+        work.ident or 0: not isinstance(work, threading.Timer) for work in works if isinstance(work, threading.Thread)
+    }
+    return {thread: False for _, thread in places if thread} | plain | {own: False}
 
 
-def _is_idle(frame: FrameType | None, threads: Collection[int]) -> bool:
-    if frame is None:
+def _is_idle(frame: FrameType | None, threads: Collection[int], *, plain: bool) -> bool:
+    if frame is None or frame.f_globals is not vars(threading):
         return False
-    names = [each.f_code.co_qualname for each, _ in islice(walk_stack(frame), 5)]
-    if frame.f_code.co_name == "select" and names[1:2] == ["BaseEventLoop._run_once"]:  # it may await a thread's call
-        return True
-    if frame.f_globals is not vars(threading) or "Thread.start" in names:
-        return False
-    awaited = frame.f_locals.get("self")
-    if isinstance(awaited, threading.Condition):  # one that is notified may not have woken yet
-        return frame.f_locals.get("waiter") in tuple(vars(awaited).get("_waiters", ()))
-    return frame.f_code.co_name in {"join", "_wait_for_tstate_lock"} and getattr(awaited, "ident", None) in threads
+    awaited, names = frame.f_locals.get("self"), {*map(_name, islice(walk_stack(frame), 6))}
+    if not isinstance(awaited, threading.Condition):
+        return "Thread.join" in names and getattr(awaited, "ident", None) in threads
+    is_woken = frame.f_locals.get("waiter") not in tuple(vars(awaited).get("_waiters", ()))
+    return not (is_woken or "Thread.start" in names) and bool(
+        names & (_FOR_FUTURES | _FOR_ORDERS if plain else _FOR_FUTURES)
+    )
+
+
+def _name(place: tuple[FrameType, int]) -> str:
+    """The name of a frame's function, if it is one of Python's for threads."""
+    is_pythons = place[0].f_globals.get("__name__") in {"threading", "queue", Future.__module__}
+    return place[0].f_code.co_qualname if is_pythons else ""
