@@ -179,9 +179,15 @@ async def parked(link: Link) -> AsyncGenerator[tuple[Parked, Callable[[], None]]
     depth = await link.passive(PARKED)  # bounds the loop, because replayed messages may be parked again
     if depth and not depth.known:
         raise Unreachable(f"the queue {PARKED} does not answer: see `rabbitmqctl list_unresponsive_queues`")
-    async with aclosing(link.first(PARKED, depth.messages if depth else 0)) as messages:
+    left = depth.messages if depth else 0
+    async with aclosing(link.first(PARKED, left)) as messages:
         async for got, remove in messages:
+            left -= 1
             yield _read(got), remove
+    if left:
+        raise Refused(
+            f"another program is reading {PARKED}, and has hidden {left} of its messages: run the command again"
+        )
 
 
 def oldest_first(messages: Sequence[Got]) -> list[Got]:

@@ -32,6 +32,11 @@ REPORTS = FAILED, REVOKED, SUCCEEDED, FIND_CANCELS = tuple(
     f"celery-{name}" for name in ("failed", "revoked", "succeeded", "find-cancels")
 )
 """The handlers that tell Celery of the outcomes that only Rota knows. They are not tasks, but they use the tasks' default queue."""
+MOST_TWINS = 20
+"""The most live jobs with one task id that a revoke can cancel.
+
+Further ones are discarded only by the workers that have received the revoke.
+"""
 _DEPTH = 2
 """The depth to which arguments are searched for a task. An `on_dead` job has the dead task in `dead.args`."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import IdRange, id_range, short
-from rota.sched.model.celery_tasks import task_of
+from rota.sched.model.celery_tasks import MOST_TWINS, task_of
 from rota.sched.model.limits.held import is_paused
 from rota.sched.store.common.limits.admission import add_causes
 from rota.sched.store.views import Filter
@@ -73,25 +73,25 @@ def find_job(store: Finding, text: str, sender: Sender | None = None, *, tasks: 
 
 
 def _jobs_of_task(store: Any, key: str) -> Steps[Sequence[str]]:
-    """Like `jobs_with_key`, but follows a Celery task whose retry has become another job (`contrib/celery/sending.py`).
+    """Like `jobs_with_key`, but follows a Celery task whose job has ended (`contrib/celery/sending.py`).
 
-    The keys `ID` and `ID#2` then take turns, so this returns the job that was the last to start.
+    Its retries and further sends get the first free one of the keys `ID`, `ID#2` and so on. So this returns the first of
+    their jobs that is alive, or else the one that was the last to start.
     """
-    ids: Sequence[str] = yield from store.jobs_with_key(key)
-    for other in (yield from store.jobs_with_key(f"{key}#2")):
-        start, task = yield from _last_start(store, other)
-        if task == key and (not ids or start > (yield from _last_start(store, ids[0]))[0]):
-            return [other]
-    return ids
-
-
-def _last_start(store: Any, job_id: str) -> Steps[tuple[str, str]]:
-    """When a job has last started, by the store's clock, and the id of its task. A job that has not ended sorts last."""
-    for kind in ("job", "run", "dead", "history"):  # the order in which a job moves
-        for row in (yield from store.rows(kind, Filter(jobs=[job_id], limit=1))):
-            end = row.get("ended_at") or row.get("died_at")
-            return min(row.get("claimed_at") or end, end) if end else "~", task_of(row).id
-    return "", ""
+    found: list[str] = [*(yield from store.jobs_with_key(key))]
+    while 0 < len(found) < MOST_TWINS and (more := (yield from store.jobs_with_key(f"{key}#{len(found) + 1}"))):
+        found += more
+    starts: dict[str, str] = {}
+    for job_id in found if len(found) > 1 else ():
+        if (yield from store.has_future(job_id)):
+            return [job_id]
+        one = Filter(jobs=[job_id], limit=1)
+        for row in (yield from store.rows("dead", one)) or (yield from store.rows("history", one)):
+            end = row.get("ended_at") or row["died_at"]
+            starts |= {job_id: min(row.get("claimed_at") or end, end)} if task_of(row).id == key else {}
+        if not starts:  # the key is no task's
+            break
+    return [max(starts, key=starts.__getitem__)] if starts else found[:1]
 
 
 # Labels for lists. Their cost depends on the length of the list, and not on the size of the store.

@@ -9,6 +9,7 @@ from contextlib import aclosing
 import pika
 import pytest
 from rota.cli.main import app
+from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import body_limit
 from rota.sched.broker.parked import parked, replay, traced
 from rota.sched.broker.rabbitmq import Publisher
@@ -113,6 +114,21 @@ async def test_a_listing_leaves_the_order_of_a_replay_as_it_is(broker_url, rota)
         assert [row["id"] for row in await rota("list", "--json", "--limit", str(limit))] == ids[:limit]
     await until_async(lambda: ready(broker_url, PARKED) == 70, "all to be in the queue")
     assert [row["id"] for row in await rota("replay", "--all", "--json")] == ids
+
+
+async def test_a_command_says_that_another_reader_has_hidden_messages_from_it(broker_url, monkeypatch):
+    publisher = Publisher(broker_url, "test")
+    await publisher.start(BOUND)
+    await publisher.declare()
+    with channel(broker_url) as other:
+        for _ in range(2):
+            other.basic_publish(PARKED, "", b"{}")
+        await until_async(lambda: ready(broker_url, PARKED) == 2, "both to be in the queue")
+        first = publisher.first
+        monkeypatch.setattr(publisher, "first", lambda *args: (other.basic_get(PARKED), first(*args))[1])
+        with pytest.raises(Refused, match="has hidden 1 of its messages"):
+            _ = [each async for each in parked(publisher)]
+    await publisher.close()
 
 
 async def test_an_interrupted_replay_loses_no_message(broker_url):

@@ -41,6 +41,15 @@ def test_a_client_can_submit_and_nothing_else(store_url):
         db.execute("delete from rota.run")
 
 
+def test_a_client_can_need_a_key_that_looks_like_that_of_a_retried_task(store_url):
+    with Client.open(trust.as_role("client", store_url)) as client, Client.open(store_url) as owner:
+        first, _ = (client.submit(send.call(n=1), key=key) for key in ("x", "x#2"))
+        waiters = [client.submit(send.call(n=2), needs=["x"])]
+        owner.cancel(first)
+        waiters.append(client.submit(send.call(n=2), needs=["x"]))
+        assert [member.job_id for waiter in waiters for member in owner.members(waiter)] == [first.id] * 2
+
+
 def test_a_reader_can_explain_a_dead_run(store_url):
     with Client.open(store_url) as client, psycopg.connect(store_url, autocommit=True) as db:
         job = client.submit(send.call(n=1)).id

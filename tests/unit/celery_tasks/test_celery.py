@@ -770,6 +770,36 @@ def test_the_retry_of_a_task_can_be_paused_and_moved_by_the_id_of_the_task(celer
     assert outcomes(box.advance("1m")) == ["succeeded"]
 
 
+@pytest.mark.parametrize("submitted", ["before", "after"])
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_job_that_needs_a_task_waits_for_its_retries(celery, start, fails, submitted):
+    @celery.task(bind=True, shared=False, max_retries=3)
+    def count(self, n):
+        if n < 3 or fails:
+            raise self.retry(args=[n + 1], countdown=60)
+
+    box, result = start(), count.apply_async([0], task_id="count")
+    if submitted == "after":
+        box.advance("1s")
+    job = box.client.submit(Call("nowhere", {}, "other"), needs=[result.id])
+    box.advance("30s")
+    assert box.client.get(job).needs
+    box.advance("1h")
+    assert bool(box.client.get(job).needs) == fails
+
+
+def test_the_id_of_a_task_that_was_sent_twice_names_each_live_job_in_turn(celery, start):
+    @celery.task(bind=True, shared=False)
+    def count(self, n):
+        raise self.retry(args=[n + 1], countdown=3600)
+
+    box = start()
+    for countdown in (3600, 0):
+        count.apply_async([0], task_id="same", countdown=countdown)
+    box.advance("1s")
+    assert [box.client.cancel("same").nothing for _ in range(3)] == [False, False, True]
+
+
 def test_a_wait_for_the_id_of_a_task_outlasts_a_retry_as_another_job(celery, start, monkeypatch):
     @celery.task(bind=True, shared=False, max_retries=2)
     def count(self, n):

@@ -1,4 +1,4 @@
-"""Cancels the jobs of revoked and purged tasks, and passes a cancel or a pause on to the jobs that continue a task."""
+"""Cancels the jobs of revoked and purged tasks, and passes a cancel, a pause and waiters on to the jobs that continue a task."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from rota.sched.client import default
 from rota.sched.model.celery_tasks import REPORTS, REVOKED
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.waits import waits_for
+from rota.sched.store.common.needs.submit import share_waiters
+from rota.sched.store.optional import Needs, lacks
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -102,17 +104,25 @@ def held_back(job_id: str, own: Sequence[sending.Sent]) -> Sequence[sending.Sent
 
 
 def pass_on_changes(job_id: str, task_ids: Collection[str]) -> None:
-    """Revokes or pauses the jobs that continue a task, such as a retry, if that has happened to the task's running job."""
+    """Revokes or pauses the jobs that continue a task, such as a retry, if that has happened to the task's running job.
+
+    The jobs that need the running one also wait for these.
+    """
     client = default.clients_of(None).blocking
+    if not lacks(client.store, Needs) and (others := _jobs_of(task_ids) - {job_id}):
+        client.run(share_waiters(client.store, job_id, others))
     runs = client.get(job_id).runs
     if any(run["cancel_reason"] for run in runs):
         for task_id in task_ids:
             revoke(task_id, terminate=False)
     elif pause := _pause_of(runs):
-        jobs = {row.get("job_id") or row["id"] for task_id in task_ids for row in sending.rows_of(task_id)}
-        for other in jobs - {job_id}:
+        for other in _jobs_of(task_ids) - {job_id}:
             with suppress(NotFound):  # it has ended
                 client.pause(other, **pause)
+
+
+def _jobs_of(task_ids: Collection[str]) -> set[str]:
+    return {row.get("job_id") or row["id"] for task_id in task_ids for row in sending.rows_of(task_id)}
 
 
 def _pause_of(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:

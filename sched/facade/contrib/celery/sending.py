@@ -25,7 +25,7 @@ from rota.sched.base.errors import Conflict, NotFound, Superseded, Unreachable, 
 from rota.sched.base.sizes import highest_limit
 from rota.sched.client import default
 from rota.sched.handlers.context import CURRENT, current_run
-from rota.sched.model.celery_tasks import REVOKED, name_of
+from rota.sched.model.celery_tasks import MOST_TWINS, REVOKED, name_of
 from rota.sched.model.job import Call
 from rota.sched.model.order import Continuing
 from rota.sched.model.policy import given
@@ -41,11 +41,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 log = logging.getLogger("rota.celery")
 
-MOST_TWINS = 20
-"""The most live jobs with one task id that a revoke can cancel.
-
-Further ones are discarded only by the workers that have received the revoke.
-"""
 _LOOK_FIRST = (
     "look for the task in `rota jobs` and `rota runs`. If you send it again, it may run twice, even with the same id"
 )

@@ -24,7 +24,7 @@ from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.common.needs.graph import Edges, abandoned, above, reached
 from rota.sched.store.common.order import refuse_later_members
 from rota.sched.store.optional import Needs, lacks
-from rota.sched.store.transaction import Transaction
+from rota.sched.store.transaction import Transaction, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -77,6 +77,17 @@ def with_members(
 ) -> Transaction[list[JobRef | Refused]]:
     """Stores jobs with their members. The transaction raises Refused if a member cannot be stored."""
     return Transaction("submit", lambda: _Submit(store, repeated, own_transaction).all(jobs), pinned=True)
+
+
+@transaction(pinned=True)
+def share_waiters(store: Any, job_id: str, others: Collection[str]) -> Steps[None]:
+    """Makes the jobs that need a running job also wait for the stored jobs that continue it."""
+    there: Sequence[Edge] = yield from store.edges_to([job_id, *others])
+    known = {(edge.waiter, edge.member) for edge in there}
+    pairs = [(edge, other) for edge in there if edge.member == job_id for other in others]
+    edges = [edge._replace(place=ADDED, member=other, own=False, leaf=False) for edge, other in pairs]
+    if new := [edge for edge in edges if (edge.waiter, edge.member) not in known]:
+        yield from store.add_edges(new)
 
 
 def keeping_needs(store: Any) -> Any:
