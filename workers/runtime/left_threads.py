@@ -104,6 +104,10 @@ def threads_of(attempt: object) -> list[Work]:
     ]
 
 
+def is_own_or_done(future: Any, attempt: object) -> bool:
+    return _WORK.get(future, (None,))[0] is attempt or (isinstance(future, Future) and _DONE(future))
+
+
 def working_for(attempt: Any, *, failed: bool) -> Iterator[Work]:
     for work, (owner, awaited) in _WORK.copy().items():
         if owner is attempt and (awaited or failed) and _is_working(work) and not _is_idle(work):

@@ -8,13 +8,13 @@ comes.
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from contextvars import Context
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
-from rota.sched.base.durations import seconds_between
 from rota.sched.handlers.exceptions import NoRetry, NoSignal, Suspend
 from rota.sched.model.attempts import entry
 from rota.sched.model.steps import Step
@@ -48,6 +48,8 @@ _CUTS_OFF = (
 )
 LOCK_SECONDS, NAP_SECONDS = 1.0, (5.0, 600.0)
 """A run waits this long in the worker for a lock. Then it sleeps, but only for a time in this range, and tries again."""
+_SHARE = 0.1
+"""Threads keep an attempt awake for at most this part of its timeout, which the steps after the wait may need."""
 _MANY, _LOOKS = 20, 200
 """Of more parked calls, only the oldest looks often. The others share this many looks a second, or they would starve the steps."""
 
@@ -63,8 +65,8 @@ class Parking:
         self._looked = self._since = self._busy_at = 0.0
         """When the tasks may be checked next, since when no step has run, and when something last kept the run awake."""
         self._warned = False
-        self._patient_until = -1, 0.0
-        """The steps' count of changes, and how long the run stays awake for a thread while that count stays the same."""
+        self._held, self._held_since = 0.0, (-1, 0.0)
+        """The seconds for which threads have kept the attempt awake, and since when they do, with the count of changes then."""
         self._in_sandbox = not lacks(steps.store, Throwaway)
         self.tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
         self.watched: WeakSet[asyncio.Task[Any]] = WeakSet()
@@ -183,31 +185,21 @@ class Parking:
         return thread_works(self._attempt, self._steps.thread, {call.thread for call in parked})
 
     def _waits_for_thread(self, call: Call) -> bool:
-        """Whether the run stays awake for a thread that works. It does so only for a while, because the thread may never end.
-
-        No wait ends in the worker for this reason, or the time would count towards the timeout of the following steps.
-        """
-        if (
-            not self._thread_works()
-            or self._for_limit()
-            or self.stopping
-            or any(map(self._is_due, self._parked.copy().items()))
-        ):
+        """Whether the run stays awake for a thread that works. It does so only for a while, because the thread may never end."""
+        if not self._thread_works() or self._for_limit() or self.stopping:
             return False
         now, changes = time.monotonic(), self._steps.changes
-        if changes != self._patient_until[0]:
-            self._patient_until = changes, now + min(branches.PATIENCE, (self._steps.deadline - now) / 2)
-        if now > self._patient_until[1] and not self._warned:
+        if changes != self._held_since[0]:
+            self._held_since = changes, now
+        elif self._busy_at > self._held_since[1]:
+            self._held += now - self._busy_at
+        if now - self._held_since[1] < branches.PATIENCE and self._held < _SHARE * (self._attempt.timeout or math.inf):
+            self._busy_at = time.monotonic()
+            return True
+        if not self._warned:
             self._warned = True
             log.warning(_CUTS_OFF, self._attempt.run.key, call.name)
-        return now <= self._patient_until[1]
-
-    def _is_due(self, parked: tuple[Call, Step | Halt | None]) -> bool:
-        """Whether a call would surely wake the run at once."""
-        call, why = parked
-        if isinstance(why, Step):
-            return why.until is not None and call.began + seconds_between(why.begun_at, why.until) <= time.monotonic()
-        return self._due.get(call, 0) <= time.monotonic()
+        return False
 
     def _for_limit(self) -> bool:
         """Whether a step's error has to reach the handler's limit or breaker, which only the end of the attempt does."""

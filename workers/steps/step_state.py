@@ -64,7 +64,7 @@ class StepState:
             raise UsageError("a Celery task cannot have steps or waits: write a Rota handler, and submit it")
         self.attempt, self.pools, self.store = attempt, pools, keeping_steps(pools.store)
         pools.step_commits = pools.step_commits or StepCommits(pools)
-        self.deadline, self.thread = deadline, thread
+        self._deadline, self.thread = deadline, thread
         self.stored: dict[str, Step] | None = None if attempt.run.returned else {}
         self.branches: Branches | None = None
         self._lock = asyncio.Lock()
@@ -153,7 +153,7 @@ class StepState:
             )
         if attempt.cancelled:
             raise self.refuse(asyncio.CancelledError())
-        if time.monotonic() > self.deadline:
+        if time.monotonic() > self._deadline:
             raise self.refuse(attempt.timed_out(), self.failures.blame(TimeoutError()))
 
     def await_cancelled(self, me: Call, calls: Callable[[], Iterable[CallState]]) -> Work[None]:

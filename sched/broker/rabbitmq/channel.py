@@ -41,6 +41,7 @@ class Calls:
     """
 
     raw: Channel
+    _getting: Callable[[Any], None] | None = None
 
     def __init__(self, wire: Wire) -> None:
         self.wire = wire
@@ -87,11 +88,26 @@ class Calls:
                 route = names.inward_route(method.exchange, method.routing_key)
                 done(Got(method.delivery_tag, properties, body, *route))
 
-            raw.add_callback(guarded(lambda _: done(None)), [spec.Basic.GetEmpty])
+            if self._getting is None:  # pika would keep each further callback, and compare it with all others
+                empty = guarded(lambda _: self._getting and self._getting(None))
+                raw.add_callback(empty, [spec.Basic.GetEmpty], one_shot=False)
+            self._getting = done
             self.cast(raw.basic_get, queue=queue, callback=take)
 
         got: Got | None = await self.answer(start)
         return got
+
+    async def remove(self, queue: str, tag: int) -> None:
+        """Acknowledges a fetched message, and waits until its queue has taken that. Raises Unreachable.
+
+        A quorum queue holds back acks that come in a burst, and forgets them if the channel closes. It answers a fetch only
+        after them. A message that this fetch gets returns to the queue when the channel closes.
+        """
+        try:
+            self.cast(self.raw.basic_ack, delivery_tag=tag)
+            await self.get(queue)
+        except ChannelGone as gone:
+            raise Unreachable(f"the queue {queue} can no longer be read ({gone}): run the command again") from gone
 
     async def probe(self, exchange: str, key: str, *, patient: bool = False, **properties: Any) -> Publish:
         """Publishes an empty test message, and waits for the outcome. The channel has to be in confirm mode."""

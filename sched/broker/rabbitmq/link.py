@@ -155,7 +155,12 @@ class BrokerLink:
             except ChannelGone as gone:
                 raise NotFound(f"the queue {queue} cannot be read: {gone}") from gone
             for got in oldest_first(found):  # RabbitMQ has put back those of earlier readers in any order
-                yield got, partial(calls.cast, calls.raw.basic_ack, delivery_tag=got.tag)
+                removed: set[int] = set()
+                try:
+                    yield got, partial(removed.add, got.tag)
+                finally:
+                    if removed:
+                        await calls.remove(queue, got.tag)
 
     async def passive(self, queue: str) -> Depth | None:
         async with self._declare() as declarer:

@@ -116,6 +116,23 @@ async def test_a_listing_leaves_the_order_of_a_replay_as_it_is(broker_url, rota)
     assert [row["id"] for row in await rota("replay", "--all", "--json")] == ids
 
 
+async def test_a_drop_removes_each_message_that_it_reports(broker_url, rota):
+    """A quorum queue holds back acks that come in a burst, and forgets them if their channel closes."""
+    publisher = Publisher(broker_url, "test")
+    await publisher.start(BOUND)
+    await publisher.declare()
+    await publisher.close()
+    with channel(broker_url) as publishing:
+        for _ in range(200):
+            publishing.basic_publish(PARKED, "", b"{}")
+        await until_async(lambda: ready(broker_url, PARKED) == 200, "all to be in the queue")
+        assert len(await rota("drop", "--all", "--json")) == 200
+        publishing.basic_publish(PARKED, "", b"{}", pika.BasicProperties(message_id="last"))
+    await until_async(lambda: ready(broker_url, PARKED), "a further message")
+    assert [row["id"] for row in await rota("list", "--json")] == ["last"]
+    await until_async(lambda: ready(broker_url, PARKED) == 1, "it to be back")
+
+
 async def test_a_command_says_that_another_reader_has_hidden_messages_from_it(broker_url, monkeypatch):
     publisher = Publisher(broker_url, "test")
     await publisher.start(BOUND)
@@ -129,6 +146,7 @@ async def test_a_command_says_that_another_reader_has_hidden_messages_from_it(br
         with pytest.raises(Refused, match="has hidden 1 of its messages"):
             _ = [each async for each in parked(publisher)]
     await publisher.close()
+    await until_async(lambda: ready(broker_url, PARKED) == 2, "both to be back")  # or the next test would get them
 
 
 async def test_an_interrupted_replay_loses_no_message(broker_url):

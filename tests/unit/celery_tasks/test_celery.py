@@ -788,6 +788,20 @@ def test_a_job_that_needs_a_task_waits_for_its_retries(celery, start, fails, sub
     assert bool(box.client.get(job).needs) == fails
 
 
+def test_a_job_that_needs_a_task_waits_for_no_other_send_of_its_id(celery, start):
+    @celery.task(bind=True, shared=False)
+    def count(self, n):
+        if not n:
+            raise self.retry(args=[1], countdown=1)
+
+    box = start()
+    for countdown in (0, 3600):
+        count.apply_async([0], task_id="same", countdown=countdown)
+    job = box.client.submit(Call("nowhere", {}, "other"), needs=["same"])
+    box.advance("1m")
+    assert not box.client.get(job).needs
+
+
 def test_the_id_of_a_task_that_was_sent_twice_names_each_live_job_in_turn(celery, start):
     @celery.task(bind=True, shared=False)
     def count(self, n):

@@ -1,10 +1,12 @@
 """A sync run sleeps only when none of its threads works."""
 
 import asyncio
+import queue
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor, as_completed, wait
+from concurrent.futures import Future, ThreadPoolExecutor, as_completed, wait
 from contextlib import suppress
+from functools import partial
 
 import pytest
 from asgiref.sync import sync_to_async
@@ -14,25 +16,36 @@ from rota.workers.steps.tasks import branches
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import outcomes
-from tests.waiting import BOUND
+from tests.waiting import BOUND, until
 
 start = test_steps.start
+WORK = {
+    "a loop": lambda: asyncio.run(asyncio.sleep(0.2)),
+    "a future": lambda: wait([Future()], 0.2),
+    "a semaphore": lambda: threading.Semaphore(0).acquire(timeout=0.2),
+    "a timer": int,
+}
 
 
 @pytest.mark.parametrize(
     "asker",
-    ["the handler", "a pool", "a plain thread", "a queued call", "a woken thread", "a timer", "a loop", "a semaphore"],
+    [
+        "the handler",
+        "a pool",
+        "a plain thread",
+        "a queued call",
+        "a woken thread",
+        "a timer",
+        "a loop",
+        "a semaphore",
+        "a future",
+    ],
 )
 def test_a_thread_that_is_on_its_way_to_a_step_keeps_the_run_awake(start, asker):
     asked = []
 
     def ask(ctx):
-        if asker == "a loop":
-            asyncio.run(asyncio.sleep(0.2))
-        elif asker == "a semaphore":
-            threading.Semaphore(0).acquire(timeout=0.2)
-        elif asker != "a timer":
-            time.sleep(0.05)
+        WORK.get(asker, partial(time.sleep, 0.05))()
         ctx.step("ask", asked.append, asker)
 
     def flow(ctx: Context):
@@ -95,7 +108,7 @@ def test_a_thread_that_may_be_blocked_delays_the_sleep_only_for_a_while(start, c
     assert (outcomes(box), caplog.text.count("still works outside the steps")) == (["sleep"], 1)
 
 
-def test_a_sleep_that_a_thread_has_kept_in_the_worker_ends_in_a_new_attempt(start, caplog):
+def test_a_thread_leaves_most_of_the_timeout_to_the_steps_after_a_sleep(start, caplog):
     def poll(ended):
         while not ended:
             time.sleep(0.01)
@@ -103,13 +116,25 @@ def test_a_sleep_that_a_thread_has_kept_in_the_worker_ends_in_a_new_attempt(star
     def flow(ctx: Context):
         threading.Thread(target=poll, args=[ended := []]).start()
         try:
-            ctx.sleep("rest", 0.2)
+            for n in range(100):
+                ctx.sleep(str(n), 0.15)
         finally:
             ended.append(True)
 
-    box, _ = start(flow)
-    box.advance("1s")
-    assert (outcomes(box), "still works" in caplog.text) == (["sleep", "succeeded"], False)
+    box, _ = start(flow, timeout=4)
+    assert (outcomes(box), caplog.text.count("still works")) == (["sleep"], 1)
+
+
+def test_a_signal_reaches_a_handler_that_gives_its_waiting_thread_a_timeout(start):
+    def flow(ctx: Context):
+        answers = queue.Queue()
+        threading.Thread(target=lambda: answers.put(ctx.wait_for("go"))).start()
+        until(lambda: ctx.app.client.get(ctx.job_id).steps)
+        ctx.app.client.signal(ctx.job_id, "go", "yes")
+        return answers.get(timeout=BOUND)
+
+    box, job = start(flow)
+    assert (outcomes(box), box.client.wait(job, timeout=0)) == (["succeeded"], "yes")
 
 
 @pytest.mark.parametrize("decorated", [False, True])

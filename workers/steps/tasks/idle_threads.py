@@ -15,12 +15,13 @@ from itertools import islice
 from traceback import walk_stack
 from typing import TYPE_CHECKING, Any
 
-from rota.workers.runtime.left_threads import threads_of
+from rota.workers.runtime.left_threads import is_own_or_done, threads_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection
     from types import FrameType
 
+_OF_PYTHON = {"threading", "queue", Future.__module__}
 _FOR_FUTURES = {"Future.result", "Future.exception", "wait", "as_completed"}
 _FOR_ORDERS = {"Event.wait", "Queue.get"}
 
@@ -38,7 +39,7 @@ def thread_works(attempt: Any, own: int, parked: Collection[int]) -> bool:
     frames = sys._current_frames()  # noqa: SLF001 - documented
     # Two passes over the same frames, because a thread can give work to another one, and then become idle.
     return not all(
-        all(_is_idle(frames.get(each), threads, plain=threads[each]) for each in others)
+        all(_is_idle(frames.get(each), attempt, threads, plain=threads[each]) for each in others)
         and _threads(attempt, own) == threads
         for _ in range(2)
     )
@@ -60,19 +61,18 @@ def _threads(attempt: Any, own: int) -> dict[int, bool] | None:
     return {thread: False for _, thread in places if thread} | plain | {own: False}
 
 
-def _is_idle(frame: FrameType | None, threads: Collection[int], *, plain: bool) -> bool:
+def _is_idle(frame: FrameType | None, attempt: Any, threads: Collection[int], *, plain: bool) -> bool:
     if frame is None or frame.f_globals is not vars(threading):
         return False
-    awaited, names = frame.f_locals.get("self"), {*map(_name, islice(walk_stack(frame), 6))}
+    frames = (each for each, _ in islice(walk_stack(frame), 6) if each.f_globals.get("__name__") in _OF_PYTHON)
+    awaited, places = frame.f_locals.get("self"), {each.f_code.co_qualname: each for each in frames}
     if not isinstance(awaited, threading.Condition):
-        return "Thread.join" in names and getattr(awaited, "ident", None) in threads
-    is_woken = frame.f_locals.get("waiter") not in tuple(vars(awaited).get("_waiters", ()))
-    return not (is_woken or "Thread.start" in names) and bool(
-        names & (_FOR_FUTURES | _FOR_ORDERS if plain else _FOR_FUTURES)
-    )
-
-
-def _name(place: tuple[FrameType, int]) -> str:
-    """The name of a frame's function, if it is one of Python's for threads."""
-    is_pythons = place[0].f_globals.get("__name__") in {"threading", "queue", Future.__module__}
-    return place[0].f_code.co_qualname if is_pythons else ""
+        return "Thread.join" in places and getattr(awaited, "ident", None) in threads
+    if "Thread.start" in places or frame.f_locals.get("waiter") not in tuple(
+        vars(awaited).get("_waiters", ())
+    ):  # it is woken
+        return False
+    for name in places.keys() & _FOR_FUTURES:
+        futures = tuple(places[name].f_locals.get("fs") or [places[name].f_locals.get("self")])
+        return all(is_own_or_done(each, attempt) for each in futures)
+    return plain and bool(places.keys() & _FOR_ORDERS)

@@ -17,7 +17,7 @@ from rota.sched.store.common.needs.submit import share_waiters
 from rota.sched.store.optional import Needs, lacks
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
 PAUSE_SECONDS = 5.0
 
@@ -103,26 +103,33 @@ def held_back(job_id: str, own: Sequence[sending.Sent]) -> Sequence[sending.Sent
     return [replace(sent, eta=max(sent.eta or earliest, earliest)) for sent in own]
 
 
-def pass_on_changes(job_id: str, task_ids: Collection[str]) -> None:
+def pass_on_changes(job_id: str, own: Sequence[sending.Sent]) -> None:
     """Revokes or pauses the jobs that continue a task, such as a retry, if that has happened to the task's running job.
 
     The jobs that need the running one also wait for these.
     """
     client = default.clients_of(None).blocking
-    if not lacks(client.store, Needs) and (others := _jobs_of(task_ids) - {job_id}):
+    if (others := _jobs_of(own) - {job_id}) and not lacks(client.store, Needs):
         client.run(share_waiters(client.store, job_id, others))
     runs = client.get(job_id).runs
     if any(run["cancel_reason"] for run in runs):
-        for task_id in task_ids:
+        for task_id in {sent.task_id for sent in own}:
             revoke(task_id, terminate=False)
     elif pause := _pause_of(runs):
-        for other in _jobs_of(task_ids) - {job_id}:
+        for other in others:
             with suppress(NotFound):  # it has ended
                 client.pause(other, **pause)
 
 
-def _jobs_of(task_ids: Collection[str]) -> set[str]:
-    return {row.get("job_id") or row["id"] for task_id in task_ids for row in sending.rows_of(task_id)}
+def _jobs_of(own: Sequence[sending.Sent]) -> set[str]:
+    """The jobs that store these messages, without other sends of the same ids. A repeated task's message may be stored already."""
+    marks = [messages.headers_of(sent.call.args, "properties") for sent in own]
+    known = {(name, mark[name]) for mark in marks for name in ("sent", "by") if name in mark}
+    rows = (row for task_id in {sent.task_id for sent in own} for row in sending.rows_of(task_id))
+    found = ((row, messages.headers_of(row["args"], "properties")) for row in rows)
+    return {
+        row.get("job_id") or row["id"] for row, its in found if any(its.get(name) == value for name, value in known)
+    }
 
 
 def _pause_of(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:

@@ -166,8 +166,7 @@ def _send_rest(sender: Sender, own: Sequence[Sent]) -> None:
     elif rest:
         sending.submit(rest, repeated=sender.repeats)
     if continuing:
-        ids = {sent.task_id for sent in continuing}
-        sending.despite_outage(partial(cancels.pass_on_changes, sender.ctx.job_id, ids))
+        sending.despite_outage(partial(cancels.pass_on_changes, sender.ctx.job_id, continuing))
 
 
 def _read(task: Any, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:
