@@ -33,9 +33,10 @@ def path(broker_url: str, queue: str = QUEUE) -> str:
 
 @contextmanager
 def channel(broker_url: str) -> Iterator[BlockingChannel]:
-    """A channel on a new connection."""
+    """A channel on a new connection. It waits for confirms, because RabbitMQ may drop other messages when it closes."""
     with pika.BlockingConnection(pika.URLParameters(broker_url)) as connection:
-        yield connection.channel()
+        (opened := connection.channel()).confirm_delivery()
+        yield opened
 
 
 def ready(broker_url: str, *queues: str) -> int | None:

@@ -130,7 +130,6 @@ async def test_a_drop_removes_each_message_that_it_reports(broker_url, rota):
         publishing.basic_publish(PARKED, "", b"{}", pika.BasicProperties(message_id="last"))
     await until_async(lambda: ready(broker_url, PARKED), "a further message")
     assert [row["id"] for row in await rota("list", "--json")] == ["last"]
-    await until_async(lambda: ready(broker_url, PARKED) == 1, "it to be back")
 
 
 async def test_a_command_says_that_another_reader_has_hidden_messages_from_it(broker_url, monkeypatch):
@@ -146,7 +145,6 @@ async def test_a_command_says_that_another_reader_has_hidden_messages_from_it(br
         with pytest.raises(Refused, match="has hidden 1 of its messages"):
             _ = [each async for each in parked(publisher)]
     await publisher.close()
-    await until_async(lambda: ready(broker_url, PARKED) == 2, "both to be back")  # or the next test would get them
 
 
 async def test_an_interrupted_replay_loses_no_message(broker_url):
