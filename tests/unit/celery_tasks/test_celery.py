@@ -755,6 +755,23 @@ def test_the_id_of_a_task_names_neither_a_former_task_nor_the_job_that_has_passe
     assert states == ["dead", "succeeded", "cancelled"]
 
 
+@pytest.mark.parametrize("way", ["retry", "replace", "chain"])
+def test_a_task_that_is_cancelled_in_its_attempt_sends_no_job_that_continues_it(celery, start, way):
+    @celery.task(bind=True, shared=False)
+    def count(self, n):
+        if n:
+            return n
+        box.client.cancel(self.request.id)
+        if way == "retry":
+            raise self.retry(args=[1], countdown=0)
+        return self.replace(count.si(1) if way == "replace" else count.si(1) | count.si(2))
+
+    box, result = start(), count.delay(0)
+    box.run_due()
+    assert [run.outcome for run in box.runs if run.handler == name_of(count.name)] == ["cancelled"]
+    assert box.client.get(result.id).state == "cancelled"
+
+
 def test_the_retry_of_a_task_can_be_paused_and_moved_by_the_id_of_the_task(celery, start):
     @celery.task(bind=True, shared=False)
     def count(self, n):

@@ -95,9 +95,15 @@ def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
             sending.report_revoked(arguments, reason, f"{REVOKED}:{job_id}")
 
 
+def cancel_reason(job_id: str) -> str | None:
+    """The reason for which a user has cancelled a running job, if one has."""
+    return next((run["cancel_reason"] for run in default.clients_of(None).blocking.get(job_id).runs), None)
+
+
 def held_back(job_id: str, own: Sequence[sending.Sent]) -> Sequence[sending.Sent]:
-    """If a task's job is paused, this delays the jobs that continue it, so that `pass_on_changes` comes first."""
-    if not (own and _pause_of(default.clients_of(None).blocking.get(job_id).runs)):
+    """If a task's job is paused or cancelled, this delays the jobs that continue it, so that `pass_on_changes` comes first."""
+    runs = default.clients_of(None).blocking.get(job_id).runs if own else ()
+    if not (_pause_of(runs) or any(run["cancel_reason"] for run in runs)):
         return own
     earliest = datetime.now(UTC) + timedelta(seconds=PAUSE_SECONDS)
     return [replace(sent, eta=max(sent.eta or earliest, earliest)) for sent in own]
