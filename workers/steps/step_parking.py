@@ -8,7 +8,6 @@ comes.
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from contextvars import Context
 from datetime import datetime
@@ -29,7 +28,7 @@ from rota.workers.steps.step_failures import watchers
 from rota.workers.steps.step_outcomes import go_on
 from rota.workers.steps.tasks import branches
 from rota.workers.steps.tasks.branches import LOOK_SECONDS
-from rota.workers.steps.tasks.idle_threads import thread_works
+from rota.workers.steps.tasks.idle_threads import patient_until, thread_works
 
 if TYPE_CHECKING:
     from rota.sched.store.transaction import Work
@@ -48,8 +47,6 @@ _CUTS_OFF = (
 )
 LOCK_SECONDS, NAP_SECONDS = 1.0, (5.0, 600.0)
 """A run waits this long in the worker for a lock. Then it sleeps, but only for a time in this range, and tries again."""
-_SHARE = 0.1
-"""Threads keep an attempt awake for at most this part of its timeout, which the steps after the wait may need."""
 _MANY, _LOOKS = 20, 200
 """Of more parked calls, only the oldest looks often. The others share this many looks a second, or they would starve the steps."""
 
@@ -65,8 +62,10 @@ class Parking:
         self._looked = self._since = self._busy_at = 0.0
         """When the tasks may be checked next, since when no step has run, and when something last kept the run awake."""
         self._warned = False
-        self._held, self._held_since = 0.0, (-1, 0.0)
-        """The seconds for which threads have kept the attempt awake, and since when they do, with the count of changes then."""
+        self._held_since = -1, 0.0
+        """The count of the steps' changes, and since when a thread has kept the run awake with that count."""
+        self._resumes_in = 0.0
+        """Set if new steps have used the time that a thread could get, so that only a new attempt can wait for it."""
         self._in_sandbox = not lacks(steps.store, Throwaway)
         self.tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
         self.watched: WeakSet[asyncio.Task[Any]] = WeakSet()
@@ -171,7 +170,7 @@ class Parking:
                     if tasks and tasks.tree.born > 1 and not shut
                     else None
                 )
-                self._steps.halt(self._halt(most, rests, stopping=stopping))
+                self._steps.halt(self._halt(self._resumes_in or most, rests, stopping=stopping))
         if tasks and look and self._attempt.halt:
             tasks.suspend(look)
             for task in [each for each in self.tasks if each.done() and not each.cancelled()]:
@@ -191,11 +190,12 @@ class Parking:
         now, changes = time.monotonic(), self._steps.changes
         if changes != self._held_since[0]:
             self._held_since = changes, now
-        elif self._busy_at > self._held_since[1]:
-            self._held += now - self._busy_at
-        if now - self._held_since[1] < branches.PATIENCE and self._held < _SHARE * (self._attempt.timeout or math.inf):
-            self._busy_at = time.monotonic()
+        if now < patient_until(self._attempt, self._held_since[1]):
+            self._busy_at = now
             return True
+        if self._attempt.timeout and self._steps.stored_at > self._attempt.began:
+            self._resumes_in = LOOK_SECONDS
+            return False
         if not self._warned:
             self._warned = True
             log.warning(_CUTS_OFF, self._attempt.run.key, call.name)

@@ -27,6 +27,11 @@ WORK = {
 }
 
 
+def poll(ended):
+    while not ended:
+        time.sleep(0.01)
+
+
 @pytest.mark.parametrize(
     "asker",
     [
@@ -108,11 +113,7 @@ def test_a_thread_that_may_be_blocked_delays_the_sleep_only_for_a_while(start, c
     assert (outcomes(box), caplog.text.count("still works outside the steps")) == (["sleep"], 1)
 
 
-def test_a_thread_leaves_most_of_the_timeout_to_the_steps_after_a_sleep(start, caplog):
-    def poll(ended):
-        while not ended:
-            time.sleep(0.01)
-
+def test_a_thread_leaves_most_of_the_timeout_to_the_steps_after_a_sleep(start):
     def flow(ctx: Context):
         threading.Thread(target=poll, args=[ended := []]).start()
         try:
@@ -121,8 +122,8 @@ def test_a_thread_leaves_most_of_the_timeout_to_the_steps_after_a_sleep(start, c
         finally:
             ended.append(True)
 
-    box, _ = start(flow, timeout=4)
-    assert (outcomes(box), caplog.text.count("still works")) == (["sleep"], 1)
+    box, job = start(flow, timeout=4)
+    assert (outcomes(box), len(box.client.get(job).steps) < 5) == (["sleep"], True)
 
 
 def test_a_signal_reaches_a_handler_that_gives_its_waiting_thread_a_timeout(start):
@@ -147,3 +148,53 @@ def test_a_wait_in_a_thread_of_an_async_handler_lets_the_run_sleep(start, caplog
 
     box, _ = start(wrapped if decorated else flow)
     assert (outcomes(box), "still works" in caplog.text) == (["sleep"], False)
+
+
+def test_the_steps_before_and_after_a_sleep_do_not_share_a_timeout_because_of_a_thread(start):
+    attempts = []
+
+    def flow(ctx: Context):
+        threading.Thread(target=poll, args=[ended := []]).start()
+        try:
+            for n in range(2):
+                ctx.step(f"batch {n}", lambda: time.sleep(0.35) or attempts.append(ctx.fence))
+                ctx.sleep(f"rest {n}", 0.01)
+        finally:
+            ended.append(True)
+
+    box, job = start(flow, timeout=3)
+    box.advance("1m")
+    assert (box.client.get(job).state, len(set(attempts))) == ("succeeded", 2)
+
+
+def test_a_run_that_has_used_much_of_its_timeout_waits_for_its_thread_in_a_new_attempt(start):
+    asked = []
+
+    def flow(ctx: Context):
+        ctx.step("long", time.sleep, 1.1)
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(ctx.wait_for, "answer")
+            time.sleep(0.1)
+            ctx.step("ask", asked.append, True)
+
+    box, _ = start(flow, timeout=10)
+    box.advance("1m")
+    assert asked == [True]
+
+
+@pytest.mark.parametrize("before", [0, 1.5])
+def test_a_loop_that_polls_a_future_between_sleeps_ends_after_its_thread(start, before):
+    def work(ctx):
+        time.sleep(before)
+        ctx.step("upload", time.sleep, 0.1)
+
+    def flow(ctx: Context):
+        with ThreadPoolExecutor(1) as pool:
+            future, ticks = pool.submit(work, ctx), 0
+            while not future.done():
+                ctx.sleep(f"tick {(ticks := ticks + 1)}", "1h")
+        return ticks
+
+    box, job = start(flow)
+    box.advance("3h")
+    assert box.client.wait(job, timeout=0) == 1

@@ -24,9 +24,10 @@ from typing import TYPE_CHECKING
 
 from rota.sched.model.steps import in_turns
 from rota.workers.attempts.judge_attempt import off_path
-from rota.workers.runtime.left_threads import POOL_CALL, PoolCall
+from rota.workers.runtime.left_threads import POOL_CALL, PoolCall, threads_of
 from rota.workers.steps.step_outcomes import fired
 from rota.workers.steps.tasks.branches import LOOK_SECONDS
+from rota.workers.steps.tasks.idle_threads import patient_until, thread_works
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -112,11 +113,26 @@ class Threads:
         elif not (own or call.task):
             self._unseen.append(POOL_CALL.get())
         elif not call.task:
+            if call.stored and self._kinds:
+                self._await_replay(call)
             if (_TIMEOUT in self._kinds or self._unsure < math.inf) and (error := self.left_out(1.0)):
                 raise error
             unseen, self._unseen = self._unseen, []
             if not all(each and each.awaited for each in unseen):
                 fired(steps, json.dumps(["", _UNSEEN, 0, 0, 0]))
+
+    def _await_replay(self, call: Call) -> None:
+        """Lets the threads get as far as before, before an open wait ends. A handler that polls them would never see them end."""
+        steps, limit = self._steps, patient_until(self._steps.attempt, call.began)
+        last = self._turns[-1][0] if self._turns else 0
+        while steps.seen < last and threads_of(steps.attempt) and time.monotonic() < limit:
+            time.sleep(LOOK_SECONDS)
+        limit = min(limit, time.monotonic() + _HAND_OVER)
+        while (
+            thread_works(steps.attempt, steps.thread, {each.thread for each in steps.calls.copy()})
+            and time.monotonic() < limit
+        ):
+            time.sleep(LOOK_SECONDS)
 
     def _note_overtaking(self, call: Call, *, own: bool) -> None:
         steps, now = self._steps, time.monotonic()

@@ -7,6 +7,7 @@ Only a plain thread may also wait for an event or a queue, since it may be meant
 
 from __future__ import annotations
 
+import math
 import sys
 import threading
 from collections import Counter
@@ -16,14 +17,23 @@ from traceback import walk_stack
 from typing import TYPE_CHECKING, Any
 
 from rota.workers.runtime.left_threads import is_own_or_done, threads_of
+from rota.workers.steps.tasks import branches
 
 if TYPE_CHECKING:
     from collections.abc import Collection
     from types import FrameType
 
+_SHARE = 0.1
 _OF_PYTHON = {"threading", "queue", Future.__module__}
 _FOR_FUTURES = {"Future.result", "Future.exception", "wait", "as_completed"}
 _FOR_ORDERS = {"Event.wait", "Queue.get"}
+
+
+def patient_until(attempt: Any, since: float) -> float:
+    """The end of a wait for an attempt's threads. It leaves most of the timeout to the steps that follow."""
+    return min(
+        since + branches.PATIENCE, float(attempt.started or attempt.began) + _SHARE * float(attempt.timeout or math.inf)
+    )
 
 
 def thread_works(attempt: Any, own: int, parked: Collection[int]) -> bool:
