@@ -193,6 +193,7 @@ def test_a_loop_that_polls_a_future_between_sleeps_ends_after_its_thread(start, 
             future, ticks = pool.submit(work, ctx), 0
             while not future.done():
                 ctx.sleep(f"tick {(ticks := ticks + 1)}", "1h")
+        ctx.sleep("end", "1h")
         return ticks
 
     box, job = start(flow)

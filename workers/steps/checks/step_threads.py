@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.model.steps import in_turns
 from rota.workers.attempts.judge_attempt import off_path
-from rota.workers.runtime.left_threads import POOL_CALL, PoolCall, threads_of
+from rota.workers.runtime.left_threads import POOL_CALL, PoolCall
 from rota.workers.steps.step_outcomes import fired
 from rota.workers.steps.tasks.branches import LOOK_SECONDS
 from rota.workers.steps.tasks.idle_threads import patient_until, thread_works
@@ -67,7 +67,7 @@ class Threads:
         """The pool's call, if any, of each new step that another thread has begun since the handler's own last one."""
         self._unsure = math.inf
         """The turn after which the handler's path may depend on a clock."""
-        self._replayed_at = -math.inf
+        self._replayed_at = self._thread_began = -math.inf
         self._changed = 0.0
         """When a call has last begun or returned."""
 
@@ -107,31 +107,35 @@ class Threads:
             return
         if not own and not (call.order and steps.branches and steps.branches.main):
             self._hold(call)
+            self._thread_began = time.monotonic()
         self._note_overtaking(call, own=own)
+        if own and self._kinds and call.stored and call.signals is not None and not call.task:
+            self._await_replay(call, call.outcome.seen_at if call.outcome else math.inf)
         if call.outcome and not call.task:
             self._follow(call.outcome)
         elif not (own or call.task):
             self._unseen.append(POOL_CALL.get())
         elif not call.task:
-            if call.stored and self._kinds:
-                self._await_replay(call)
             if (_TIMEOUT in self._kinds or self._unsure < math.inf) and (error := self.left_out(1.0)):
                 raise error
             unseen, self._unseen = self._unseen, []
             if not all(each and each.awaited for each in unseen):
                 fired(steps, json.dumps(["", _UNSEEN, 0, 0, 0]))
 
-    def _await_replay(self, call: Call) -> None:
-        """Lets the threads get as far as before, before an open wait ends. A handler that polls them would never see them end."""
+    def _await_replay(self, call: Call, turn: float) -> None:
+        """Lets the threads get past their outcomes before `turn`. Otherwise a handler that polls them might never see them end."""
         steps, limit = self._steps, patient_until(self._steps.attempt, call.began)
-        last = self._turns[-1][0] if self._turns else 0
-        while steps.seen < last and threads_of(steps.attempt) and time.monotonic() < limit:
-            time.sleep(LOOK_SECONDS)
-        limit = min(limit, time.monotonic() + _HAND_OVER)
-        while (
-            thread_works(steps.attempt, steps.thread, {each.thread for each in steps.calls.copy()})
-            and time.monotonic() < limit
-        ):
+        rows = (steps.stored or {}).values()
+        names = {row.name for row in rows if row.turn and row.turn < turn and not row.is_timer}
+        while (now := time.monotonic()) < limit:
+            others = steps.calls - {call}
+            replays = any(each.outcome and each.outcome.seen_at < turn for each in others)
+            behind = replays or names - steps.occurrences.keys() or now < self._thread_began + _HAND_OVER
+            resting = {
+                each.thread for each in others if each.has_asked or (each.outcome and each.outcome.seen_at >= turn)
+            }
+            if not behind or not thread_works(steps.attempt, steps.thread, {call.thread, *resting}):
+                return
             time.sleep(LOOK_SECONDS)
 
     def _note_overtaking(self, call: Call, *, own: bool) -> None:
