@@ -772,6 +772,18 @@ def test_a_task_that_is_cancelled_in_its_attempt_sends_no_job_that_continues_it(
     assert box.client.get(result.id).state == "cancelled"
 
 
+def test_a_cancelled_task_that_has_writes_and_replaces_itself_with_a_chain_is_revoked(celery, start):
+    @celery.task(bind=True, shared=False)
+    def count(self, n):
+        box.client.cancel(self.request.id)
+        rota.current_run().follow(Call("nowhere", {}, "other"))
+        return self.replace(count.si(1) | count.si(2))
+
+    box, result = start(), count.delay(0)
+    box.advance("1m")
+    assert result.state == "REVOKED"
+
+
 def test_the_retry_of_a_task_can_be_paused_and_moved_by_the_id_of_the_task(celery, start):
     @celery.task(bind=True, shared=False)
     def count(self, n):

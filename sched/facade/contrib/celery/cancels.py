@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from rota.contrib.celery import messages, sending
 from rota.sched.base.errors import Conflict, NotFound
 from rota.sched.client import default
-from rota.sched.model.celery_tasks import REPORTS, REVOKED
+from rota.sched.model.celery_tasks import REPORTS, REVOKED, task_of
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.waits import waits_for
 from rota.sched.store.common.needs.submit import share_waiters
@@ -119,8 +119,10 @@ def pass_on_changes(job_id: str, own: Sequence[sending.Sent]) -> None:
         client.run(share_waiters(client.store, job_id, others))
     runs = client.get(job_id).runs
     if any(run["cancel_reason"] for run in runs):
-        for task_id in {sent.task_id for sent in own}:
+        for task_id in (ids := {sent.task_id for sent in own}):
             revoke(task_id, terminate=False)
+        if task_of(runs[0]).id not in ids:  # only the last task of a replacing chain has its id
+            report_cancelled(job_id, runs[0], "revoked")
     elif pause := _pause_of(runs):
         for other in others:
             with suppress(NotFound):  # it has ended
