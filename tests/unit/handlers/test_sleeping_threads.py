@@ -199,22 +199,3 @@ def test_a_loop_that_polls_a_future_between_sleeps_ends_after_its_thread(start, 
     box, job = start(flow)
     box.advance("3h")
     assert box.client.wait(job, timeout=0) == 1
-
-
-def test_a_call_that_has_ended_before_a_sleep_has_ended_after_it_in_each_resume(start):
-    seen = []
-
-    def work(ctx):
-        ctx.step("upload", int)
-        time.sleep(0.7)
-
-    def flow(ctx: Context):
-        with ThreadPoolExecutor(1) as pool:
-            future = pool.submit(work, ctx)
-            ctx.sleep("give it time", "1h")
-            seen.append(future.done())
-        ctx.sleep("end", "1h")
-
-    box, _ = start(flow)
-    box.advance("3h")
-    assert seen == [True, True]

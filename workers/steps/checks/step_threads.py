@@ -24,9 +24,8 @@ from typing import TYPE_CHECKING
 
 from rota.sched.model.steps import in_turns
 from rota.workers.attempts.judge_attempt import off_path
-from rota.workers.runtime.left_threads import POOL_CALL, PoolCall, threads_of
+from rota.workers.runtime.left_threads import POOL_CALL, PoolCall
 from rota.workers.steps.step_outcomes import fired
-from rota.workers.steps.tasks import branches
 from rota.workers.steps.tasks.branches import LOOK_SECONDS
 from rota.workers.steps.tasks.idle_threads import patient_until, thread_works
 
@@ -104,15 +103,13 @@ class Threads:
         """Waits until all that came before this call's outcome has come again."""
         steps = self._steps
         own = threading.get_ident() == steps.thread
-        if (
-            own and len(steps.calls) == 1 and not (self._turns or self._unseen or self._kinds or call.stored)
-        ):  # as for most steps
+        if own and len(steps.calls) == 1 and not (self._turns or self._unseen or self._kinds):  # as for most steps
             return
         if not own and not (call.order and steps.branches and steps.branches.main):
             self._hold(call)
             self._thread_began = time.monotonic()
         self._note_overtaking(call, own=own)
-        if own and call.stored and call.signals is not None and not call.task and threads_of(steps.attempt):
+        if own and self._kinds and call.stored and call.signals is not None and not call.task:
             self._await_replay(call, call.outcome.seen_at if call.outcome else math.inf)
         if call.outcome and not call.task:
             self._follow(call.outcome)
@@ -126,23 +123,18 @@ class Threads:
                 fired(steps, json.dumps(["", _UNSEEN, 0, 0, 0]))
 
     def _await_replay(self, call: Call, turn: float) -> None:
-        """Lets the threads get as far as they were when a wait ended at `turn`. Otherwise a poll might never see them end.
-
-        They have to pass their earlier outcomes. Unless the handler has given up on a thread later, the calls in pools also have
-        to end or rest. A plain thread may be meant to run for ever.
-        """
-        steps, attempt = self._steps, self._steps.attempt
-        limit = min(attempt.began + branches.PATIENCE, max(patient_until(attempt, attempt.began), call.began + 2))
-        rows = (steps.stored or {}).values() if self._kinds else ()
+        """Lets the threads get past their outcomes before `turn`. Otherwise a handler that polls them might never see them end."""
+        steps, limit = self._steps, patient_until(self._steps.attempt, call.began)
+        rows = (steps.stored or {}).values()
         names = {row.name for row in rows if row.turn and row.turn < turn and not row.is_timer}
-        had_ended = not (self._stored and self._stored[-1][0] >= turn)
         while (now := time.monotonic()) < limit:
             others = steps.calls - {call}
             replays = any(each.outcome and each.outcome.seen_at < turn for each in others)
-            behind = bool(replays or names - steps.occurrences.keys() or now < self._thread_began + _HAND_OVER)
-            rests = (each for each in others if not each.outcome or each.outcome.seen_at >= turn)
-            resting = {call.thread, *(each.thread for each in rests if each.outcome or each.has_asked or each.attempts)}
-            if not ((behind or had_ended) and thread_works(attempt, steps.thread, resting, plain=behind)):
+            behind = replays or names - steps.occurrences.keys() or now < self._thread_began + _HAND_OVER
+            resting = {
+                each.thread for each in others if each.has_asked or (each.outcome and each.outcome.seen_at >= turn)
+            }
+            if not behind or not thread_works(steps.attempt, steps.thread, {call.thread, *resting}):
                 return
             time.sleep(LOOK_SECONDS)
 

@@ -36,16 +36,15 @@ def patient_until(attempt: Any, since: float) -> float:
     )
 
 
-def thread_works(attempt: Any, own: int, parked: Collection[int], *, plain: bool = True) -> bool:
+def thread_works(attempt: Any, own: int, parked: Collection[int]) -> bool:
     """Whether a thread works for an attempt outside its parked calls.
 
     own: the thread that has called the handler.
     parked: the threads that are in parked calls.
-    plain: plain threads count, too.
     """
     if (threads := _threads(attempt, own)) is None:
         return True
-    if not (others := [each for each in threads.keys() - parked if plain or not threads[each]]):
+    if not (others := threads.keys() - parked):
         return False
     frames = sys._current_frames()  # noqa: SLF001 - documented
     # Two passes over the same frames, because a thread can give work to another one, and then become idle.
