@@ -755,7 +755,7 @@ def test_the_id_of_a_task_names_neither_a_former_task_nor_the_job_that_has_passe
     assert states == ["dead", "succeeded", "cancelled"]
 
 
-@pytest.mark.parametrize("way", ["retry", "replace", "chain"])
+@pytest.mark.parametrize("way", ["retry", "replace", "chain", "chain and follow"])
 def test_a_task_that_is_cancelled_in_its_attempt_sends_no_job_that_continues_it(celery, start, way):
     @celery.task(bind=True, shared=False)
     def count(self, n):
@@ -764,19 +764,22 @@ def test_a_task_that_is_cancelled_in_its_attempt_sends_no_job_that_continues_it(
         box.client.cancel(self.request.id)
         if way == "retry":
             raise self.retry(args=[1], countdown=0)
+        if way == "chain and follow":
+            rota.current_run().follow(Call("nowhere", {}, "other"))
         return self.replace(count.si(1) if way == "replace" else count.si(1) | count.si(2))
 
     box, result = start(), count.delay(0)
     box.run_due()
     assert [run.outcome for run in box.runs if run.handler == name_of(count.name)] == ["cancelled"]
-    assert box.client.get(result.id).state == "cancelled"
+    assert (box.client.get(result.id).state, list(box.client.runs(queue="other"))) == ("cancelled", [])
 
 
-def test_a_cancelled_task_that_has_writes_and_replaces_itself_with_a_chain_is_revoked(celery, start):
+def test_a_cancelled_task_that_has_committed_and_replaces_itself_with_a_chain_is_revoked(celery, start):
     @celery.task(bind=True, shared=False)
     def count(self, n):
         box.client.cancel(self.request.id)
-        rota.current_run().follow(Call("nowhere", {}, "other"))
+        with rota.current_run().transaction():
+            pass
         return self.replace(count.si(1) | count.si(2))
 
     box, result = start(), count.delay(0)

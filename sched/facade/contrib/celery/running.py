@@ -140,7 +140,7 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
         adapted.discard_pending()  # as in Celery, the messages of a failed task are still sent
     again = _same_run(task, sender, attempt.arguments()) if isinstance(error, Retry) else None
     if isinstance(error, Ignore | Retry) and again is None:
-        _end_if_cancelled(sender)
+        _end_if_cancelled(sender, adapted)
     _send_rest(sender, [each for each in sender.own if each is not again])
     if again is not None:
         raise _again(task, again) from getattr(error, "exc", None)
@@ -159,15 +159,16 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
     return None if task.ignore_result or sender.result is None else _for_history(sender.result[0], value)
 
 
-def _end_if_cancelled(sender: Sender) -> None:
-    """Stops a cancelled task before it continues as another job. One that has writes continues, and that job is revoked."""
+def _end_if_cancelled(sender: Sender, adapted: AdaptedRun) -> None:
+    """Stops a cancelled task before it continues as another job. One that has committed continues, and that job is revoked."""
     continues = sender.own or any(map(sender.is_continued_by, sender.later))
-    has_writes = sender.pending or sender.attempt.completed or commits.committed(sender.attempt.checkpoint)
+    committed = sender.attempt.completed or commits.committed(sender.attempt.checkpoint)
     if (
         continues
-        and not has_writes
+        and not committed
         and (why := sending.despite_outage(partial(cancels.cancel_reason, sender.ctx.job_id)))
     ):
+        adapted.discard_pending()
         sender.later = [sent for sent in sender.later if not sender.is_continued_by(sent)]
         _send_rest(sender, [])
         raise Cancel(why)
