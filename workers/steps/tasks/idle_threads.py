@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from types import FrameType
 
 _SHARE = 0.1
+"""The first part of an attempt's timeout, in which it may wait for its threads."""
 _OF_PYTHON = {"threading", "queue", Future.__module__}
 _FOR_FUTURES = {"Future.result", "Future.exception", "wait", "as_completed"}
 _FOR_ORDERS = {"Event.wait", "Queue.get"}
@@ -56,7 +57,10 @@ def thread_works(attempt: Any, own: int, parked: Collection[int]) -> bool:
 
 
 def _threads(attempt: Any, own: int) -> dict[int, bool] | None:
-    """The threads of an attempt, and whether each is a plain one. None if a call is about to begin, or works in another process or event loop."""
+    """The threads of an attempt, and whether each is a plain one.
+
+    None if a call is about to begin, or works in another process or event loop.
+    """
     works = threads_of(attempt)
     calls: list[Any] = [vars(work).get("rota_call") for work in works if isinstance(work, Future)]
     if None in calls:
@@ -78,9 +82,8 @@ def _is_idle(frame: FrameType | None, attempt: Any, threads: Collection[int], *,
     awaited, places = frame.f_locals.get("self"), {each.f_code.co_qualname: each for each in frames}
     if not isinstance(awaited, threading.Condition):
         return "Thread.join" in places and getattr(awaited, "ident", None) in threads
-    if "Thread.start" in places or frame.f_locals.get("waiter") not in tuple(
-        vars(awaited).get("_waiters", ())
-    ):  # it is woken
+    is_woken = frame.f_locals.get("waiter") not in tuple(vars(awaited).get("_waiters", ()))
+    if is_woken or "Thread.start" in places:
         return False
     for name in places.keys() & _FOR_FUTURES:
         futures = tuple(places[name].f_locals.get("fs") or [places[name].f_locals.get("self")])
