@@ -76,7 +76,7 @@ def _jobs_of_task(store: Any, key: str) -> Steps[Sequence[str]]:
     """Like `jobs_with_key`, but follows a Celery task whose job has ended (`contrib/celery/sending.py`).
 
     Its retries and further sends get the first free one of the keys `ID`, `ID#2` and so on. So this returns the first of
-    their jobs that is alive, or else the one that was the last to start.
+    their jobs that is alive, or else the job that has started last.
     """
     found: list[str] = [*(yield from store.jobs_with_key(key))]
     while 0 < len(found) < MOST_TWINS and (more := (yield from store.jobs_with_key(f"{key}#{len(found) + 1}"))):
