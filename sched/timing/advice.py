@@ -62,15 +62,20 @@ def warn_of_exclusions(name: str, when: object, now: datetime) -> None:
 
 def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
     """Warns about steps that do not divide their field evenly: `*/45` fires at minutes 0 and 45, not every 45 minutes."""
-    second, minute, hour, day, _, weekday = ["0", *fields][-6:]
-    if (step := _step(day)) > 1 and weekday in {"*", "?"}:
+    second, minute, hour, day, month, weekday = ["0", *fields][-6:]
+    if 12 % (step := _step(month, "1-12")):
+        yield (
+            f"{month} in the month field fires in month {_listed(sorted(cron.months))} of each year, and not every {step} "
+            "months: list the months that you mean"
+        )
+    if (step := _step(day, "1-31")) > 1 and weekday in {"*", "?"}:
         yield (
             f"{day} in the day field fires on day {_listed(sorted(cron.dates.values))} of each month: "
             f"for a run every {step} days, use an interval ({step}d) instead of a cron expression"
         )
     times = ((second, "second", 60, cron.seconds), (minute, "minute", 60, cron.minutes), (hour, "hour", 24, cron.hours))
     for field, name, whole, values in times:
-        step = _step(field)
+        step = _step(field, f"0-{whole - 1}")
         if whole % step:
             yield (
                 f"{field} in the {name} field fires at {name} {_listed(values)}: "
@@ -86,10 +91,10 @@ def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
             )
 
 
-def _step(field: str) -> int:
-    """The n of `*/n`; 1 for any other field."""
-    star, _, step = field.partition("/")
-    return int(step) if star == "*" and step.isdigit() else 1
+def _step(field: str, whole: str) -> int:
+    """The n of a step that runs to the end of its field, as in `*/n`, `5/n` or `whole/n`. 1 for any other field."""
+    span, _, step = field.partition("/")
+    return int(step) if (span in {"*", whole} or span.isdigit()) and step.isdigit() else 1
 
 
 def _listed(values: Sequence[object]) -> str:

@@ -28,6 +28,11 @@ from typer.testing import CliRunner
         ("*/90 * * * *", "fires at minute 0:", "a run every 90 minutes, use an interval (90m)"),
         ("0 */7 * * *", "fires at hour 0, 7, 14 and 21:", "a run every 7 hours, use an interval (7h)"),
         ("*/45 * * * * *", "fires at second 0 and 45:", "a run every 45 seconds, use an interval (45s)"),
+        ("0/45 * * * *", "fires at minute 0 and 45:", "a run every 45 minutes, use an interval (45m)"),
+        ("0-59/45 * * * *", "fires at minute 0 and 45:", "a run every 45 minutes, use an interval (45m)"),
+        ("0 2/7 * * *", "fires at hour 2, 9, 16 and 23:", "a run every 7 hours, use an interval (7h)"),
+        ("0 0 1 */5 *", "fires in month 1, 6 and 11 of each year", "list the months"),
+        ("0 0 1/10 * *", "fires on day 1, 11, 21 and 31 of each month:", "a run every 10 days, use an interval (10d)"),
         ("0 0 */10 * *", "fires on day 1, 11, 21 and 31 of each month:", "a run every 10 days, use an interval (10d)"),
     ],
 )
@@ -39,7 +44,16 @@ def test_a_misleading_step_gets_one_sentence_of_advice(expression, does, instead
 
 @pytest.mark.parametrize(
     "expression",
-    ["*/15 * * * *", "0 */24 * * *", "*/60 9-17 * * *", "* 9-17 * * *", "0-59 9 * * *", "* * * * * *", "@hourly"],
+    [
+        "*/15 * * * *",
+        "0 */24 * * *",
+        "*/60 9-17 * * *",
+        "* 9-17 * * *",
+        "0-59 9 * * *",
+        "* * * * * *",
+        "@hourly",
+        "5/15 9-17/5 1 */3 *",
+    ],
 )
 def test_a_step_that_does_what_it_says_gets_no_advice(expression):
     assert advice(cron(expression)) == []
