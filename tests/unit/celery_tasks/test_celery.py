@@ -20,12 +20,13 @@ from kombu.common import Broadcast
 from kombu.exceptions import EncodeError, OperationalError
 from psycopg.errors import InsufficientPrivilege
 from rota import Call, Each, Limit, RunFailed, Unreachable, UsageError
-from rota.contrib.celery import adopt, beat, groups, messages, sending
+from rota.contrib.celery import adopt, beat, commits, groups, messages, sending
 from rota.sched.client import plans, wait
 from rota.sched.client.explain import explain
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.testing import Sandbox
+from rota.workers.running.adapters import AdaptedRun
 from sqlalchemy import text
 
 from tests.unit.submits.test_sizes import repeated
@@ -787,6 +788,21 @@ def test_a_cancelled_task_that_has_committed_and_replaces_itself_with_a_chain_is
     assert result.state == "REVOKED"
 
 
+def test_a_job_that_continues_a_cancelled_task_does_not_start_however_late_its_revoke_is(celery, start):
+    @celery.task(bind=True, shared=False)
+    def count(self, n):
+        box.client.cancel(self.request.id)
+        with rota.current_run().transaction():
+            pass
+        return self.replace(celery.note.si("shipped"))
+
+    box = start()
+    count.delay(0)
+    with mock.patch("rota.contrib.celery.cancels.revoke"):
+        box.advance("1d")
+    assert noted(celery) == []
+
+
 def test_the_retry_of_a_task_can_be_paused_and_moved_by_the_id_of_the_task(celery, start):
     @celery.task(bind=True, shared=False)
     def count(self, n):
@@ -1228,6 +1244,31 @@ def test_a_result_and_its_chord_outlive_a_death_right_after_the_commit_of_a_writ
     assert "not written by a task" in str(box.run_due()[0].error)
     with box.transaction() as connection:
         assert connection.execute(text("select id from charge order by 1")).all() == [(1,), (2,), (3,)]
+
+
+@pytest.mark.parametrize(("end", "notes"), [("ignore", []), ("replace", [2]), ("chain", [2])])
+def test_a_death_after_the_commit_of_a_task_that_did_not_return_makes_up_no_result(celery, start, end, notes):
+    @celery.task(bind=True, shared=False, acks_late=True)
+    def count(self, n):
+        if n:
+            return n
+        rota.current_run().follow(Call("nowhere", {}, "other"))
+        if end == "ignore":
+            raise Ignore
+        later = count.si(2).set(countdown=60)
+        return self.replace(later if end == "replace" else count.si(1) | later)
+
+    def commit_and_die(ctx, batch):
+        commit(ctx, batch)
+        AdaptedRun(ctx).reopen()
+        raise rota.Snooze(1)
+
+    box, commit = start(), commits.commit
+    (count.s(0) | celery.note.s())()
+    with mock.patch.object(commits, "commit", commit_and_die):
+        box.run_due()
+    box.advance("5m")
+    assert [args[0] for args, _ in celery.calls] == notes
 
 
 def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(celery, start):

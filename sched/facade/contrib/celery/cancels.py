@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 PAUSE_SECONDS = 5.0
+"""How long a job that continues a paused task is delayed, so that the pause reaches it first."""
+_NEVER = timedelta(days=3650)
+"""The delay of a job that continues a cancelled task. It is stored only so that Celery and its waiters learn of the cancel."""
 
 
 def purge(queue: str) -> int:
@@ -103,9 +106,10 @@ def cancel_reason(job_id: str) -> str | None:
 def held_back(job_id: str, own: Sequence[sending.Sent]) -> Sequence[sending.Sent]:
     """If a task's job is paused or cancelled, this delays the jobs that continue it, so that `pass_on_changes` comes first."""
     runs = default.clients_of(None).blocking.get(job_id).runs if own else ()
-    if not (_pause_of(runs) or any(run["cancel_reason"] for run in runs)):
+    cancelled = any(run["cancel_reason"] for run in runs)
+    if not (cancelled or _pause_of(runs)):
         return own
-    earliest = datetime.now(UTC) + timedelta(seconds=PAUSE_SECONDS)
+    earliest = datetime.now(UTC) + (_NEVER if cancelled else timedelta(seconds=PAUSE_SECONDS))
     return [replace(sent, eta=max(sent.eta or earliest, earliest)) for sent in own]
 
 

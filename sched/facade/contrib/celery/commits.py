@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from celery import states
 from celery.app.task import Context as Request
 from celery.app.trace import build_tracer
+from celery.exceptions import Ignore
 from kombu.utils.encoding import ensure_bytes
 from rota.contrib.celery import messages, sending, store_calls
 from rota.sched.base.errors import NotFound, ResultLost, RotaError, Unreachable
@@ -59,7 +60,7 @@ def checkpoint(sender: sending.Sender, backend: Any) -> str:
     if len(result) > JSON_LIMIT - 100:
         log.warning("task %s loses its large result if its process dies right after the commit", sender.task_id)
         result = ""
-    return json.dumps({ENVELOPE: {"result": result, "sent": sender.result is not None}})
+    return json.dumps({ENVELOPE: {"result": result, "sent": sender.result is not None, "ignored": sender.ignored}})
 
 
 def committed(text: str | None) -> dict[str, Any] | None:
@@ -97,6 +98,8 @@ def resume(task: Any, request: dict[str, Any], message: messages.Message, done: 
     )
 
     def run(*_: Any, **__: Any) -> Any:
+        if done.get("ignored"):
+            raise Ignore
         if not done["result"]:
             raise ResultLost("the task has committed its writes, but its large result was lost with its process")
         return task.backend.decode(base64.b64decode(done["result"]))

@@ -136,7 +136,8 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
     if error is not None and sender.resumes:
         adapted.reopen()
         raise Unreachable(f"the task may have committed, so the next attempt finishes the run: {error!r}") from error
-    if failed and not isinstance(error, Ignore) and sender.pending:
+    sender.ignored = isinstance(error, Ignore)
+    if failed and not sender.ignored and sender.pending:
         adapted.discard_pending()  # as in Celery, the messages of a failed task are still sent
     again = _same_run(task, sender, attempt.arguments()) if isinstance(error, Retry) else None
     if isinstance(error, Ignore | Retry) and again is None:

@@ -97,6 +97,7 @@ class Sender:
     kept: like `result`, but the value is None if Celery ignores the result.
     resumes: the task's writes may have committed, so another attempt has to finish the run if this one fails.
     heard: the result backend has stored the task's failure.
+    ignored: the task has raised Ignore, as a replaced task does. So it has no result, and does not continue its chain.
     """
 
     ctx: Any
@@ -109,6 +110,7 @@ class Sender:
     kept: tuple[Any] | None = None
     resumes: bool = False
     heard: bool = False
+    ignored: bool = False
 
     @property
     def task_id(self) -> str:
