@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.check import Check
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import NotFound, RotaError, UsageError
+from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
 from rota.sched.broker import name_of, open_broker, parked
 from rota.sched.broker.protocol import Browsing, Examined, Identifying
 from rota.sched.broker.topology import COMMAND_QUEUE, DEAD, PARKED, work_queue
@@ -113,6 +113,6 @@ async def _parked(link: Link, messages: int) -> str:
 
 
 async def _first(link: Link, queue: str) -> list[Got]:
-    with suppress(NotFound):
+    with suppress(NotFound, Refused):
         return [got async for got, _ in link.first(queue, PEEKED)] if isinstance(link, Browsing) else []
     return []

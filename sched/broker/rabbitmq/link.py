@@ -10,12 +10,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import NotFound, RotaError, Unreachable
+from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.parked import oldest_first
@@ -147,7 +147,7 @@ class BrokerLink:
             return await self.passive(queue) is not None
 
     async def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
-        with closing(await Calls.open(self.wire)) as calls:
+        async with self._only_reader(queue) as calls:
             found: list[Got] = []
             try:
                 while len(found) < most and (got := await calls.get(queue)):
@@ -161,6 +161,27 @@ class BrokerLink:
                 finally:
                     if removed:
                         await calls.remove(queue, got.tag)
+
+    @asynccontextmanager
+    async def _only_reader(self, queue: str) -> AsyncIterator[Calls]:
+        """Opens a channel to read a queue. Raises Refused if another connection does, because a reader hides the messages.
+
+        An exclusive queue is the lock. If a limit or the user's rights forbid that queue, the reader goes on without it.
+        """
+        with closing(await Calls.open(self.wire)) as lock, closing(await Calls.open(self.wire)) as calls:
+            try:
+                await lock.call(lock.raw.queue_declare, queue=f"{queue}:reader", exclusive=True)
+            except ChannelGone as gone:
+                if gone.reply_code == 405:
+                    raise Refused(
+                        f"another program is reading {queue}: run the command again when that has ended"
+                    ) from gone
+            try:
+                yield calls
+            finally:
+                calls.close()
+                with suppress(RotaError):
+                    await lock.call(lock.raw.queue_delete, queue=f"{queue}:reader")
 
     async def passive(self, queue: str) -> Depth | None:
         async with self._declare() as declarer:

@@ -147,6 +147,25 @@ async def test_a_command_says_that_another_reader_has_hidden_messages_from_it(br
     await publisher.close()
 
 
+async def test_a_second_reader_is_refused_while_the_first_holds_all_messages(broker_url):
+    first, second = Publisher(broker_url, "first"), Publisher(broker_url, "second")
+    for publisher in (first, second):
+        await publisher.start(BOUND)
+    await first.declare()
+    with channel(broker_url) as publishing:
+        publishing.basic_publish(PARKED, "", b"{}")
+        await until_async(lambda: ready(broker_url, PARKED) == 1, "the message")
+    async with aclosing(parked(first)) as messages:
+        await anext(messages)
+        await until_async(lambda: ready(broker_url, PARKED) == 0, "the message to be hidden")
+        with pytest.raises(Refused, match="another program is reading"):
+            _ = [each async for each in parked(second)]
+    await until_async(lambda: ready(broker_url, PARKED) == 1, "the message to be back")
+    assert len([each async for each in parked(second)]) == 1
+    for publisher in (first, second):
+        await publisher.close()
+
+
 async def test_an_interrupted_replay_loses_no_message(broker_url):
     """It may publish a message twice, because it removes the parked one only after the confirm."""
     publisher = Publisher(broker_url, "test")
