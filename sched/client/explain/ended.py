@@ -62,6 +62,8 @@ def dead(run: Row) -> Finding:
             facts += say("in_chord")
         if run.get("on_dead"):
             facts += say("cleaned_up", handler=run["on_dead"])
+        if run.get("old_steps"):
+            facts += say("old_steps")
         if run.get("redrive", PLAIN) is None:
             facts += say("no_safe_redrive", job=run["job_id"])
         if step := redrive_of(run):

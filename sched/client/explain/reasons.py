@@ -158,6 +158,7 @@ FACTS = {
     "dead": "{run:The} failed for good at {run[died_at]:time}: {run[reason]}.",
     "in_chord": "If this task is in the header of a chord, a redrive does not run the body: send the chord again. If it is the body, a redrive is enough.",
     "cleaned_up": "Its on_dead handler is {handler}, so before a redrive, check that this has not undone or cancelled the work.",
+    "old_steps": "Its steps are from Rota 0.5, which did not note what a handler does outside them. Before a redrive, check the handler: it may have submitted an undoing, or a job that it would submit again.",
     "no_safe_redrive": "A plain redrive may not make all its children succeed, and --from-step may repeat their work. `rota members {job:short} --deep` shows what has become of each.",
     "dead_and_replaced": "Job {job:short} has replaced it, so it never runs again.",
     "took_effect": "Its transaction has committed, so submit a job for the rest of its work, unless that commit was an undoing.",

@@ -12,7 +12,7 @@ from rota.sched.model.step_redrives import repeated, steps_past
 from rota.sched.store.common.children import rows_of
 from rota.sched.store.common.passed_over import own_on_dead
 from rota.sched.store.common.redrive_rules import with_refusals
-from rota.sched.store.optional import Children, lacks
+from rota.sched.store.optional import Children, KeptSteps, lacks
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,15 +26,24 @@ DEEPEST = 100
 
 
 def with_redrives(store: Any, runs: Sequence[Row], depth: int = 0) -> Steps[list[Row]]:
-    """Adds `refusal` and `on_dead` to dead runs, and `redrive` (see `redrive_of`) to those that have called children."""
+    """Adds `refusal`, `on_dead` and `old_steps` to dead runs, and `redrive` (see `redrive_of`) to those that have called children."""
     found = (yield from with_refusals(store, runs)) if runs else []
     calls = [] if lacks(store, Children) else (yield from store.calls_of(sorted({run["job_id"] for run in runs})))
     parents = {call.run for call in calls}
     for run in found:
         run["on_dead"] = None if depth else (yield from own_on_dead(store, [run]))
-        if (key := RunKey(run["job_id"], run["scheduled_for"])) in parents and not (run["refusal"] or has_acted(run)):
-            run["redrive"] = yield from _redrive(store, run, (yield from store.steps_of(key)), depth)
+        key = RunKey(run["job_id"], run["scheduled_for"])
+        rows = [] if lacks(store, KeptSteps) or (depth and key not in parents) else (yield from store.steps_of(key))
+        run["old_steps"] = _is_of_0_5(rows)
+        if key in parents and not (run["refusal"] or has_acted(run)):
+            run["redrive"] = yield from _redrive(store, run, rows, depth)
     return found
+
+
+def _is_of_0_5(rows: Sequence[Step]) -> bool:
+    """Whether version 0.5 has stored a run's latest step. It stored no turns, and noted no effects outside the steps."""
+    latest = max((row for row in rows if not row.is_timer), key=lambda row: row.number, default=None)
+    return latest is not None and latest.after_turn is None
 
 
 def _redrive(store: Any, run: Row, rows: Sequence[Step], depth: int) -> Steps[str | None]:

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import sqlalchemy as sa
-from rota import Context
+from rota import Context, NoRetry
 
 from tests.unit.handlers import test_steps
 from tests.unit.handlers.test_steps import outcomes
@@ -54,6 +54,22 @@ def test_a_caught_error_needs_one_redrive(start, failing, refunds, retried):
     box.client.redrive(job)
     box.advance("1h")
     assert (outcomes(box)[-1], len(shipped)) == ("succeeded", sum(failing))
+
+
+def test_explain_warns_before_the_redrive_of_a_run_whose_effects_version_0_5_has_not_noted(start):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        ctx.sleep("rest", 1)
+        raise NoRetry("no truck")
+
+    def warns():
+        return "may have submitted an undoing" in " ".join(reason.text for reason in box.client.explain(job))
+
+    box, job = start(flow)
+    box.advance("1m")
+    assert (outcomes(box)[-1], warns()) == ("dead", False)
+    as_of_0_5(box)
+    assert warns()
 
 
 @pytest.mark.parametrize("way", ["threads", "tasks"])
