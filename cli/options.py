@@ -119,7 +119,7 @@ def _rate(value: str | None) -> float | None:
     try:
         return None if value is None else float(value.removesuffix("/s"))
     except ValueError:
-        raise UsageError(f"--rate is {value!r}: give a number, for example 10/s") from None
+        raise UsageError(f"--rate is {value!r}: give the runs per second as a number, for example 10/s") from None
 
 
 STORE = {"store": text("The store. Default: ROTA_STORE, or that of `rota dev` in this folder.", "URL")}

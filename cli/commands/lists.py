@@ -30,7 +30,8 @@ LIMIT = {"limit": count(f"List at most this many entries. Default: {SHOWN}.")}
         **OF_JOBS,
         **LIMIT,
         "state": text(
-            "Only jobs in this state: paused, scheduled (all others), or waiting behind an order key.", "STATE"
+            "Only jobs in this state: paused, or scheduled (all others). With waiting, only those behind an order key.",
+            "STATE",
         ),
         "schedules": flag("--schedules", "Only schedules, without the jobs that run once."),
     },

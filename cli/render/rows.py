@@ -17,7 +17,7 @@ from rota.sched.client.explain.findings import is_sleep, run_id
 from rota.sched.client.explain.reasons import needs_text
 from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
-from rota.sched.model.limits.held import is_paused, waits_for_resume
+from rota.sched.model.limits.held import due_since, is_paused, waits_for_resume
 from rota.sched.model.order import COUNTED
 from rota.sched.model.policy import stored_field
 from rota.sched.model.waits import AWAITED, is_just_redriven, is_waiting, waits_for
@@ -322,7 +322,8 @@ def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:
         yield "  held until its job is resumed"
     elif waits := run.get("waits"):
         more = f", {count_text(waits['ahead'], 'run')} ahead of it" if waits["ahead"] else ""
-        yield f"  held by limit {waits['limit']} since {output.when(run['due_at'])}: {waits['why']}{more}"
+        since = f", and due since {output.when(due)}" if (due := due_since(run)) else ""
+        yield f"  held by limit {waits['limit']}{since}: {waits['why']}{more}"
     values = {
         **run,
         "retry_at": None if running or run["state"] == "sleeping" else run["retry_at"],

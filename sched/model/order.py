@@ -118,6 +118,8 @@ def stuck(head: Head, now: str) -> tuple[str, float] | None:
         why, since = head.state, head.since
     elif head.state in {"behind", "scheduled"} and head.due_at > now:
         why, since = "delayed", head.since
+    elif head.state == "waiting" and head.due_at > now:  # by the rate of its redrive
+        why, since = "delayed", now
     elif head.state == "behind":  # it has only just become first, however long ago it was due
         return None
     else:
@@ -175,5 +177,5 @@ def jobs_between(counted: int, low: int, high: int) -> int:
 def behind_text(number: int) -> str:
     """Says how many jobs wait behind another one."""
     if number < 2:
-        return f"{'one job waits' if number else 'no job waits yet'}"
+        return f"{'one job waits' if number else 'no job waits'}"
     return f"{'about ' * (number > COUNTED)}{number:,} jobs wait"

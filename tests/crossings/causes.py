@@ -78,7 +78,7 @@ class RunsWaitForACause(Promise):
         self._check_place(run.job, reasons)
         reasons = [each._replace(text="") if each.text.startswith("It waits behind") else each for each in reasons]
         said = f"explain says of {run}, which waits for {sorted(causes)}: {[each[:2] for each in reasons]}"
-        codes, limits = {each.code for each in reasons}, re.findall(r"[Ll]imit (\S+) has held", said)
+        codes, limits = {each.code for each in reasons}, re.findall(r"[Ll]imit (\S+) holds", said)
         expect(not codes & {"succeeded", "running", "dead", "cancelled", "unknown"}, said)
         for code in codes & CAUSES.keys():
             expect(causes & CAUSES[code], f"{said}, but {code} is not true")

@@ -24,7 +24,7 @@ from rota.sched.client.explain.findings import (
     say,
     unserved,
 )
-from rota.sched.model.limits.held import is_paused, waits_for_resume
+from rota.sched.model.limits.held import due_since, is_paused, waits_for_resume
 from rota.sched.model.needs import OPEN
 from rota.sched.model.policy import stored_field
 from rota.sched.model.states import SUSPECT_LOSSES
@@ -142,6 +142,8 @@ def _limit(run: Row, cause: Row) -> Finding:
         remedy = do("explain", target=before) if before else do("list_running")
         return Finding("replaces", say("replaces", run=run), remedy)
     facts = say("held", limit=limit, run=run, why=cause["why"])
+    if due := due_since(run):
+        facts += say("due_since", at=due)
     if kind == "paused" and not cause.get("of_key"):
         facts += say("resumes_keys")
     remedies = {

@@ -40,6 +40,11 @@ def with_queue(limits: list[Any], queue: str) -> str:
     return json.dumps([queue, *limits[1:]], ensure_ascii=False)
 
 
+def due_since(run: Mapping[str, Any]) -> str | None:
+    """Since when a held run has been due. None if it waits to retry, because a held run no longer has the time of that retry."""
+    return None if run["begun_at"] and run["begun_at"] >= run["due_at"] else run["due_at"]
+
+
 def is_paused(run: Mapping[str, Any]) -> bool:
     """Whether the row of a live run is paused."""
     return bool(run["state"] == "held" and run["limits"] and run["limits"][0] == NO_QUEUE)

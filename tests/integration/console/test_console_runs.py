@@ -94,7 +94,7 @@ def test_a_button_changes_the_rows_that_its_page_has_counted(fleet, console, bro
     browser.sees("Redrive 1 run")
     browser.fill("rate", "fast")
     browser.press("Redrive")
-    answers(browser, "give a number, for example 10/s")
+    answers(browser, "as a number, for example 10/s")
     assert browser.driver.find_element("name", "rate").get_attribute("value") == "fast"
     browser.fill("rate", "5/s")
     browser.press("Redrive")

@@ -96,6 +96,17 @@ def test_a_job_that_has_just_gone_to_sleep_again_is_stuck_since_its_time(line):
 
 
 @on_every_store
+def test_a_key_is_stuck_while_the_rate_of_a_redrive_delays_its_first_job(line):
+    for n, key in enumerate(["soon", "later"]):
+        line.submit(n, order_key=key)
+        line.begin()
+        line.end(n, "dead")
+    line.submit(9, order_key="later")
+    line.client.redrive(everything=True, per_second=0.001)
+    assert stuck(line) == {"later": "delayed"}
+
+
+@on_every_store
 def test_the_status_says_why_each_key_is_stuck(line, monkeypatch):
     firsts = ["dead", "running", "committed", "retrying", "paused run", "asleep", "alone"]
     for n, key in enumerate(firsts):

@@ -80,6 +80,19 @@ def test_every_cause_of_a_held_run_is_named_and_pauses_come_first(box, held):
     ]
 
 
+def test_a_limit_is_not_blamed_for_the_backoff_before_a_retry(box, held):
+    job = box.client.submit(fails_once.call(), queue="other").id
+    box.advance("1m")
+    change_limit(box, SetLimit("queue:other", running=1))
+    change_limit(box, PauseLimit("queue:other", None, ""))
+    box.advance("2h")
+    (first,), (retried,) = box.client.explain(held), box.client.explain(job)
+    assert [(each.code, "since 2030-01-01 00:00" in each.text) for each in (first, retried)] == [
+        ("held", True),
+        ("held", False),
+    ]
+
+
 def test_a_rate_has_the_remedy_of_a_rate(box):
     change_limit(box, SetLimit("bank", rate="1/h"))
     jobs = box.client.submit_many([transfer.call()] * 2)
