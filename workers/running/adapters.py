@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.workers.attempts import results
@@ -9,7 +10,7 @@ from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import judge, success
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from rota.sched.store.transaction import Transaction
     from rota.workers.attempts.attempt import Attempt
@@ -23,6 +24,7 @@ class AdaptedRun:
 
     def __init__(self, ctx: Any) -> None:
         self.attempt: Attempt = ctx._attempt  # noqa: SLF001 - users must not see these on their `ctx`
+        self._ctx = ctx
         self.pools: Pools = ctx._pools  # noqa: SLF001
         self.before_block: Callable[[], None] = ctx._read_notes  # noqa: SLF001
 
@@ -52,6 +54,19 @@ class AdaptedRun:
         """
         if self.attempt.completed:
             self.attempt.commit = "sent"
+
+    @contextmanager
+    def own_transaction(self) -> Iterator[None]:
+        """Opens a transaction for the adapter's own jobs, even after the handler's. Call this after `defer_completion`.
+
+        It commits a new checkpoint, but does not change whether the handler counts as having committed.
+        """
+        before, self.attempt.commit = self.attempt.commit, "none"
+        try:
+            with self._ctx.transaction():
+                yield
+        finally:
+            self.attempt.commit = before
 
     def complete(self) -> None:
         """Stores the success of a run whose completion was deferred."""

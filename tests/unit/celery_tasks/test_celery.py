@@ -3,7 +3,7 @@
 import math
 import time
 import uuid
-from contextlib import nullcontext
+from contextlib import contextmanager, nullcontext
 from contextvars import copy_context
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
@@ -788,19 +788,52 @@ def test_a_cancelled_task_that_has_committed_and_replaces_itself_with_a_chain_is
     assert result.state == "REVOKED"
 
 
-def test_a_job_that_continues_a_cancelled_task_does_not_start_however_late_its_revoke_is(celery, start):
-    @celery.task(bind=True, shared=False)
-    def count(self, n):
-        box.client.cancel(self.request.id)
-        with rota.current_run().transaction():
-            pass
+@contextmanager
+def dying_after_commit():
+    """Ends the attempt as a crash would, right after the commit that stores the task's messages."""
+    commit = commits.commit
+
+    def commit_and_die(*args, **options):
+        commit(*args, **options)
+        AdaptedRun(rota.current_run()).reopen()
+        raise rota.Snooze(1)
+
+    with mock.patch.object(commits, "commit", side_effect=commit_and_die) as died:
+        yield
+    assert died.call_count == 1
+
+
+@pytest.mark.parametrize("change", ["cancel", "pause"])
+def test_a_job_that_continues_a_task_is_stored_together_with_its_cancel_or_pause(celery, start, change):
+    @celery.task(bind=True, shared=False, acks_late=True)
+    def count(self):
+        getattr(box.client, change)(self.request.id)
+        if change == "cancel":
+            with rota.current_run().transaction():
+                pass
         return self.replace(celery.note.si("shipped"))
 
     box = start()
-    count.delay(0)
-    with mock.patch("rota.contrib.celery.cancels.revoke"):
+    count.delay()
+    with dying_after_commit():
         box.advance("1d")
-    assert noted(celery) == []
+    waiting = [job["paused"] for job in box.client.jobs(handler="shop-note")]
+    assert (noted(celery), waiting) == ([], [True] * (change == "pause"))
+
+
+@pytest.mark.parametrize(("cancelled", "notes"), [(True, []), (False, [1, 2, "next"])])
+def test_a_replacing_group_leaves_no_task_that_polls_for_it(celery, start, monkeypatch, cancelled, notes):
+    @celery.task(bind=True, shared=False)
+    def spread(self):
+        if cancelled:
+            box.client.cancel(self.request.id)
+        return self.replace(group(celery.note.si(n).set(order_key="one") for n in (1, 2)))
+
+    monkeypatch.setattr("celery.backends.cache.CacheBackend.implements_incr", False)
+    box = start()
+    (spread.s().set(order_key="one") | celery.note.si("next"))()
+    box.advance("1m")
+    assert ([args[0] for args, _ in celery.calls], list(box.client.runs())) == (notes, [])
 
 
 def test_the_retry_of_a_task_can_be_paused_and_moved_by_the_id_of_the_task(celery, start):
@@ -1246,29 +1279,38 @@ def test_a_result_and_its_chord_outlive_a_death_right_after_the_commit_of_a_writ
         assert connection.execute(text("select id from charge order by 1")).all() == [(1,), (2,), (3,)]
 
 
-@pytest.mark.parametrize(("end", "notes"), [("ignore", []), ("replace", [2]), ("chain", [2])])
-def test_a_death_after_the_commit_of_a_task_that_did_not_return_makes_up_no_result(celery, start, end, notes):
+@pytest.mark.parametrize(
+    ("effect", "end"),
+    [
+        ("follow", "ignore"),
+        ("follow", "replace"),
+        ("follow", "chain"),
+        ("block", "replace"),
+        ("block", "chain"),
+        ("block", "retry"),
+    ],
+)
+def test_a_death_after_the_commit_of_a_task_that_did_not_return_makes_up_no_result(celery, start, effect, end):
     @celery.task(bind=True, shared=False, acks_late=True)
     def count(self, n):
         if n:
             return n
-        rota.current_run().follow(Call("nowhere", {}, "other"))
+        with rota.current_run().transaction() if effect == "block" else nullcontext():
+            rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
         if end == "ignore":
             raise Ignore
+        if end == "retry":
+            raise self.retry(args=[2], countdown=60)
         later = count.si(2).set(countdown=60)
         return self.replace(later if end == "replace" else count.si(1) | later)
 
-    def commit_and_die(ctx, batch):
-        commit(ctx, batch)
-        AdaptedRun(ctx).reopen()
-        raise rota.Snooze(1)
-
-    box, commit = start(), commits.commit
-    (count.s(0) | celery.note.s())()
-    with mock.patch.object(commits, "commit", commit_and_die):
+    box = start()
+    (count.s(0).set(order_key="one") | celery.note.s())()
+    with dying_after_commit():
         box.run_due()
     box.advance("5m")
-    assert [args[0] for args, _ in celery.calls] == notes
+    assert [args[0] for args, _ in celery.calls] == ([] if end == "ignore" else [2])
+    assert (list(box.client.runs()), list(box.client.dead())) == ([], [])
 
 
 def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(celery, start):

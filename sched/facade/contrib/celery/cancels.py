@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from rota.contrib.celery import messages, sending
 from rota.sched.base.errors import Conflict, NotFound
 from rota.sched.client import default
 from rota.sched.model.celery_tasks import REPORTS, REVOKED, task_of
+from rota.sched.model.edits import Cancel, Pause
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.waits import waits_for
 from rota.sched.store.common.needs.submit import share_waiters
@@ -19,10 +19,8 @@ from rota.sched.store.optional import Needs, lacks
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-PAUSE_SECONDS = 5.0
-"""How long a job that continues a paused task is delayed, so that the pause reaches it first."""
-_NEVER = timedelta(days=3650)
-"""The delay of a job that continues a cancelled task. It is stored only so that Celery and its waiters learn of the cancel."""
+    from rota.sched.model.edits import Cancelled
+    from rota.sched.store.views import JobView
 
 
 def purge(queue: str) -> int:
@@ -63,9 +61,8 @@ def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
             done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
         except NotFound:
             continue  # the key of an ended job expires, while a job with a later key may still wait
-        # If the task is running, its worker reports the revoke instead.
-        if view and row and (done.job or done.runs) and not (done.asked or done.running):
-            report_cancelled(view.id, row, "revoked")
+        if view:
+            _report_if_revoked(view, done)
     if not found:
         try:
             sending.report_revoked({ENVELOPE: {"headers": {"id": task_id}}}, "revoked", sending.key_of(task_id))
@@ -73,6 +70,13 @@ def revoke(task_id: str, *, terminate: bool, again: bool = True) -> None:
             if not again:
                 raise
             revoke(task_id, terminate=terminate, again=False)
+
+
+def _report_if_revoked(view: JobView, done: Cancelled) -> None:
+    """Reports a job that a cancel has ended. If its task is running, its worker reports the revoke instead."""
+    row = view.job or next(iter(view.runs), None)
+    if row and (done.job or done.runs) and not (done.asked or done.running):
+        report_cancelled(view.id, row, "revoked")
 
 
 def is_revoked(task_id: str) -> bool:
@@ -103,34 +107,36 @@ def cancel_reason(job_id: str) -> str | None:
     return next((run["cancel_reason"] for run in default.clients_of(None).blocking.get(job_id).runs), None)
 
 
-def held_back(job_id: str, own: Sequence[sending.Sent]) -> Sequence[sending.Sent]:
-    """If a task's job is paused or cancelled, this delays the jobs that continue it, so that `pass_on_changes` comes first."""
-    runs = default.clients_of(None).blocking.get(job_id).runs if own else ()
-    cancelled = any(run["cancel_reason"] for run in runs)
-    if not (cancelled or _pause_of(runs)):
-        return own
-    earliest = datetime.now(UTC) + (_NEVER if cancelled else timedelta(seconds=PAUSE_SECONDS))
-    return [replace(sent, eta=max(sent.eta or earliest, earliest)) for sent in own]
+def is_stopped(job_id: str) -> bool:
+    """Whether a user has paused or cancelled a running job."""
+    return any(
+        run["cancel_reason"] or run.get("paused_by") for run in default.clients_of(None).blocking.get(job_id).runs
+    )
 
 
 def pass_on_changes(job_id: str, own: Sequence[sending.Sent]) -> None:
     """Revokes or pauses the jobs that continue a task, such as a retry, if that has happened to the task's running job.
 
-    The jobs that need the running one also wait for these.
+    The jobs that need the running one also wait for these. All this joins the task's open transaction.
     """
     client = default.clients_of(None).blocking
-    if (others := _jobs_of(own) - {job_id}) and not lacks(client.store, Needs):
-        client.run(share_waiters(client.store, job_id, others))
-    runs = client.get(job_id).runs
-    if any(run["cancel_reason"] for run in runs):
-        for task_id in (ids := {sent.task_id for sent in own}):
-            revoke(task_id, terminate=False)
-        if task_of(runs[0]).id not in ids:  # only the last task of a replacing chain has its id
-            report_cancelled(job_id, runs[0], "revoked")
-    elif pause := _pause_of(runs):
+    store, run = client.store, sending.joined().run
+    if (others := _jobs_of(own) - {job_id}) and not lacks(store, Needs):
+        run(share_waiters(store, job_id, others))
+    runs = run(store.show(job_id)).runs
+    if any(each["cancel_reason"] for each in runs):
         for other in others:
             with suppress(NotFound):  # it has ended
-                client.pause(other, **pause)
+                view = run(store.show(other))
+                _report_if_revoked(view, run(store.change(other, Cancel(client.name, "revoked"))))
+        if all(
+            sent.task_id != task_of(runs[0]).id for sent in own
+        ):  # only the last task of a replacing chain has its id
+            report_cancelled(job_id, runs[0], "revoked")
+    elif paused := next((each for each in runs if each.get("paused_by")), None):
+        for other in others:
+            with suppress(NotFound):
+                run(store.change(other, Pause(paused["paused_by"], paused["paused_reason"])))
 
 
 def _jobs_of(own: Sequence[sending.Sent]) -> set[str]:
@@ -142,9 +148,3 @@ def _jobs_of(own: Sequence[sending.Sent]) -> set[str]:
     return {
         row.get("job_id") or row["id"] for row, its in found if any(its.get(name) == value for name, value in known)
     }
-
-
-def _pause_of(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
-    return next(
-        ({"by": run["paused_by"], "reason": run["paused_reason"]} for run in runs if run.get("paused_by")), None
-    )

@@ -28,23 +28,31 @@ from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.request import JSON_LIMIT
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
+    from contextlib import AbstractContextManager
 
     from rota.sched.base.ids import RunKey
 
 log = logging.getLogger("rota.celery")
 
 
-def commit(ctx: Any, batch: Sequence[sending.Sent]) -> None:
-    """Commits a run's pending writes and the jobs for `batch` in one transaction.
+def commit(
+    block: Callable[[], AbstractContextManager[object]],
+    batch: Sequence[sending.Sent],
+    then: Callable[[], None] = lambda: None,
+    *,
+    repeated: bool = False,
+) -> None:
+    """Commits a run's pending writes, the jobs for `batch` and the requests of `then` in one transaction, which `block` opens.
 
     Pending writes are those that the task has recorded with `ctx.write` or `ctx.follow`. Unlike `ctx.follow`, this
     function does not limit the number of jobs.
     """
 
     def once() -> None:
-        with ctx.transaction():
-            sending.submit(batch)
+        with block():
+            sending.submit(batch, repeated=repeated)
+            then()
 
     sending.despite_outage(once)
 
@@ -134,7 +142,7 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
             if sender.pending:
                 # The deferred messages include a chain's next steps, which a failed commit must not start.
                 later, sender.later = sender.later, []
-                commit(sender.ctx, later)
+                commit(sender.ctx.transaction, later)
                 sender.resumes = True
         mark_as_done(task_id, result, request, store_result, **more)
         if sender:

@@ -30,6 +30,7 @@ from rota.sched.base.storable import clean
 from rota.sched.base.stored_words import DISCARDED, EXPECTED
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
+from rota.sched.store.optional import SqlConnections, lacks
 from rota.workers.running.adapters import AdaptedRun
 
 if TYPE_CHECKING:
@@ -133,16 +134,18 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
 def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any]) -> Any:
     attempt, (failed, value, _) = sender.attempt, outcome
     error = ends.error_of(value) if failed else None
-    if error is not None and sender.resumes:
+    if error is not None and sender.resumes and not isinstance(error, Ignore):
         adapted.reopen()
         raise Unreachable(f"the task may have committed, so the next attempt finishes the run: {error!r}") from error
-    sender.ignored = isinstance(error, Ignore)
-    if failed and not sender.ignored and sender.pending:
+    if failed and not isinstance(error, Ignore) and sender.pending:
         adapted.discard_pending()  # as in Celery, the messages of a failed task are still sent
     again = _same_run(task, sender, attempt.arguments()) if isinstance(error, Retry) else None
-    if isinstance(error, Ignore | Retry) and again is None:
+    sender.ignored = isinstance(error, Ignore | Retry) and again is None
+    if sender.ignored:
         _end_if_cancelled(sender, adapted)
-    _send_rest(sender, [each for each in sender.own if each is not again])
+    _send_rest(
+        sender, adapted, [each for each in sender.own if each is not again], succeeds=sender.ignored or not failed
+    )
     if again is not None:
         raise _again(task, again) from getattr(error, "exc", None)
     if error is not None and not isinstance(error, Ignore | Retry):
@@ -163,28 +166,44 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
 def _end_if_cancelled(sender: Sender, adapted: AdaptedRun) -> None:
     """Stops a cancelled task before it continues as another job. One that has committed continues, and that job is revoked."""
     continues = sender.own or any(map(sender.is_continued_by, sender.later))
-    committed = sender.attempt.completed or commits.committed(sender.attempt.checkpoint)
     if (
         continues
-        and not committed
+        and not _has_committed(sender)
         and (why := sending.despite_outage(partial(cancels.cancel_reason, sender.ctx.job_id)))
     ):
         adapted.discard_pending()
         sender.later = [sent for sent in sender.later if not sender.is_continued_by(sent)]
-        _send_rest(sender, [])
+        _send_rest(sender, adapted, [], succeeds=False)
         raise Cancel(why)
 
 
-def _send_rest(sender: Sender, own: Sequence[Sent]) -> None:
-    own = [*filter(sender.is_continued_by, sender.later), *own]
-    continuing = sending.despite_outage(partial(cancels.held_back, sender.ctx.job_id, own))
-    rest = [*(sent for sent in sender.later if not sender.is_continued_by(sent)), *continuing]
+def _has_committed(sender: Sender) -> bool:
+    return bool(sender.attempt.completed or commits.committed(sender.attempt.checkpoint))
+
+
+def _needs_one_commit(sender: Sender, adapted: AdaptedRun) -> bool:
+    """Whether the jobs that continue a task have to commit together with something else.
+
+    A pause or cancel has to reach them before they can start. And a task that has committed needs a new checkpoint, or
+    else the next attempt after a crash would continue its chain, too.
+    """
+    if lacks(adapted.pools.store, SqlConnections):
+        return False
+    return _has_committed(sender) or sending.despite_outage(partial(cancels.is_stopped, sender.ctx.job_id))
+
+
+def _send_rest(sender: Sender, adapted: AdaptedRun, own: Sequence[Sent], *, succeeds: bool) -> None:
+    """Stores the deferred messages of a task that has ended. `succeeds` says whether its run will count as succeeded."""
+    job_id, own = sender.ctx.job_id, [*filter(sender.is_continued_by, sender.later), *own]
+    rest = [*(sent for sent in sender.later if not sender.is_continued_by(sent)), *own]
+    pass_on = partial(cancels.pass_on_changes, job_id, own) if own else lambda: None
     if sender.pending:
-        commits.commit(sender.ctx, rest)
+        commits.commit(sender.ctx.transaction, rest, pass_on)
+    elif own and succeeds and _needs_one_commit(sender, adapted):
+        commits.commit(adapted.own_transaction, rest, pass_on, repeated=sender.repeats)
     elif rest:
         sending.submit(rest, repeated=sender.repeats)
-    if continuing:
-        sending.despite_outage(partial(cancels.pass_on_changes, sender.ctx.job_id, continuing))
+    sending.despite_outage(pass_on)  # a pause or cancel may have come meanwhile
 
 
 def _read(task: Any, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:
@@ -217,7 +236,7 @@ def _essence(task: Any, message: Message) -> tuple[object, ...]:
 def _again(task: Any, sent: Sent) -> Exception:
     seconds = max(0.0, (sent.eta - datetime.now(UTC)).total_seconds()) if sent.eta else 0.0
     # A retry of chord_unlock only polls, so it should not count as a failed attempt.
-    polls = task.name == "celery.chord_unlock" and task.max_retries is None
+    polls = task.name == sending.UNLOCK and task.max_retries is None
     return Snooze(seconds) if polls else RetryAfter(seconds)
 
 

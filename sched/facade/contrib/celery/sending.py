@@ -44,13 +44,18 @@ log = logging.getLogger("rota.celery")
 _LOOK_FIRST = (
     "look for the task in `rota jobs` and `rota runs`. If you send it again, it may run twice, even with the same id"
 )
+UNLOCK = "celery.chord_unlock"
+"""The task that polls for the end of a chord's header, if the result backend cannot count."""
 OUTAGE_SECONDS = 900.0
 """The longest time that a task waits for the store, to send a message."""
 
 
 @dataclass(frozen=True)
 class Sent:
-    """A message that is to become a job."""
+    """A message that is to become a job.
+
+    replacing: it is a part of the replacement of a task (`Task.replace`).
+    """
 
     call: Call
     task_id: str
@@ -58,6 +63,7 @@ class Sent:
     timeout: float | None
     order_key: str | None = None
     release_on_dead: bool | None = None
+    replacing: bool = False
 
     @classmethod
     def of(cls, celery: Any, message: Mapping[str, Any], queue: str) -> Sent:
@@ -67,12 +73,15 @@ class Sent:
         call = Call(name_of(headers["task"]), arguments, name_of(queue))
         timeout = (headers.get("timelimit") or [None])[0] or None
         # Celery passes on the options of a task's decorator only if it knows them.
-        options, ordered = message["properties"], task
+        options, ordered, marks = message["properties"], task, headers
+        if headers["task"] == UNLOCK:  # only its argument, the chord's body, has the mark of a replacement
+            marks = _read(arguments, message["content-type"]).args[1].get("options") or {}
         if headers["task"] in {"celery.map", "celery.starmap"}:  # they call another task in their own process
-            inner = messages.unpack(arguments, messages.checksum(arguments), [message["content-type"]]).kwargs["task"]
+            inner = _read(arguments, message["content-type"]).kwargs["task"]
             options, ordered = {**(inner.get("options") or {}), **options}, task and celery.tasks.get(inner["task"])
         order = {name: options.get(name, getattr(ordered, name, None)) for name in ("order_key", "release_on_dead")}
-        return cls(call, str(headers["id"]), messages.instant(headers.get("eta")), timeout, **order)
+        eta, replacing = messages.instant(headers.get("eta")), bool(marks.get("replaced_task_nesting"))
+        return cls(call, str(headers["id"]), eta, timeout, **order, replacing=replacing)
 
     @property
     def when(self) -> Once:
@@ -82,6 +91,10 @@ class Sent:
     def options(self) -> dict[str, Any]:
         order = given({"order_key": self.order_key, "release_on_dead": self.release_on_dead})
         return {"timeout": self.timeout, "meta": messages.checksum(self.call.args), **order}
+
+
+def _read(arguments: Mapping[str, Any], content_type: str) -> messages.Message:
+    return messages.unpack(arguments, messages.checksum(arguments), [content_type])
 
 
 @dataclass
@@ -97,7 +110,7 @@ class Sender:
     kept: like `result`, but the value is None if Celery ignores the result.
     resumes: the task's writes may have committed, so another attempt has to finish the run if this one fails.
     heard: the result backend has stored the task's failure.
-    ignored: the task has raised Ignore, as a replaced task does. So it has no result, and does not continue its chain.
+    ignored: the task has raised Ignore, or continues as another job. So this job has no result, and does not continue its chain.
     """
 
     ctx: Any
@@ -130,7 +143,7 @@ class Sender:
 
     def is_continued_by(self, sent: Sent) -> bool:
         """Whether a message is the task's retry, or is part of its replacement."""
-        return sent.task_id == self.task_id or bool(messages.headers_of(sent.call.args).get("replaced_task_nesting"))
+        return sent.task_id == self.task_id or sent.replacing
 
     def in_its_place(self, sent: Sent) -> Sent:
         """Lets the job that continues this task keep the task's position among the jobs of its order key.
@@ -141,7 +154,7 @@ class Sender:
         run = self.attempt.run
         if run.order_key is None or sent.order_key not in (None, run.order_key):
             return sent
-        if not self.is_continued_by(sent):
+        if not self.is_continued_by(sent) or sent.call.handler == name_of(UNLOCK):
             return sent
         return replace(sent, order_key=Continuing.of(run.order_key, run.key.job_id))
 
@@ -230,6 +243,11 @@ def transaction() -> tuple[object, ...]:
     return default.depth(), _block()
 
 
+def joined() -> Any:
+    """Returns what runs the store's transactions for the caller: its open `ctx.transaction()` block, or else a client."""
+    return _block() or default.clients_of(None).blocking
+
+
 def _block() -> Any:
     """Returns the open `ctx.transaction()` block, if there is one."""
     return (attempt := _attempt()) and attempt.block
@@ -313,10 +331,10 @@ def keys_of(task_id: str) -> Iterator[str]:
 
 def rows_of(task_id: str) -> Iterator[Mapping[str, Any]]:
     """The jobs and runs that have the keys of a task, up to the first key that is not in use."""
-    client = default.clients_of(None).blocking
+    store = default.clients_of(None).blocking.store
     with suppress(NotFound):  # no job has this key, or only an uncommitted job of the caller
         for key in keys_of(task_id):
-            view = (_block() or client).run(client.store.show(f"key:{key}"))
+            view = joined().run(store.show(f"key:{key}"))
             yield from filter(None, (view.job, *view.runs, *view.dead, *view.history))
 
 
