@@ -176,15 +176,16 @@ async def parked(link: Link) -> AsyncGenerator[tuple[Parked, Callable[[], None]]
     """Yields each parked message, oldest first, with a function that removes it (see `Browsing.first`)."""
     if not isinstance(link, Browsing):
         raise Refused("this broker cannot list its messages: set ROTA_BROKER as for the schedulers")
-    depth = await link.passive(PARKED)  # bounds the loop, because replayed messages may be parked again
-    if depth and not depth.known:
+    if not (depth := await link.passive(PARKED)):
+        return
+    if not depth.known:
         raise Unreachable(f"the queue {PARKED} does not answer: see `rabbitmqctl list_unresponsive_queues`")
-    left = depth.messages if depth else 0
-    async with aclosing(link.first(PARKED, left)) as messages:
+    left = depth.messages  # there may be more, if RabbitMQ is still putting back those of the previous reader
+    async with aclosing(link.first(PARKED, None)) as messages:
         async for got, remove in messages:
             left -= 1
             yield _read(got), remove
-    if left:
+    if left > 0:
         raise Refused(
             f"another program is reading {PARKED}, and has hidden {left} of its messages: run the command again"
         )

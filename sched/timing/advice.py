@@ -12,7 +12,7 @@ from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.zones import zone
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Collection, Iterator, Sequence
     from datetime import datetime
 
 _WEEKS = {"1-7": 1, "8-14": 2, "15-21": 3, "22-28": 4}
@@ -63,19 +63,19 @@ def warn_of_exclusions(name: str, when: object, now: datetime) -> None:
 def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
     """Warns about steps that do not divide their field evenly: `*/45` fires at minutes 0 and 45, not every 45 minutes."""
     second, minute, hour, day, month, weekday = ["0", *fields][-6:]
-    if 12 % (step := _step(month, "1-12")):
+    if 12 % (step := _step(month, cron.months, range(1, 13))):
         yield (
             f"{month} in the month field fires in month {_listed(sorted(cron.months))} of each year, and not every {step} "
-            "months: list the months that you mean"
+            "months: a step starts over each year, so list the months that you mean, or let the handler skip runs"
         )
-    if (step := _step(day, "1-31")) > 1 and weekday in {"*", "?"}:
+    if (step := _step(day, cron.dates.values, range(1, 32))) > 1 and weekday in {"*", "?"}:
         yield (
             f"{day} in the day field fires on day {_listed(sorted(cron.dates.values))} of each month: "
             f"for a run every {step} days, use an interval ({step}d) instead of a cron expression"
         )
     times = ((second, "second", 60, cron.seconds), (minute, "minute", 60, cron.minutes), (hour, "hour", 24, cron.hours))
     for field, name, whole, values in times:
-        step = _step(field, f"0-{whole - 1}")
+        step = _step(field, values, range(whole))
         if whole % step:
             yield (
                 f"{field} in the {name} field fires at {name} {_listed(values)}: "
@@ -91,10 +91,13 @@ def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
             )
 
 
-def _step(field: str, whole: str) -> int:
-    """The n of a step that runs to the end of its field, as in `*/n`, `5/n` or `whole/n`. 1 for any other field."""
+def _step(field: str, values: Collection[int], whole: range) -> int:
+    """The n of a step that is open, as in `*/n` or `5/n`, or whose range leaves nothing out. 1 for any other field."""
     span, _, step = field.partition("/")
-    return int(step) if (span in {"*", whole} or span.isdigit()) and step.isdigit() else 1
+    if not (step.isdigit() and values) or "," in span:
+        return 1
+    is_whole = min(values) - int(step) not in whole and max(values) + int(step) not in whole
+    return int(step) if is_whole or "-" not in span else 1
 
 
 def _listed(values: Sequence[object]) -> str:

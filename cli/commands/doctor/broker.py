@@ -107,9 +107,9 @@ async def _parked(link: Link, messages: int) -> str:
     reasons: Counter[str] = Counter()
     for got in await _first(link, PARKED):
         reasons[parked.traced(got.exchange, got.routing_key, got.properties.headers)[1]] += 1
-    first = f"of the first {reasons.total()}: " if reasons.total() < messages else ""
+    first = f"of the first {reasons.total()}: " if 0 < reasons.total() < messages else ""
     causes = "; ".join(f"{n} because {why}" for why, n in reasons.most_common(3))
-    return f"{count_text(messages, 'message is', 'messages are')} parked: {first}{causes}"
+    return f"{count_text(messages, 'message is', 'messages are')} parked: {first}{causes or 'another program is reading them'}"
 
 
 async def _first(link: Link, queue: str) -> list[Got]:

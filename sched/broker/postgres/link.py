@@ -174,7 +174,9 @@ class StoreLink:
             mark.advance(first, clock)
         return [Depth(messages, consumers) if known or messages else None for known, messages, consumers, *_ in rows]
 
-    async def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
+    async def first(self, queue: str, most: int | None) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
+        if most is None:
+            most = depth.messages if (depth := await self.passive(queue)) else 0
         after = 0
         while most > 0 and (
             rows := await self._link.run(sql.run("browse", sql.BROWSE, queue=queue, after=after, most=min(most, PAGE)))

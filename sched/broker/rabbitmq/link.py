@@ -146,11 +146,11 @@ class BrokerLink:
         except ChannelGone:  # for example, because this user may not publish to the default exchange
             return await self.passive(queue) is not None
 
-    async def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
+    async def first(self, queue: str, most: int | None) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
         async with self._only_reader(queue) as calls:
             found: list[Got] = []
             try:
-                while len(found) < most and (got := await calls.get(queue)):
+                while len(found) != most and (got := await calls.get(queue)):
                     found.append(got)
             except ChannelGone as gone:
                 raise NotFound(f"the queue {queue} cannot be read: {gone}") from gone
@@ -174,7 +174,7 @@ class BrokerLink:
             except ChannelGone as gone:
                 if gone.reply_code == 405:
                     raise Refused(
-                        f"another program is reading {queue}: run the command again when that has ended"
+                        f"another program is reading {self.wire.names.outward(queue)}: run the command again when that has ended"
                     ) from gone
             try:
                 yield calls

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import json
 from contextlib import aclosing
+from unittest.mock import AsyncMock
 
 import pika
 import pytest
 from rota.cli.main import app
 from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import body_limit
+from rota.sched.broker.messages import Depth
 from rota.sched.broker.parked import parked, replay, traced
 from rota.sched.broker.rabbitmq import Publisher
 from rota.sched.broker.rabbitmq.publisher import MAX_BODY
@@ -144,6 +146,19 @@ async def test_a_command_says_that_another_reader_has_hidden_messages_from_it(br
         monkeypatch.setattr(publisher, "first", lambda *args: (other.basic_get(PARKED), first(*args))[1])
         with pytest.raises(Refused, match="has hidden 1 of its messages"):
             _ = [each async for each in parked(publisher)]
+    await publisher.close()
+
+
+async def test_a_reader_also_gets_the_messages_that_return_after_it_has_counted(broker_url, monkeypatch):
+    publisher = Publisher(broker_url, "test")
+    await publisher.start(BOUND)
+    await publisher.declare()
+    with channel(broker_url) as publishing:
+        for _ in range(3):
+            publishing.basic_publish(PARKED, "", b"{}")
+        await until_async(lambda: ready(broker_url, PARKED) == 3, "the messages")
+    monkeypatch.setattr(publisher, "passive", AsyncMock(return_value=Depth(1, 0)))
+    assert len([each async for each in parked(publisher)]) == 3
     await publisher.close()
 
 

@@ -32,6 +32,8 @@ from typer.testing import CliRunner
         ("0-59/45 * * * *", "fires at minute 0 and 45:", "a run every 45 minutes, use an interval (45m)"),
         ("0 2/7 * * *", "fires at hour 2, 9, 16 and 23:", "a run every 7 hours, use an interval (7h)"),
         ("0 0 1 */5 *", "fires in month 1, 6 and 11 of each year", "list the months"),
+        ("0 0 1 JAN-DEC/5 *", "fires in month 1, 6 and 11 of each year", "list the months"),
+        ("1-59/45 * * * *", "fires at minute 1 and 46:", "a run every 45 minutes, use an interval (45m)"),
         ("0 0 1/10 * *", "fires on day 1, 11, 21 and 31 of each month:", "a run every 10 days, use an interval (10d)"),
         ("0 0 */10 * *", "fires on day 1, 11, 21 and 31 of each month:", "a run every 10 days, use an interval (10d)"),
     ],
