@@ -53,7 +53,7 @@ DEGRADED = {
     ),
     "broker_refuses": (
         "RabbitMQ keeps rejecting a member's messages, so their runs wait",
-        "run `rota doctor`, which finds policies such as `max-length`",
+        "`rota doctor` finds policies such as `max-length`. After you have removed one, restart the member if this goes on",
     ),
     "unroutable": (
         "RabbitMQ keeps returning a member's messages, so their runs wait",
@@ -89,7 +89,7 @@ DEGRADED = {
     ),
     "stalled": (
         f"jobs have been due for more than {STALLED_SECONDS:.0f} s and no scheduler claims them",
-        "see the logs of the schedulers",
+        "see the logs of the schedulers, and look for an open transaction that has changed such a job",
     ),
     "numbers_back": (
         "the store repeats dispatch numbers, as after a restore from a backup",
@@ -268,8 +268,11 @@ def _corrected(queue: str, depth: Row, workers: Sequence[Row], *, wanted: bool) 
 
     A scheduler sees a new consumer only after seconds, and a new worker has no figures until its first heartbeat. The message of a
     run that has ended or moved stays in its queue until a worker drops it. It counts only if a run or a due job needs the queue.
+    A busy worker has several consumers on one queue.
     """
-    if depth.get("consumers") != 0:
+    if (counted := depth.get("consumers")) and all("serves" in each for each in workers):
+        return {**depth, "consumers": min(counted, sum(queue in each["serves"] for each in workers) or counted)}
+    if counted != 0:
         return depth
     serving = sum(queue in each.get("serves", ()) for each in workers if not each.get("degraded"))
     consumers = serving or (0 if all(workers) else None)

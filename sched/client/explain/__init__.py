@@ -80,7 +80,9 @@ def _findings(view: JobView, status: StatusView, target: str, schedule: Row | No
     if not job and all(run["state"] == "waiting" and not is_stopped(run, schedule, status) for run in view.runs):
         found.sort(key=lambda each: each.code == "paused")  # a resume would not start it any sooner
     if any(each.code == "due" for each in stopped) or any(_needs_others(run, status) for run in view.runs):
-        found += trouble(status)
+        symptoms = {"due", "waits_for_worker"} | ({"no_worker"} - {*status.degraded})
+        place = next((n for n, each in enumerate(found) if each.code in symptoms), len(found))
+        found[place:place] = trouble(status)
     found += [dead(run) for run in view.dead[:MOST]]
     if view.order and view.dead:
         found.append(of_blocker(view, found[-1]))

@@ -13,7 +13,7 @@ from rota.sched.client.explain.findings import Fact, Facts, Finding, do, job_nam
 from rota.sched.client.show import is_tick_of
 from rota.sched.model.backfill import pause_at, times_since
 from rota.sched.model.celery_tasks import is_in_group
-from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.declared_schedules import owner, stored_schedule
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -124,7 +124,9 @@ def _skipped(run: Row, view: JobView, job: Row | None) -> Finding:
         facts += say("ended", run=other)
     if job and policy == "misfire" and (pause := pause_at(job["changes"], run["scheduled_for"])):
         facts += say("had_paused", by=pause["by"], at=pause["at"])
-    return Finding("skipped", facts, _skip_less(job, policy))
+    if (remedy := _skip_less(job, policy)) and job and owner(job["policy"]):
+        facts += say("declared")
+    return Finding("skipped", facts, remedy)
 
 
 def _skip_less(job: Row | None, policy: str) -> Fact | None:

@@ -211,6 +211,8 @@ def _running(run: Row, status: StatusView) -> Finding:
     if cause := status.causes.get(CONNECTION_LIMIT):
         return Finding("running", facts + say("no_connection", cause=cause) + stop, do("doctor"))
     facts += say("heartbeat", seconds=member["beat_s"]) + (stop or say("recovers"))
+    if run.get("cancel_requested"):
+        return Finding("running", facts + say("asked_to_stop"), do("status"))
     return Finding("running", facts, do("cancel", run=run))
 
 

@@ -62,7 +62,7 @@ def test_a_new_worker_counts_before_a_scheduler_has_seen_it(way):
     report(way, ready=1, serves=["mial"])
     assert (first(), way.client.status().degraded) == ("waits_for_worker", [])
     report(way, ready=1, serves=["mial"], degraded=["broker_limit"])
-    assert first() == "no_worker"
+    assert [each.code for each in way.client.explain(job)] == ["broker_limit", "no_worker"]
 
 
 def failed_after_commit(way):

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 import pytest
 from rota import Client, Limit
+from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import partition_of
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.work import decode
@@ -211,6 +212,26 @@ async def test_a_job_that_was_locked_when_it_became_due_is_found(house, store_ur
         assert job.id not in watch.found
         other.commit()
         await watch.until_found(job.id)
+
+
+def test_the_status_counts_a_due_job_that_claims_skip_because_it_is_locked(house, other):
+    scheduler, job = house.join(), house.job(when=Once(after=1))
+    house.submit(job)
+    house.bed.pass_time(40)
+    other.execute("select from rota.job where id = %s for update", [job.id])
+    state = house.store.scheduler(scheduler)
+
+    def status():
+        state.polls.at = state.polls.whole_at = 0.0
+        house.run(house.store.claim(scheduler, (), 10))
+        house.run(house.store.beat(scheduler, {}))
+        return house.run(house.store.status())
+
+    status()  # this claim passes the job
+    assert ((seen := status()).jobs["due"], "stalled" in seen.degraded) == (1, True)
+    other.commit()
+    assert status().jobs["due"] == status().jobs["due"] == 0
+    assert seconds_between(state.due.lowest[job.queue], status().now) < 30
 
 
 @pytest.mark.tier("core")

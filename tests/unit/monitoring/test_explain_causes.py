@@ -224,3 +224,33 @@ def test_a_published_run_in_a_paused_queue_without_a_worker_needs_a_worker(box, 
         box.client.pause_queue(queue)
         view.runs[0] |= {"state": "waiting", "ready_at": None, "queue": queue}
         assert [each.code for each in explain(view, box.client.status(), held)] == [code]
+
+
+def test_a_problem_of_the_broker_comes_before_the_wait_that_it_causes(box):
+    job = box.client.submit(report.call()).id
+    status = replace(box.client.status(), degraded=["broker_refuses"])
+    assert [each.code for each in explain(box.client.get(job), status, job)] == ["broker_refuses", "due"]
+
+
+def test_a_worker_with_several_consumers_counts_once(box):
+    scheduler = next(each["id"] for each in box.client.status().members if each["kind"] == "scheduler")
+    figures = {"queues": {"pay": {"ready": 7, "consumers": 3, "capped": False}}}
+    box.client.run(box.client.store.beat(scheduler, figures))
+    assert [each["consumers"] for each in box.client.status().queues if each["name"] == "pay"] == [1]
+
+
+def test_a_remedy_for_a_declared_schedule_says_that_the_code_has_to_change_too():
+    own = App("own")
+
+    @own.handler
+    def tick() -> None: ...
+
+    own.schedule("hourly", tick.call(), every("1h"))
+    with Sandbox(own, datetime(2030, 1, 1, tzinfo=UTC)) as box:
+        box.client.apply(own)
+        box.client.pause("hourly")
+        box.advance("5h")
+        box.client.resume("hourly")
+        box.run_due()
+        (skipped,) = (each for each in box.client.explain("hourly") if each.code == "skipped")
+    assert ("--misfire run_all" in skipped.remedy, "its code" in skipped.text) == (True, True)

@@ -303,7 +303,7 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[p
         polls.plan(began, ended, deaf=deaf, active=active)
     if falls_asleep:
         polls.at = min(polls.at, ended + pacing.AGAIN_SECONDS)
-    me.after_poll(poll, lanes, ended)
+    me.after_poll(poll, lanes, ended, latest)
     me.queues, me.parts = poll.queues or {}, share(me.member, poll.schedulers)
     if me.set_lanes(closed):  # the new lanes have not been read yet
         polls.at = 0.0

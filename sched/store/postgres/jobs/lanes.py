@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rota.sched.base.ids import PARTITIONS
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 TRAIL = timedelta(seconds=2)
 START = datetime.min.replace(tzinfo=UTC)
@@ -52,6 +52,8 @@ class LaneBook:
 
     def __init__(self) -> None:
         self._lows: dict[Lane, datetime] = {}
+        self._passed: dict[Lane, datetime] = {}
+        """The due times of rows that a poll has found below the watermark. Claims pass a locked row, but the status must count it."""
         self._places: dict[Lane, int] = {}
         self._of_queue: dict[str, list[Lane]] = {}
         self._first = 0
@@ -146,6 +148,16 @@ class LaneBook:
                 {lane: latest for lane in (lows if lanes is None else lanes) if lows[lane] < latest and lane not in due}
             )
 
+    def found(self, due: Mapping[Lane, datetime], read_from: datetime | None) -> None:
+        """Takes in the oldest due row of each lane, from a poll that has started at `read_from` or at the watermarks."""
+        passed = {lane: at for lane, at in self._passed.items() if read_from is None or at < read_from}
+        for lane, at in due.items():
+            if at < self._lows.get(lane, at):
+                passed[lane] = min(at, passed.get(lane, at))
+            self.lower(at, lane)
+            self.sought.add(lane[1])
+        self._passed = passed
+
     def _advance(self, now: datetime) -> bool:
         """Whether the clock moved forward. If it was set back, rows below the watermarks may be due again, so all start over."""
         back = now < self._latest
@@ -162,8 +174,8 @@ class LaneBook:
 
     @property
     def lowest(self) -> dict[str, str]:
-        """The lowest watermark of each queue, in ISO format."""
+        """The time from which the status has to read each queue, in ISO format."""
         found: dict[str, datetime] = {}
-        for (_, queue), low in list(self._lows.items()):
+        for (_, queue), low in [*self._lows.items(), *self._passed.items()]:
             found[queue] = min(low, found.get(queue, low))
         return {queue: low.isoformat() for queue, low in found.items() if low > START}

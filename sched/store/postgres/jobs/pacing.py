@@ -335,7 +335,7 @@ class SchedulerState:
         """
         return 0 in self.parts
 
-    def after_poll(self, poll: Poll, lanes: Sequence[Lane], ended: float) -> None:
+    def after_poll(self, poll: Poll, lanes: Sequence[Lane], ended: float, read_from: datetime | None) -> None:
         """Takes in a poll of these lanes. Moves the watermarks forward where it found nothing due, and back to what it found."""
         due = poll.due or ()
         self.polls.note_writers(poll)
@@ -350,11 +350,10 @@ class SchedulerState:
             low = poll.now + timedelta(seconds=poll.schedule_s) - TRAIL if poll.schedule_s > -LONG_AGO else START
             for lane in self.schedules:
                 self.schedules.lower(low, lane)
-        for part, queue, job_since, ready_since in due:
-            for book, since in ((self.due, job_since), (self.ready, ready_since)):
-                if since is not None:
-                    book.lower(datetime.fromisoformat(since), (part, queue))
-                    book.sought.add(queue)
+        for book, column in ((self.due, 2), (self.ready, 3)):
+            book.found(
+                {(row[0], row[1]): datetime.fromisoformat(str(row[column])) for row in due if row[column]}, read_from
+            )
         for queue, seconds in (poll.soon or {}).items():
             self.polls.expect(queue, ended + max(seconds, AGAIN_SECONDS * self.load.awake))
 
