@@ -836,6 +836,31 @@ def test_a_replacing_group_leaves_no_task_that_polls_for_it(celery, start, monke
     assert ([args[0] for args, _ in celery.calls], list(box.client.runs())) == (notes, [])
 
 
+@pytest.mark.parametrize("trouble", ["cancel", "death"])
+def test_a_link_of_a_replacing_chain_sends_the_next_as_any_link_does(celery, start, trouble):
+    @celery.task(bind=True, shared=False)
+    def whole(self):
+        return self.replace(link.s() | celery.note.si("second"))
+
+    @celery.task(bind=True, shared=False, acks_late=True)
+    def link(self):
+        with rota.current_run().transaction():
+            pass
+        if trouble == "cancel":
+            box.client.cancel(self.request.id)
+
+    def die(sender, **_):
+        if sender.name == link.name and troubles:
+            raise troubles.pop()
+
+    box, troubles = start(), [SystemExit] * (trouble == "death")
+    (whole.s() | celery.note.si("third"))()
+    signals.task_postrun.connect(die)
+    box.advance("5m")
+    signals.task_postrun.disconnect(die)
+    assert (noted(celery), troubles) == (["second", "third"], [])
+
+
 def test_the_retry_of_a_task_can_be_paused_and_moved_by_the_id_of_the_task(celery, start):
     @celery.task(bind=True, shared=False)
     def count(self, n):

@@ -46,6 +46,7 @@ _LOOK_FIRST = (
 )
 UNLOCK = "celery.chord_unlock"
 """The task that polls for the end of a chord's header, if the result backend cannot count."""
+_NESTING = "replaced_task_nesting"
 OUTAGE_SECONDS = 900.0
 """The longest time that a task waits for the store, to send a message."""
 
@@ -54,7 +55,7 @@ OUTAGE_SECONDS = 900.0
 class Sent:
     """A message that is to become a job.
 
-    replacing: it is a part of the replacement of a task (`Task.replace`).
+    nesting: the number of replacements (`Task.replace`) that have led to it. Celery also marks the rest of a replaced task's chain.
     """
 
     call: Call
@@ -63,7 +64,7 @@ class Sent:
     timeout: float | None
     order_key: str | None = None
     release_on_dead: bool | None = None
-    replacing: bool = False
+    nesting: int = 0
 
     @classmethod
     def of(cls, celery: Any, message: Mapping[str, Any], queue: str) -> Sent:
@@ -80,8 +81,8 @@ class Sent:
             inner = _read(arguments, message["content-type"]).kwargs["task"]
             options, ordered = {**(inner.get("options") or {}), **options}, task and celery.tasks.get(inner["task"])
         order = {name: options.get(name, getattr(ordered, name, None)) for name in ("order_key", "release_on_dead")}
-        eta, replacing = messages.instant(headers.get("eta")), bool(marks.get("replaced_task_nesting"))
-        return cls(call, str(headers["id"]), eta, timeout, **order, replacing=replacing)
+        eta, nesting = messages.instant(headers.get("eta")), marks.get(_NESTING) or 0
+        return cls(call, str(headers["id"]), eta, timeout, **order, nesting=nesting)
 
     @property
     def when(self) -> Once:
@@ -143,18 +144,19 @@ class Sender:
 
     def is_continued_by(self, sent: Sent) -> bool:
         """Whether a message is the task's retry, or is part of its replacement."""
-        return sent.task_id == self.task_id or sent.replacing
+        replaces = self.result is None and sent.nesting > (self.request.get(_NESTING) or 0)
+        return sent.task_id == self.task_id or replaces
 
     def in_its_place(self, sent: Sent) -> Sent:
         """Lets the job that continues this task keep the task's position among the jobs of its order key.
 
         Jobs with the same order key run one at a time, in order. The continuing job is a retry with other arguments, or
-        a replacement (`Task.replace`).
+        a replacement (`Task.replace`) with all its links.
         """
         run = self.attempt.run
         if run.order_key is None or sent.order_key not in (None, run.order_key):
             return sent
-        if not self.is_continued_by(sent) or sent.call.handler == name_of(UNLOCK):
+        if not (sent.task_id == self.task_id or sent.nesting) or sent.call.handler == name_of(UNLOCK):
             return sent
         return replace(sent, order_key=Continuing.of(run.order_key, run.key.job_id))
 
