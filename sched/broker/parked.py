@@ -191,6 +191,10 @@ async def parked(link: Link) -> AsyncGenerator[tuple[Parked, Callable[[], None]]
         )
 
 
+def other_reader(queue: str) -> Refused:
+    return Refused(f"another program is reading {queue}: run the command again when that has ended")
+
+
 def oldest_first(messages: Sequence[Got]) -> list[Got]:
     """Sorts messages by the time at which they were parked. Those without that time keep their places."""
     timed = iter(sorted(filter(_parked_at, messages), key=lambda got: str(_parked_at(got))))

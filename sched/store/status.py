@@ -270,8 +270,9 @@ def _corrected(queue: str, depth: Row, workers: Sequence[Row], *, wanted: bool) 
     run that has ended or moved stays in its queue until a worker drops it. It counts only if a run or a due job needs the queue.
     A busy worker has several consumers on one queue.
     """
-    if (counted := depth.get("consumers")) and all("serves" in each for each in workers):
-        return {**depth, "consumers": min(counted, sum(queue in each["serves"] for each in workers) or counted)}
+    if counted := depth.get("consumers"):
+        may_serve = sum(queue in each.get("serves", [queue]) for each in workers)
+        return {**depth, "consumers": min(counted, max(may_serve, 1))}
     if counted != 0:
         return depth
     serving = sum(queue in each.get("serves", ()) for each in workers if not each.get("degraded"))

@@ -96,7 +96,7 @@ def _step(field: str, values: Collection[int], whole: range) -> int:
     span, _, step = field.partition("/")
     if not (step.isdigit() and values) or "," in span:
         return 1
-    is_whole = min(values) - int(step) not in whole and max(values) + int(step) not in whole
+    is_whole = min(values) <= 1 and max(values) + int(step) not in whole
     return int(step) if is_whole or "-" not in span else 1
 
 

@@ -8,7 +8,7 @@ import uuid
 
 import psycopg
 import pytest
-from rota import BrokerClient, UsageError
+from rota import BrokerClient, Refused, UsageError
 from rota.sched.broker import open_broker, parked
 from rota.sched.broker.conformance import MAIL, Pair, bodies
 from rota.sched.broker.messages import Depth, Outgoing, Publish
@@ -319,6 +319,8 @@ async def test_parked_messages_are_listed_replayed_and_removed(broker, db):
         await until_async(lambda: not pair.consumer.held)
         async for message, remove in parked.parked(pair.publisher):
             assert (message.id, message.queue, message.reason) == ("odd", MAIL, "Łódź \x00")
+            with pytest.raises(Refused, match="another program is reading"):
+                await anext(parked.parked(pair.consumer))
             await parked.replay(pair.publisher, message)
             remove()
         await until_async(lambda: len(got) == 2)

@@ -10,19 +10,20 @@ import json
 import logging
 import time
 from collections import defaultdict
-from contextlib import suppress
+from contextlib import ExitStack, aclosing, contextmanager, nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.broker.messages import Depth, Got
+from rota.sched.broker.parked import other_reader
 from rota.sched.broker.postgres import statements as sql
 from rota.sched.broker.postgres.marks import Mark
 from rota.sched.broker.topology import DELAY_PREFIX, Queue, shared_topology, work_queue
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 
     from rota.sched.broker.protocol import OnUp
     from rota.sched.broker.topology import Topology
@@ -175,8 +176,28 @@ class StoreLink:
         return [Depth(messages, consumers) if known or messages else None for known, messages, consumers, *_ in rows]
 
     async def first(self, queue: str, most: int | None) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
-        if most is None:
-            most = depth.messages if (depth := await self.passive(queue)) else 0
+        with self._only_reader(queue) if most is None else nullcontext():
+            if most is None:
+                most = depth.messages if (depth := await self.passive(queue)) else 0
+            async with aclosing(self._browse(queue, most)) as messages:
+                async for each in messages:
+                    yield each
+
+    @contextmanager
+    def _only_reader(self, queue: str) -> Iterator[None]:
+        """Raises Refused while another command reads the whole queue, because both would replay each message.
+
+        An open transaction holds the lock, so that it also works behind a pooler.
+        """
+        with ExitStack() as stack:
+            stack.callback((engine := self._store.engine("reader", 1)).dispose)
+            with self._store.outages():
+                alone = stack.enter_context(engine.connect()).exec_driver_sql(sql.ONLY_READER, (queue,)).scalar()
+            if not alone:
+                raise other_reader(queue)
+            yield
+
+    async def _browse(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
         after = 0
         while most > 0 and (
             rows := await self._link.run(sql.run("browse", sql.BROWSE, queue=queue, after=after, most=min(most, PAGE)))

@@ -230,6 +230,7 @@ def end(ids: list[str], me: str) -> Transaction[None]:
     return Transaction("end_consumers", steps, pinned=False)
 
 
+ONLY_READER = "select pg_try_advisory_xact_lock(hashtext('rota reader'), hashtext(%s))"
 BROWSE = f"""
 select id, body, properties::text from rota.broker_message
 where queue = %(queue)s and holder is null and visible_at <= {_NOW} and id > %(after)s order by id limit %(most)s

@@ -15,10 +15,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable
+from rota.sched.base.errors import NotFound, RotaError, Unreachable
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Publish
-from rota.sched.broker.parked import oldest_first
+from rota.sched.broker.parked import oldest_first, other_reader
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, LoginRefused, Wire, connect, guarded
 from rota.sched.broker.rabbitmq.declare import Declarer
@@ -150,8 +150,12 @@ class BrokerLink:
         async with self._only_reader(queue) as calls:
             found: list[Got] = []
             try:
-                while len(found) != most and (got := await calls.get(queue)):
-                    found.append(got)
+                # Count twice, because RabbitMQ may still be putting back the messages of the previous reader.
+                for _ in range(2 if most is None else 1):
+                    depth = await self.passive(queue) if most is None else None
+                    end = most or len(found) + (depth.messages if depth else 0)
+                    while len(found) < end and (got := await calls.get(queue)):
+                        found.append(got)
             except ChannelGone as gone:
                 raise NotFound(f"the queue {queue} cannot be read: {gone}") from gone
             for got in oldest_first(found):  # RabbitMQ has put back those of earlier readers in any order
@@ -173,9 +177,7 @@ class BrokerLink:
                 await lock.call(lock.raw.queue_declare, queue=f"{queue}:reader", exclusive=True)
             except ChannelGone as gone:
                 if gone.reply_code == 405:
-                    raise Refused(
-                        f"another program is reading {self.wire.names.outward(queue)}: run the command again when that has ended"
-                    ) from gone
+                    raise other_reader(self.wire.names.outward(queue)) from gone
             try:
                 yield calls
             finally:

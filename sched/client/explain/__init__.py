@@ -80,9 +80,11 @@ def _findings(view: JobView, status: StatusView, target: str, schedule: Row | No
     if not job and all(run["state"] == "waiting" and not is_stopped(run, schedule, status) for run in view.runs):
         found.sort(key=lambda each: each.code == "paused")  # a resume would not start it any sooner
     if any(each.code == "due" for each in stopped) or any(_needs_others(run, status) for run in view.runs):
-        symptoms = {"due", "waits_for_worker"} | ({"no_worker"} - {*status.degraded})
-        place = next((n for n, each in enumerate(found) if each.code in symptoms), len(found))
-        found[place:place] = trouble(status)
+        for cause in trouble(status):
+            symptoms = (
+                {"due"} if cause.code == "stalled" else {"due", "waits_for_worker", "no_worker"} - {*status.degraded}
+            )
+            found.insert(next((n for n, each in enumerate(found) if each.code in symptoms), len(found)), cause)
     found += [dead(run) for run in view.dead[:MOST]]
     if view.order and view.dead:
         found.append(of_blocker(view, found[-1]))

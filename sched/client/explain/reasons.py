@@ -125,7 +125,7 @@ FACTS = {
     "interrupted": "{run:The} waits, because {message}.",
     "next_attempt": "The next attempt starts at {at:time}.",
     "next_attempt_in_pause": "The next attempt starts at {at:time} or after the resume.",
-    "late_retry": "It is late: either no worker is free, or the broker has lost or delayed its message. A scheduler publishes a lost message again.",
+    "late_retry": "It is late: no worker is free, an open transaction has locked the run, or the broker has lost or delayed its message. A scheduler publishes a lost message again.",
     # Running runs.
     "running": "{run:The} began at {run[begun_at]:time}, {ago:span} ago, on {worker:worker}.",
     "began": "{run:The} began at {run[begun_at]:time}, {ago:span} ago.",
@@ -134,7 +134,7 @@ FACTS = {
     "replaced": "Job {job:short} has replaced it, so it gets no further attempt.",
     "cancel_requested": "It was {reason}, so it gets no further attempt.",
     "heartbeat": "Its last heartbeat came {seconds:rough} ago.",
-    "asked_to_stop": "Its handler was asked to stop. If it ignores that, only a restart of its worker ends it.",
+    "asked_to_stop": "Its handler was asked to stop. One in a thread that does not check ctx.cancelled can still succeed. To stop such a thread, restart its worker.",
     "recovers": "If that worker has died, Rota recovers the run by itself. Cancel it only to stop its work. A handler in a thread that does not check ctx.cancelled can still succeed.",
     "no_connection": "It may be waiting for a connection, because the store refuses some connections ({cause}).",
     "note": "{run:The}: {note}.",

@@ -157,7 +157,8 @@ async def test_a_reader_also_gets_the_messages_that_return_after_it_has_counted(
         for _ in range(3):
             publishing.basic_publish(PARKED, "", b"{}")
         await until_async(lambda: ready(broker_url, PARKED) == 3, "the messages")
-    monkeypatch.setattr(publisher, "passive", AsyncMock(return_value=Depth(1, 0)))
+    counts = [Depth(n, 0) for n in (1, 1, 2)]  # a fourth count would let a flood of new messages hold it for ever
+    monkeypatch.setattr(publisher, "passive", AsyncMock(side_effect=counts))
     assert len([each async for each in parked(publisher)]) == 3
     await publisher.close()
 

@@ -232,6 +232,13 @@ def test_a_problem_of_the_broker_comes_before_the_wait_that_it_causes(box):
     assert [each.code for each in explain(box.client.get(job), status, job)] == ["broker_refuses", "due"]
 
 
+def test_a_stall_of_other_jobs_does_not_come_before_the_missing_worker_of_a_published_run(box, held):
+    view, status = box.client.get(held), box.client.status()
+    view.runs[0] |= {"state": "waiting", "ready_at": None}
+    status = replace(status, degraded=["stalled"], queues=[queue | {"consumers": 0} for queue in status.queues])
+    assert [each.code for each in explain(view, status, held)] == ["no_worker", "stalled"]
+
+
 def test_a_worker_with_several_consumers_counts_once(box):
     scheduler = next(each["id"] for each in box.client.status().members if each["kind"] == "scheduler")
     figures = {"queues": {"pay": {"ready": 7, "consumers": 3, "capped": False}}}

@@ -55,6 +55,8 @@ def test_a_misleading_step_gets_one_sentence_of_advice(expression, does, instead
         "* * * * * *",
         "@hourly",
         "5/15 9-17/5 1 */3 *",
+        "0 22-6/5 * * *",
+        "0 7-21/14 1 4-9/5 *",
     ],
 )
 def test_a_step_that_does_what_it_says_gets_no_advice(expression):
