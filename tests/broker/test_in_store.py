@@ -310,6 +310,13 @@ async def test_behind_a_pooler_a_consumer_polls_and_an_empty_look_writes_nothing
             assert db.execute("select pg_current_xact_id_if_assigned()").fetchone() == (None,)
 
 
+async def test_the_lock_of_a_reader_outlasts_the_servers_limit_for_idle_transactions(db):
+    with db.transaction():
+        db.execute("set local idle_in_transaction_session_timeout = '1h'")
+        db.execute(statements.ONLY_READER, ["rota.parked"])
+        assert db.execute("show idle_in_transaction_session_timeout").fetchone() == ("0",)
+
+
 async def test_parked_messages_are_listed_replayed_and_removed(broker, db):
     async with Pair(broker) as pair:
         got = await pair.collect(ack=False)

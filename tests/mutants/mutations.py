@@ -821,8 +821,8 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/store/postgres/jobs/pacing.py",
-                "book.lower(datetime.fromisoformat(since), (part, queue))",
+                "sched/store/postgres/jobs/lanes.py",
+                "self.lower(at, lane)",
                 "pass",
             ),
         ),

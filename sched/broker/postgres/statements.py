@@ -230,7 +230,11 @@ def end(ids: list[str], me: str) -> Transaction[None]:
     return Transaction("end_consumers", steps, pinned=False)
 
 
-ONLY_READER = "select pg_try_advisory_xact_lock(hashtext('rota reader'), hashtext(%s))"
+ONLY_READER = """
+select pg_try_advisory_xact_lock(hashtext('rota reader'), hashtext(%s)), count(set_config(name, '0', true))
+from pg_settings where name in ('idle_in_transaction_session_timeout', 'transaction_timeout')
+"""
+"""Takes the lock of a queue's reader, and lifts the server's limits that would end its transaction."""
 BROWSE = f"""
 select id, body, properties::text from rota.broker_message
 where queue = %(queue)s and holder is null and visible_at <= {_NOW} and id > %(after)s order by id limit %(most)s

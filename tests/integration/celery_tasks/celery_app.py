@@ -125,6 +125,26 @@ def pay():
     os.kill(os.getpid(), signal.SIGKILL)
 
 
+class DyingAfterSuccess(Task):
+    def on_success(self, *_):
+        os.kill(os.getpid(), signal.SIGKILL)
+
+
+@shared_task(name="shop.done", base=DyingAfterSuccess, bind=True)
+def done(self, *, writes):
+    """Dies after the result backend has stored its success."""
+    if writes:
+        rota.current_run().write("insert into public.charge values (8)")
+        with rota.Client.open(os.environ["ROTA_STORE"]) as client:
+            client.cancel(self.request.id)
+
+
+@shared_task(name="shop.second_try", bind=True, retry_on_worker_lost=True, default_retry_delay=0)
+def second_try(self):
+    if not self.request.retries:
+        os.kill(os.getpid(), signal.SIGKILL)
+
+
 if "FOLDER" in os.environ:
     app = make(os.environ["FOLDER"], os.environ.get("RABBITMQ"))
     app.steps["consumer"].add(Step)

@@ -15,7 +15,7 @@ from urllib.parse import unquote, urlsplit
 from urllib.request import urlopen
 
 import pytest
-from celery import chord
+from celery import VERSION, chord
 from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
 from rota import Call, Client
 from rota.contrib.celery.checkup import examine
@@ -317,6 +317,15 @@ def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(pro
     assert [line["message"] for line in timeout["log"]] == [f"task {late.id} waits"]
     assert timeout["traceback"].splitlines()[1].endswith("in hang")
     assert [line["message"] for line in kill["log"]] == ["about to crash"]
+
+
+def test_a_run_agrees_with_celery_about_a_task_whose_process_has_died(project):
+    project.start("celery")
+    committed, plain = shop.done.delay(writes=True), shop.done.delay(writes=False)
+    retried = shop.second_try.apply_async(order_key="one")
+    assert project.outcome(committed) == "succeeded"
+    # Celery 5.7 looks for a stored success, and can retry. Earlier versions report a failure.
+    assert {project.outcome(plain), project.outcome(retried)} == {"succeeded" if VERSION >= (5, 7) else "dead"}
 
 
 @pytest.mark.parametrize("pool", ["gevent", "eventlet"])

@@ -92,13 +92,17 @@ def has_committed(key: RunKey) -> bool:
     return False
 
 
+def has_stored_success(task: Any, task_id: str) -> bool:
+    return bool(task.app.conf.result_backend and task.backend.get_state(task_id) == states.SUCCESS)
+
+
 def resume(task: Any, request: dict[str, Any], message: messages.Message, done: Mapping[str, Any]) -> tuple[Any, ...]:
     """Finishes a task whose writes have committed.
 
     Runs Celery's tracer with the saved result instead of the task's code. Returns the same tuple as Celery's pool
     function: whether the task failed, its error or result, and its duration.
     """
-    if task.app.conf.result_backend and task.backend.get_state(request["id"]) == states.SUCCESS:
+    if has_stored_success(task, request["id"]):
         return 0, None, 0.0
     log.warning(
         "task %s committed before its process died: storing its result and sending its next steps, without running it again",

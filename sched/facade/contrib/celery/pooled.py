@@ -37,6 +37,7 @@ class Taken:
     message: the task's message.
     receive: the callback of the consumer that gets the message.
     request: Celery's request, once the task is in the pool.
+    settled: the task's process has died, but the task has stored its success, or Celery has sent a retry.
     silent: Celery must not report the outcome, because another attempt continues the run, or because Rota reports it.
     """
 
@@ -52,6 +53,7 @@ class Taken:
     request: Any = None
     pid: int | None = None
     requeued: bool = False
+    settled: bool = False
     silent: bool = False
     over: bool = False
 
@@ -73,6 +75,10 @@ class Taken:
     def _rejected(self, reject: Callable[..., None], *args: Any) -> None:
         self.requeued = args[2]
         reject(*args)
+
+    def _reported(self, send_event: Callable[..., None], name: str, **fields: Any) -> None:
+        self.settled |= name in {"task-succeeded", "task-retried"}
+        send_event(name, **fields)
 
     def _accepted(self, pid: int, when: float) -> None:
         self.pid = pid
@@ -101,8 +107,12 @@ class Taken:
             self._died(TimeLimitExceeded(timeout), "timeout_callback", soft, timeout)
 
     def _died(self, error: BaseException, *callback: Any) -> None:
-        if self.request and not (self.over or self._revoked) and commits.has_committed(self.ticket.order.run.key):
-            self.silent = self.requeued = True
+        if self.request and not (self.over or self._revoked):
+            self.request.send_event = partial(self._reported, self.request.send_event)
+            if commits.has_committed(self.ticket.order.run.key):
+                self.silent = self.requeued = True
+                with suppress(Exception):  # the next attempt asks the result backend again
+                    self.settled = commits.has_stored_success(self.request.task, self.request.id)
         try:
             self._tell_celery(*callback)
         finally:
@@ -125,6 +135,8 @@ class Taken:
             self.end(end)
         elif self._revoked:
             self.end(end if end and end.kind == "succeeded" else ends.discarded(attempt))
+        elif self.settled:
+            self.end(host.end_of(attempt, f"Celery has settled the task, although its process was lost: {error}", None))
         elif self.requeued or (request and not request.acknowledged):
             self.end(host.end_of(attempt, None, Snooze(REQUEUE_SECONDS)), noted=self.pid is not None)
         elif request is None:
