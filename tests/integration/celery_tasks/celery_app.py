@@ -143,6 +143,7 @@ def done(self, *, writes):
 def second_try(self):
     if not self.request.retries:
         os.kill(os.getpid(), signal.SIGKILL)
+    note("count", "attempt", rota.current_run().attempt)
 
 
 if "FOLDER" in os.environ:

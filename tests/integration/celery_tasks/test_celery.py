@@ -319,13 +319,19 @@ def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(pro
     assert [line["message"] for line in kill["log"]] == ["about to crash"]
 
 
-def test_a_run_agrees_with_celery_about_a_task_whose_process_has_died(project):
+def test_only_its_commit_proves_that_a_task_has_succeeded_before_its_process_died(project):
+    """A success in the result backend alone may be that of an earlier task with the same id."""
     project.start("celery")
     committed, plain = shop.done.delay(writes=True), shop.done.delay(writes=False)
+    assert (project.outcome(committed), project.outcome(plain)) == ("succeeded", "dead")
+
+
+@pytest.mark.skipif(VERSION < (5, 7), reason="Celery 5.7 has added retry_on_worker_lost")
+def test_the_retry_after_a_lost_process_is_the_next_attempt_of_the_run(project):
+    project.start("celery")
     retried = shop.second_try.apply_async(order_key="one")
-    assert project.outcome(committed) == "succeeded"
-    # Celery 5.7 looks for a stored success, and can retry. Earlier versions report a failure.
-    assert {project.outcome(plain), project.outcome(retried)} == {"succeeded" if VERSION >= (5, 7) else "dead"}
+    project.ended(shop.count.apply_async(["next"], order_key="one"))
+    assert (project.notes("count"), retried.state) == ([["attempt", "2"], ["next"]], "SUCCESS")
 
 
 @pytest.mark.parametrize("pool", ["gevent", "eventlet"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import time
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -14,14 +14,15 @@ from billiard.einfo import ExceptionInfo
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from celery.worker import state
 from rota.contrib.celery import commits, ends
-from rota.contrib.celery.running import REQUEUE_SECONDS
+from rota.contrib.celery.running import REQUEUE_SECONDS, retry_as_attempt
+from rota.contrib.celery.sending import SENDER, Sender, Sent
 from rota.contrib.celery.tickets import Returned, Ticket, in_pool
 from rota.sched.handlers.exceptions import NoRetry, Snooze
 from rota.workers.hosted import host, pool_logs
 from rota.workers.runtime.programs import kill, programs_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from rota.sched.model.attempts import End
 
@@ -37,7 +38,8 @@ class Taken:
     message: the task's message.
     receive: the callback of the consumer that gets the message.
     request: Celery's request, once the task is in the pool.
-    settled: the task's process has died, but the task has stored its success, or Celery has sent a retry.
+    finished: the task's process has died after its commit, and after the result backend has stored its success.
+    retry: Celery's retry of a task whose process has died (`retry_on_worker_lost`). It becomes the run's next attempt.
     silent: Celery must not report the outcome, because another attempt continues the run, or because Rota reports it.
     """
 
@@ -53,7 +55,8 @@ class Taken:
     request: Any = None
     pid: int | None = None
     requeued: bool = False
-    settled: bool = False
+    finished: bool = False
+    retry: Sent | None = None
     silent: bool = False
     over: bool = False
 
@@ -75,10 +78,6 @@ class Taken:
     def _rejected(self, reject: Callable[..., None], *args: Any) -> None:
         self.requeued = args[2]
         reject(*args)
-
-    def _reported(self, send_event: Callable[..., None], name: str, **fields: Any) -> None:
-        self.settled |= name in {"task-succeeded", "task-retried"}
-        send_event(name, **fields)
 
     def _accepted(self, pid: int, when: float) -> None:
         self.pid = pid
@@ -107,14 +106,13 @@ class Taken:
             self._died(TimeLimitExceeded(timeout), "timeout_callback", soft, timeout)
 
     def _died(self, error: BaseException, *callback: Any) -> None:
-        if self.request and not (self.over or self._revoked):
-            self.request.send_event = partial(self._reported, self.request.send_event)
-            if commits.has_committed(self.ticket.order.run.key):
-                self.silent = self.requeued = True
-                with suppress(Exception):  # the next attempt asks the result backend again
-                    self.settled = commits.has_stored_success(self.request.task, self.request.id)
+        if self.request and not (self.over or self._revoked) and commits.has_committed(self.ticket.order.run.key):
+            self.silent = self.requeued = True
+            with suppress(Exception):  # the next attempt asks the result backend again
+                self.finished = commits.has_stored_success(self.request.task, self.request.id)
         try:
-            self._tell_celery(*callback)
+            with self._taking_retry():
+                self._tell_celery(*callback)
         finally:
             if not self.over:
                 # A greenlet's `pid` is no process.
@@ -122,6 +120,18 @@ class Taken:
                 living = self.pid if hangs else None
                 pool_logs.recover(self.ticket.attempt, self.ticket.slot, error, living)
             self._finish(None, error)
+
+    @contextmanager
+    def _taking_retry(self) -> Iterator[None]:
+        if not (self.request and getattr(self.request.task, "retry_on_worker_lost", False)):
+            yield
+            return
+        before = SENDER.set(sender := Sender(None, self.ticket.attempt, self.request.request_dict))
+        try:
+            yield
+        finally:
+            SENDER.reset(before)
+            self.retry = next(iter(sender.own), None)
 
     @property
     def _revoked(self) -> bool:
@@ -135,8 +145,11 @@ class Taken:
             self.end(end)
         elif self._revoked:
             self.end(end if end and end.kind == "succeeded" else ends.discarded(attempt))
-        elif self.settled:
-            self.end(host.end_of(attempt, f"Celery has settled the task, although its process was lost: {error}", None))
+        elif self.finished:
+            self.end(host.end_of(attempt, f"its process was lost after the task had succeeded: {error}", None))
+        elif self.retry:
+            (again := retry_as_attempt(request.task, self.retry)).__cause__ = error
+            self.end(host.end_of(attempt, None, again))
         elif self.requeued or (request and not request.acknowledged):
             self.end(host.end_of(attempt, None, Snooze(REQUEUE_SECONDS)), noted=self.pid is not None)
         elif request is None:

@@ -147,7 +147,7 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
         sender, adapted, [each for each in sender.own if each is not again], succeeds=sender.ignored or not failed
     )
     if again is not None:
-        raise _again(task, again) from getattr(error, "exc", None)
+        raise retry_as_attempt(task, again) from getattr(error, "exc", None)
     if error is not None and not isinstance(error, Ignore | Retry):
         if sender.heard and isinstance(error, task.throws):
             raise Cancel(f"{EXPECTED} {type(error).__name__}: {error}") from error
@@ -233,7 +233,7 @@ def _essence(task: Any, message: Message) -> tuple[object, ...]:
     return list(message.args), message.kwargs, embed, own, hard or task.time_limit, soft or task.soft_time_limit
 
 
-def _again(task: Any, sent: Sent) -> Exception:
+def retry_as_attempt(task: Any, sent: Sent) -> Exception:
     seconds = max(0.0, (sent.eta - datetime.now(UTC)).total_seconds()) if sent.eta else 0.0
     # A retry of chord_unlock only polls, so it should not count as a failed attempt.
     polls = task.name == sending.UNLOCK and task.max_retries is None
