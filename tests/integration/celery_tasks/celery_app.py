@@ -137,11 +137,17 @@ def done(self, *, writes):
         rota.current_run().write("insert into public.charge values (8)")
         with rota.Client.open(os.environ["ROTA_STORE"]) as client:
             client.cancel(self.request.id)
+    return {"n": 8}
 
 
-@shared_task(name="shop.second_try", bind=True, retry_on_worker_lost=True, default_retry_delay=0)
-def second_try(self):
-    if not self.request.retries:
+class WithFallback(Task):
+    def on_retry(self, _, task_id, *__):
+        self.apply_async(kwargs={"small": True}, task_id=task_id, order_key="one")
+
+
+@shared_task(name="shop.second_try", base=WithFallback, bind=True, retry_on_worker_lost=True, default_retry_delay=0)
+def second_try(self, *, small=False):
+    if not (small or self.request.retries):
         os.kill(os.getpid(), signal.SIGKILL)
     note("count", "attempt", rota.current_run().attempt)
 

@@ -324,14 +324,16 @@ def test_only_its_commit_proves_that_a_task_has_succeeded_before_its_process_die
     project.start("celery")
     committed, plain = shop.done.delay(writes=True), shop.done.delay(writes=False)
     assert (project.outcome(committed), project.outcome(plain)) == ("succeeded", "dead")
+    with Client.open(project.fleet.store) as client:
+        assert client.get(committed.id).history[0]["result"] == {"n": 8}
 
 
 @pytest.mark.skipif(VERSION < (5, 7), reason="Celery 5.7 has added retry_on_worker_lost")
 def test_the_retry_after_a_lost_process_is_the_next_attempt_of_the_run(project):
     project.start("celery")
-    retried = shop.second_try.apply_async(order_key="one")
-    project.ended(shop.count.apply_async(["next"], order_key="one"))
-    assert (project.notes("count"), retried.state) == ([["attempt", "2"], ["next"]], "SUCCESS")
+    shop.second_try.apply_async(order_key="one")
+    project.fleet.until("the retry, and the task that its hook has sent", lambda: len(project.notes("count")) == 2)
+    assert project.notes("count") == [["attempt", "2"], ["attempt", "1"]]
 
 
 @pytest.mark.parametrize("pool", ["gevent", "eventlet"])

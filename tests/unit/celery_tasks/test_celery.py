@@ -848,6 +848,7 @@ def test_a_link_of_a_replacing_chain_sends_the_next_as_any_link_does(celery, sta
             pass
         if trouble == "cancel":
             box.client.cancel(self.request.id)
+        return 7
 
     def die(sender, **_):
         if sender.name == link.name and troubles:
@@ -859,6 +860,7 @@ def test_a_link_of_a_replacing_chain_sends_the_next_as_any_link_does(celery, sta
     box.advance("5m")
     signals.task_postrun.disconnect(die)
     assert (noted(celery), troubles) == (["second", "third"], [])
+    assert [run["result"] for run in box.client.runs(handler=name_of(link.name), state="succeeded")] == [7]
 
 
 def test_the_retry_of_a_task_can_be_paused_and_moved_by_the_id_of_the_task(celery, start):

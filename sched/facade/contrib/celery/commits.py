@@ -18,6 +18,7 @@ from celery import states
 from celery.app.task import Context as Request
 from celery.app.trace import build_tracer
 from celery.exceptions import Ignore
+from celery.utils.saferepr import saferepr
 from kombu.utils.encoding import ensure_bytes
 from rota.contrib.celery import messages, sending, store_calls
 from rota.sched.base.errors import NotFound, ResultLost, RotaError, Unreachable
@@ -92,18 +93,22 @@ def has_committed(key: RunKey) -> bool:
     return False
 
 
-def has_stored_success(task: Any, task_id: str) -> bool:
-    return bool(task.app.conf.result_backend and task.backend.get_state(task_id) == states.SUCCESS)
+def stored_result(task: Any, task_id: str) -> tuple[Any] | None:
+    """The result of a task in a tuple, if the result backend has its success."""
+    meta = task.backend.get_task_meta(task_id) if task.app.conf.result_backend else {}
+    return (meta.get("result"),) if meta.get("status") == states.SUCCESS else None
 
 
-def resume(task: Any, request: dict[str, Any], message: messages.Message, done: Mapping[str, Any]) -> tuple[Any, ...]:
+def resume(task: Any, sender: sending.Sender, message: messages.Message, done: Mapping[str, Any]) -> tuple[Any, ...]:
     """Finishes a task whose writes have committed.
 
     Runs Celery's tracer with the saved result instead of the task's code. Returns the same tuple as Celery's pool
     function: whether the task failed, its error or result, and its duration.
     """
-    if has_stored_success(task, request["id"]):
-        return 0, None, 0.0
+    request = sender.request
+    if result := stored_result(task, request["id"]):
+        sender.result = result
+        return 0, saferepr(result[0]), 0.0
     log.warning(
         "task %s committed before its process died: storing its result and sending its next steps, without running it again",
         request["id"],

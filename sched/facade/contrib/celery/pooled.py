@@ -5,24 +5,25 @@ from __future__ import annotations
 import os
 import signal
 import time
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from billiard.einfo import ExceptionInfo
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
+from celery.utils.saferepr import saferepr
 from celery.worker import state
 from rota.contrib.celery import commits, ends
-from rota.contrib.celery.running import REQUEUE_SECONDS, retry_as_attempt
-from rota.contrib.celery.sending import SENDER, Sender, Sent
+from rota.contrib.celery.running import REQUEUE_SECONDS, for_history, is_next_attempt, retry_as_attempt
+from rota.contrib.celery.sending import TAKES, Sent
 from rota.contrib.celery.tickets import Returned, Ticket, in_pool
 from rota.sched.handlers.exceptions import NoRetry, Snooze
 from rota.workers.hosted import host, pool_logs
 from rota.workers.runtime.programs import kill, programs_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
     from rota.sched.model.attempts import End
 
@@ -38,7 +39,7 @@ class Taken:
     message: the task's message.
     receive: the callback of the consumer that gets the message.
     request: Celery's request, once the task is in the pool.
-    finished: the task's process has died after its commit, and after the result backend has stored its success.
+    result: the task's result in a tuple, if its process has died after its commit and after the result backend has stored that.
     retry: Celery's retry of a task whose process has died (`retry_on_worker_lost`). It becomes the run's next attempt.
     silent: Celery must not report the outcome, because another attempt continues the run, or because Rota reports it.
     """
@@ -55,7 +56,7 @@ class Taken:
     request: Any = None
     pid: int | None = None
     requeued: bool = False
-    finished: bool = False
+    result: tuple[Any] | None = None
     retry: Sent | None = None
     silent: bool = False
     over: bool = False
@@ -109,11 +110,12 @@ class Taken:
         if self.request and not (self.over or self._revoked) and commits.has_committed(self.ticket.order.run.key):
             self.silent = self.requeued = True
             with suppress(Exception):  # the next attempt asks the result backend again
-                self.finished = commits.has_stored_success(self.request.task, self.request.id)
+                self.result = commits.stored_result(self.request.task, self.request.id)
+        before = TAKES.set(None if isinstance(error, TimeLimitExceeded) else self._takes_retry)
         try:
-            with self._taking_retry():
-                self._tell_celery(*callback)
+            self._tell_celery(*callback)
         finally:
+            TAKES.reset(before)
             if not self.over:
                 # A greenlet's `pid` is no process.
                 hangs = isinstance(error, TimeLimitExceeded) and not self.pool.is_green
@@ -121,17 +123,17 @@ class Taken:
                 pool_logs.recover(self.ticket.attempt, self.ticket.slot, error, living)
             self._finish(None, error)
 
-    @contextmanager
-    def _taking_retry(self) -> Iterator[None]:
-        if not (self.request and getattr(self.request.task, "retry_on_worker_lost", False)):
-            yield
-            return
-        before = SENDER.set(sender := Sender(None, self.ticket.attempt, self.request.request_dict))
-        try:
-            yield
-        finally:
-            SENDER.reset(before)
-            self.retry = next(iter(sender.own), None)
+    def _takes_retry(self, sent: Sent) -> bool:
+        task, request = self.request.task, self.request.request_dict
+        if (
+            self.over
+            or self.retry
+            or sent.task_id != self.request.id
+            or not getattr(task, "retry_on_worker_lost", False)
+        ):
+            return False
+        self.retry = sent if is_next_attempt(task, self.ticket.attempt, request, sent) else None
+        return self.retry is not None
 
     @property
     def _revoked(self) -> bool:
@@ -145,8 +147,8 @@ class Taken:
             self.end(end)
         elif self._revoked:
             self.end(end if end and end.kind == "succeeded" else ends.discarded(attempt))
-        elif self.finished:
-            self.end(host.end_of(attempt, f"its process was lost after the task had succeeded: {error}", None))
+        elif self.result:
+            self.end(host.end_of(attempt, for_history(self.result[0], saferepr(self.result[0])), None))
         elif self.retry:
             (again := retry_as_attempt(request.task, self.retry)).__cause__ = error
             self.end(host.end_of(attempt, None, again))

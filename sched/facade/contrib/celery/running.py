@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from rota.contrib.celery.messages import Message
+    from rota.workers.attempts.attempt import Attempt
 
 REQUEUE_SECONDS = 1.0
 _SIGNALS = (RotaError, NoRetry, Cancel, Snooze, RetryAfter)
@@ -108,7 +109,7 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
     try:
         if done := commits.committed(attempt.checkpoint):
             sender.resumes = bool(done["result"])
-            traced.outcome = commits.resume(task, sender.request, _read(task, attempt.arguments(), ctx.meta), done)
+            traced.outcome = commits.resume(task, sender, _read(task, attempt.arguments(), ctx.meta), done)
         else:
             traced.outcome = traced.function(*traced.args)
     except Exception:  # noqa: BLE001 - only some of Celery's pools would pass it on
@@ -139,7 +140,8 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
         raise Unreachable(f"the task may have committed, so the next attempt finishes the run: {error!r}") from error
     if failed and not isinstance(error, Ignore) and sender.pending:
         adapted.discard_pending()  # as in Celery, the messages of a failed task are still sent
-    again = _same_run(task, sender, attempt.arguments()) if isinstance(error, Retry) else None
+    retries = sender.own if isinstance(error, Retry) else []
+    again = next((sent for sent in retries if is_next_attempt(task, attempt, sender.request, sent)), None)
     sender.ignored = isinstance(error, Ignore | Retry) and again is None
     if sender.ignored:
         _end_if_cancelled(sender, adapted)
@@ -160,7 +162,7 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
         return f"retried as another job, with the key {sending.key_of(sender.task_id)} or that key and #2"
     if error is not None:
         return f"ignored: {error}" if str(error) else "ignored"
-    return None if task.ignore_result or sender.result is None else _for_history(sender.result[0], value)
+    return None if task.ignore_result or sender.result is None else for_history(sender.result[0], value)
 
 
 def _end_if_cancelled(sender: Sender, adapted: AdaptedRun) -> None:
@@ -210,19 +212,18 @@ def _read(task: Any, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> M
     return messages.unpack(arguments, meta, task.app.conf.accept_content)
 
 
-def _same_run(task: Any, sender: Sender, arguments: Mapping[str, Any]) -> Sent | None:
-    """Returns the message of the task's retry if the next attempt of this run can serve as that retry, or else None."""
-    for sent in sender.own:
-        with suppress(Exception):  # comparing arguments of arbitrary classes may raise
-            old, new = _read(task, arguments, sender.ctx.meta), _read(task, sent.call.args, sent.options["meta"])
-            here = (sent.call.queue, sent.call.handler) == (sender.attempt.delivered.queue, sender.ctx.handler)
-            counted = new.headers["retries"] == sender.request["retries"] + 1
-            expires = messages.instant(new.headers.get("expires")) == messages.instant(sender.request.get("expires"))
-            own = new.properties.keys() - messages.OF_THE_WIRE - new.headers.keys()
-            kept = all(old.properties.get(name) == new.properties[name] for name in own if new.properties[name])
-            if here and counted and expires and kept and _essence(task, old) == _essence(task, new):
-                return sent
-    return None
+def is_next_attempt(task: Any, attempt: Attempt, request: Mapping[str, Any], sent: Sent) -> bool:
+    """Whether the next attempt of a task's run can serve as this retry of it."""
+    with suppress(Exception):  # comparing arguments of arbitrary classes may raise
+        old = _read(task, attempt.arguments(), attempt.policy.meta or {})
+        new = _read(task, sent.call.args, sent.options["meta"])
+        here = (sent.call.queue, sent.call.handler) == (attempt.delivered.queue, attempt.handler.name)
+        counted = new.headers["retries"] == request["retries"] + 1
+        expires = messages.instant(new.headers.get("expires")) == messages.instant(request.get("expires"))
+        own = new.properties.keys() - messages.OF_THE_WIRE - new.headers.keys()
+        kept = all(old.properties.get(name) == new.properties[name] for name in own if new.properties[name])
+        return here and counted and expires and kept and _essence(task, old) == _essence(task, new)
+    return False
 
 
 def _essence(task: Any, message: Message) -> tuple[object, ...]:
@@ -240,7 +241,7 @@ def retry_as_attempt(task: Any, sent: Sent) -> Exception:
     return Snooze(seconds) if polls else RetryAfter(seconds)
 
 
-def _for_history(value: Any, text: str | None) -> Any:
+def for_history(value: Any, text: str | None) -> Any:
     if value is None or type(value) in {bool, int, float, str, list, dict}:
         with suppress(UsageError, TypeError, ValueError, RecursionError):
             if least_size(value, _LONGEST_RESULT) <= _LONGEST_RESULT and len(json.dumps(value)) <= _LONGEST_RESULT:

@@ -162,6 +162,8 @@ class Sender:
 
 
 SENDER: ContextVar[Sender | None] = ContextVar("celery", default=None)
+TAKES: ContextVar[Callable[[Sent], bool] | None] = ContextVar("takes", default=None)
+"""While Celery's worker handles a dead process, this takes the task's retry, which then does not become a job."""
 _THREAD = threading.local()
 
 
@@ -185,7 +187,8 @@ def send(*batch: Sent) -> None:
     if any(transaction()):
         sent_in_transactions().extend(sent.task_id for sent in batch)
     if (sender := SENDER.get()) is None:
-        submit(batch)
+        takes = TAKES.get()
+        submit([sent for sent in batch if not (takes and takes(sent))])
         return
     batch = tuple(map(sender.in_its_place, batch))
     others = [sent for sent in batch if sent.task_id != sender.task_id]
