@@ -1340,6 +1340,23 @@ def test_a_death_after_the_commit_of_a_task_that_did_not_return_makes_up_no_resu
     assert (list(box.client.runs()), list(box.client.dead())) == ([], [])
 
 
+@pytest.mark.parametrize("hook", ["on_failure", "on_retry"])
+def test_a_death_after_the_commit_of_a_hook_makes_no_success_of_a_failed_task(celery, start, hook):
+    def audit(*_):
+        with rota.current_run().transaction():
+            pass
+        raise SystemExit
+
+    @celery.task(bind=True, shared=False, acks_late=True, **{hook: audit})
+    def charge(self):
+        raise self.retry() if hook == "on_retry" else ValueError
+
+    box = start()
+    result = charge.apply_async(link=celery.note.si("shipped"), link_error=celery.note.si("errback"))
+    box.advance("5m")
+    assert (noted(celery), result.state, box.client.get(result.id).state) == (["errback"], "FAILURE", "dead")
+
+
 def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(celery, start):
     @celery.task(shared=False, name="sync", rota_limit=Limit("shops", key="shop", each=Each(rate="1/m")))
     def sync(shop): ...

@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import json
 import logging
+import sys
 from contextlib import suppress
 from functools import wraps
 from typing import TYPE_CHECKING, Any
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from celery import states
 from celery.app.task import Context as Request
 from celery.app.trace import build_tracer
-from celery.exceptions import Ignore
+from celery.exceptions import Ignore, Retry
 from celery.utils.saferepr import saferepr
 from kombu.utils.encoding import ensure_bytes
 from rota.contrib.celery import messages, sending, store_calls
@@ -69,7 +70,12 @@ def checkpoint(sender: sending.Sender, backend: Any) -> str:
     if len(result) > JSON_LIMIT - 100:
         log.warning("task %s loses its large result if its process dies right after the commit", sender.task_id)
         result = ""
-    return json.dumps({ENVELOPE: {"result": result, "sent": sender.result is not None, "ignored": sender.ignored}})
+    done = {"result": result, "sent": sender.result is not None, "ignored": sender.ignored}
+    if sender.heard or (
+        sender.own and isinstance(sys.exception(), Retry)
+    ):  # the writes are those of on_failure or on_retry
+        done["failure"] = {"heard": sender.heard}
+    return json.dumps({ENVELOPE: done})
 
 
 def committed(text: str | None) -> dict[str, Any] | None:
@@ -108,7 +114,7 @@ def resume(task: Any, sender: sending.Sender, message: messages.Message, done: M
     request = sender.request
     if result := stored_result(task, request["id"]):
         sender.result = result
-        return 0, saferepr(result[0]), 0.0
+        return 0, saferepr(result[0], task.resultrepr_maxsize), 0.0
     log.warning(
         "task %s committed before its process died: storing its result and sending its next steps, without running it again",
         request["id"],

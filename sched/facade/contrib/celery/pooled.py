@@ -148,7 +148,13 @@ class Taken:
         elif self._revoked:
             self.end(end if end and end.kind == "succeeded" else ends.discarded(attempt))
         elif self.result:
-            self.end(host.end_of(attempt, for_history(self.result[0], saferepr(self.result[0])), None))
+            self.end(
+                host.end_of(
+                    attempt,
+                    for_history(self.result[0], saferepr(self.result[0], request.task.resultrepr_maxsize)),
+                    None,
+                )
+            )
         elif self.retry:
             (again := retry_as_attempt(request.task, self.retry)).__cause__ = error
             self.end(host.end_of(attempt, None, again))

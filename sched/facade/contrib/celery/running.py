@@ -103,11 +103,14 @@ def run(task: Any, ctx: Any) -> Any:
 def _run(task: Any, ctx: Any, traced: Traced) -> Any:
     adapted = AdaptedRun(ctx)
     sender = Sender(ctx, adapted.attempt, traced.args[2])
+    if (done := commits.committed(sender.attempt.checkpoint)) and (failure := done.get("failure")):
+        lost = NoRetry("the task has failed, and its process was lost after a hook had committed: send the task again")
+        raise ends.reported(lost) if failure["heard"] else lost
     attempt, before = sender.attempt, SENDER.set(sender)
     adapted.defer_completion(partial(commits.checkpoint, sender, task.backend))
     commits.watch(task.backend)
     try:
-        if done := commits.committed(attempt.checkpoint):
+        if done:
             sender.resumes = bool(done["result"])
             traced.outcome = commits.resume(task, sender, _read(task, attempt.arguments(), ctx.meta), done)
         else:
