@@ -71,6 +71,7 @@ class AdaptedRun:
     def complete(self) -> None:
         """Stores the success of a run whose completion was deferred."""
         self.request(self.pools.store.settle([success(self.attempt)._replace(goes_on=True, waits=True)]))
+        self.attempt.commit = "confirmed"
 
     def discard_pending(self) -> None:
         """Discards what the handler has recorded with `ctx.write` and `ctx.follow`."""

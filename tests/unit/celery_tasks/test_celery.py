@@ -1340,21 +1340,45 @@ def test_a_death_after_the_commit_of_a_task_that_did_not_return_makes_up_no_resu
     assert (list(box.client.runs()), list(box.client.dead())) == ([], [])
 
 
-@pytest.mark.parametrize("hook", ["on_failure", "on_retry"])
+@pytest.mark.parametrize("hook", ["on_failure", "on_retry", "errback"])
 def test_a_death_after_the_commit_of_a_hook_makes_no_success_of_a_failed_task(celery, start, hook):
     def audit(*_):
-        with rota.current_run().transaction():
-            pass
+        try:
+            {}["missing"]
+        except KeyError:
+            with rota.current_run().transaction():
+                pass
         raise SystemExit
 
     @celery.task(bind=True, shared=False, acks_late=True, **{hook: audit})
     def charge(self):
         raise self.retry() if hook == "on_retry" else ValueError
 
+    @celery.task(shared=False)
+    def errback(request, error, traceback):
+        celery.note("errback")
+        if hook == "errback":
+            audit()
+
     box = start()
-    result = charge.apply_async(link=celery.note.si("shipped"), link_error=celery.note.si("errback"))
+    result = charge.apply_async(link=celery.note.si("shipped"), link_error=errback.s())
     box.advance("5m")
     assert (noted(celery), result.state, box.client.get(result.id).state) == (["errback"], "FAILURE", "dead")
+    assert list(box.client.redrive(result.id).kinds.values()) == ["took_effect"]
+
+
+def test_the_commit_of_a_hook_makes_no_success_of_an_expected_error(celery, start):
+    def audit(*_):
+        with rota.current_run().transaction():
+            pass
+
+    @celery.task(shared=False, throws=(KeyError,), on_failure=audit)
+    def charge():
+        raise KeyError
+
+    box, result = start(), charge.delay()
+    box.advance("5m")
+    assert box.client.get(result.id).state == "cancelled"
 
 
 def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(celery, start):

@@ -10,7 +10,6 @@ from __future__ import annotations
 import base64
 import json
 import logging
-import sys
 from contextlib import suppress
 from functools import wraps
 from typing import TYPE_CHECKING, Any
@@ -18,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from celery import states
 from celery.app.task import Context as Request
 from celery.app.trace import build_tracer
-from celery.exceptions import Ignore, Retry
+from celery.exceptions import Ignore
 from celery.utils.saferepr import saferepr
 from kombu.utils.encoding import ensure_bytes
 from rota.contrib.celery import messages, sending, store_calls
@@ -71,10 +70,8 @@ def checkpoint(sender: sending.Sender, backend: Any) -> str:
         log.warning("task %s loses its large result if its process dies right after the commit", sender.task_id)
         result = ""
     done = {"result": result, "sent": sender.result is not None, "ignored": sender.ignored}
-    if sender.heard or (
-        sender.own and isinstance(sys.exception(), Retry)
-    ):  # the writes are those of on_failure or on_retry
-        done["failure"] = {"heard": sender.heard}
+    if sender.failing or (sender.own and not sender.ignored and sender.result is None):  # as in on_failure or on_retry
+        done["failure"], sender.hook_commits = {"heard": sender.failing}, True
     return json.dumps({ENVELOPE: done})
 
 
@@ -170,6 +167,7 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
             sender.resumes |= attempt.commit == "sent" and isinstance(exc, Unreachable)
             if sender.resumes or attempt.lost or attempt.superseded:
                 return
+            sender.failing = True
         mark_as_failure(task_id, exc, *args, **more)
         if sender:
             sender.heard = True

@@ -105,6 +105,7 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
     sender = Sender(ctx, adapted.attempt, traced.args[2])
     if (done := commits.committed(sender.attempt.checkpoint)) and (failure := done.get("failure")):
         lost = NoRetry("the task has failed, and its process was lost after a hook had committed: send the task again")
+        adapted.complete()
         raise ends.reported(lost) if failure["heard"] else lost
     attempt, before = sender.attempt, SENDER.set(sender)
     adapted.defer_completion(partial(commits.checkpoint, sender, task.backend))
@@ -155,6 +156,8 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
         raise retry_as_attempt(task, again) from getattr(error, "exc", None)
     if error is not None and not isinstance(error, Ignore | Retry):
         if sender.heard and isinstance(error, task.throws):
+            if sender.hook_commits:
+                adapted.reopen()
             raise Cancel(f"{EXPECTED} {type(error).__name__}: {error}") from error
         final = (
             NoRetry(f"the task failed with {type(error).__name__}: {error}") if isinstance(error, _SIGNALS) else error

@@ -110,6 +110,8 @@ class Sender:
     result: the task's return value, in a tuple. None until the task has returned.
     kept: like `result`, but the value is None if Celery ignores the result.
     resumes: the task's writes may have committed, so another attempt has to finish the run if this one fails.
+    failing: Celery has begun to report the task's failure, and may be calling its errbacks.
+    hook_commits: a transaction has come after the task's failure or retry, so it is not the task's success.
     heard: the result backend has stored the task's failure.
     ignored: the task has raised Ignore, or continues as another job. So this job has no result, and does not continue its chain.
     """
@@ -123,6 +125,8 @@ class Sender:
     result: tuple[Any] | None = None
     kept: tuple[Any] | None = None
     resumes: bool = False
+    failing: bool = False
+    hook_commits: bool = False
     heard: bool = False
     ignored: bool = False
 
