@@ -154,6 +154,8 @@ PARTS = (
     Part("celery.app.trace", "build_tracer(name,task,app=) trace_task_ret(name,uuid,request,body,kind,encoding,app=) "
          "setup_worker_optimizations(app) task_has_custom(task,attr)", (_CELERY,),
          "Celery's own tracer runs a task in a sandbox, and finishes a task that committed before its process died."),
+    Part("celery.app.trace:TraceInfo", "handle_error_state handle_reject handle_ignore", (_CELERY,),
+         "Rota has to discard a failed task's writes before its hooks run, and every signal of Celery comes later."),
     Part("celery.worker.request:Request", "_already_revoked _already_cancelled on_reject", (_CELERY,),
          "Rota wraps the callbacks of the pool, and has to know how Celery has handled the end of a task."),
     Part("celery.worker.consumer.consumer:Consumer", "Blueprint", (_CELERY,),

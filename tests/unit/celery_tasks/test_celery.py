@@ -1367,6 +1367,30 @@ def test_a_death_after_the_commit_of_a_hook_makes_no_success_of_a_failed_task(ce
     assert list(box.client.redrive(result.id).kinds.values()) == ["took_effect"]
 
 
+@pytest.mark.parametrize("end", ["failure", "retry", "reject"])
+def test_a_block_in_a_hook_commits_no_write_of_a_task_that_has_not_succeeded(celery, start, end):
+    def audit(sender, **_):
+        if sender.name == charge.name and not audited:
+            with rota.current_run().transaction():
+                audited.append(1)
+
+    @celery.task(bind=True, shared=False, ignore_result=True)
+    def charge(self, n):
+        rota.current_run().write("insert into charge values (:n)", {"n": n})
+        if not n:
+            raise self.retry(args=[1], countdown=0) if end == "retry" else Reject if end == "reject" else ValueError
+
+    box, audited = start(), []
+    with box.transaction() as connection:
+        connection.execute(text("create table charge (id int)"))
+    signals.task_postrun.connect(audit)
+    charge.delay(0)
+    box.advance("5m")
+    signals.task_postrun.disconnect(audit)
+    with box.transaction() as connection:
+        assert (connection.execute(text("select id from charge")).all(), audited) == ([(1,)] * (end == "retry"), [1])
+
+
 def test_the_commit_of_a_hook_makes_no_success_of_an_expected_error(celery, start):
     def audit(*_):
         with rota.current_run().transaction():

@@ -11,12 +11,12 @@ import base64
 import json
 import logging
 from contextlib import suppress
-from functools import wraps
+from functools import cache, wraps
 from typing import TYPE_CHECKING, Any
 
 from celery import states
 from celery.app.task import Context as Request
-from celery.app.trace import build_tracer
+from celery.app.trace import TraceInfo, build_tracer
 from celery.exceptions import Ignore
 from celery.utils.saferepr import saferepr
 from kombu.utils.encoding import ensure_bytes
@@ -27,6 +27,7 @@ from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.celery_tasks import SUCCEEDED
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.request import JSON_LIMIT
+from rota.workers.running.adapters import AdaptedRun
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -70,7 +71,7 @@ def checkpoint(sender: sending.Sender, backend: Any) -> str:
         log.warning("task %s loses its large result if its process dies right after the commit", sender.task_id)
         result = ""
     done = {"result": result, "sent": sender.result is not None, "ignored": sender.ignored}
-    if sender.failing or (sender.own and not sender.ignored and sender.result is None):  # as in on_failure or on_retry
+    if not sender.ignored and (sender.raised or (sender.own and sender.result is None)):  # as in on_failure or on_retry
         done["failure"], sender.hook_commits = {"heard": sender.failing}, True
     return json.dumps({ENVELOPE: done})
 
@@ -140,6 +141,7 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
     taken from this attempt, as after its worker was declared dead. It stores no failure if another attempt will finish
     the run.
     """
+    _watch_tracer()
     if "mark_as_done" in vars(backend):
         return
     mark_as_done, mark_as_failure = backend.mark_as_done, backend.mark_as_failure
@@ -173,6 +175,25 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
             sender.heard = True
 
     backend.mark_as_done, backend.mark_as_failure = done, failure
+
+
+@cache
+def _watch_tracer() -> None:
+    """Notes that a task has raised before Celery calls its hooks, whose transaction would commit the task's pending writes."""
+
+    def watched(handle: Callable[..., Any], *, discards: bool) -> Callable[..., Any]:
+        @wraps(handle)
+        def handle_after_note(info: Any, task: Any, request: Any, *args: Any, **more: Any) -> Any:
+            if sender := _sender_of(request.id):
+                sender.raised = True
+                if discards and sender.pending:
+                    AdaptedRun(sender.ctx).discard_pending()
+            return handle(info, task, request, *args, **more)
+
+        return handle_after_note
+
+    for name in ("handle_error_state", "handle_reject", "handle_ignore"):
+        setattr(TraceInfo, name, watched(getattr(TraceInfo, name), discards=name != "handle_ignore"))
 
 
 def _sender_of(task_id: str) -> sending.Sender | None:

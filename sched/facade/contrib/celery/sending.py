@@ -110,6 +110,7 @@ class Sender:
     result: the task's return value, in a tuple. None until the task has returned.
     kept: like `result`, but the value is None if Celery ignores the result.
     resumes: the task's writes may have committed, so another attempt has to finish the run if this one fails.
+    raised: the task has raised an exception, which may be Retry, Reject or Ignore. Only its hooks still run.
     failing: Celery has begun to report the task's failure, and may be calling its errbacks.
     hook_commits: a transaction has come after the task's failure or retry, so it is not the task's success.
     heard: the result backend has stored the task's failure.
@@ -125,6 +126,7 @@ class Sender:
     result: tuple[Any] | None = None
     kept: tuple[Any] | None = None
     resumes: bool = False
+    raised: bool = False
     failing: bool = False
     hook_commits: bool = False
     heard: bool = False
