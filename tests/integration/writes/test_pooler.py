@@ -86,6 +86,6 @@ def test_a_pooler_that_lends_whole_sessions_needs_none_to_spare(fleet, make_pgbo
     fleet.start("worker")
     fleet.until_working()
     with Client.open(fleet.store) as client:
-        for job in client.submit_many([in_thread.call()] * 3):
-            client.wait(job, timeout=BOUND)
+        for _ in range(3):  # one by one, because a slow worker hands back the runs that it has begun ahead, with a note
+            client.wait(client.submit(in_thread.call()), timeout=BOUND)
     assert fleet.value("select count(*) from rota.history where errors is null") == 3
