@@ -1391,6 +1391,34 @@ def test_a_block_in_a_hook_commits_no_write_of_a_task_that_has_not_succeeded(cel
         assert (connection.execute(text("select id from charge")).all(), audited) == ([(1,)] * (end == "retry"), [1])
 
 
+def test_a_task_of_a_hook_does_not_overtake_those_that_the_failed_task_has_sent_after_a_write(celery, start):
+    def send(text):
+        celery.note.apply_async([text], order_key="one")
+
+    @celery.task(shared=False, on_failure=lambda *_: send("second"))
+    def charge():
+        rota.current_run().write("insert into charge values (1)")
+        send("first")
+        raise ValueError
+
+    box = start()
+    charge.delay()
+    box.advance("1m")
+    assert [args[0] for args, _ in celery.calls] == ["first", "second"]
+
+
+def test_an_eager_call_that_fails_under_the_id_of_its_caller_discards_nothing(celery, start):
+    @celery.task(bind=True, shared=False)
+    def charge(self):
+        rota.current_run().follow(Call("shop-note", {"text": "followed"}, "celery"))
+        celery.add.apply([1, "x"], task_id=self.request.id)
+
+    box = start()
+    charge.delay()
+    box.advance("1m")
+    assert celery.calls == [((), {"text": "followed"})]
+
+
 def test_the_commit_of_a_hook_makes_no_success_of_an_expected_error(celery, start):
     def audit(*_):
         with rota.current_run().transaction():

@@ -184,7 +184,7 @@ def _watch_tracer() -> None:
     def watched(handle: Callable[..., Any], *, discards: bool) -> Callable[..., Any]:
         @wraps(handle)
         def handle_after_note(info: Any, task: Any, request: Any, *args: Any, **more: Any) -> Any:
-            if sender := _sender_of(request.id):
+            if not request.is_eager and (sender := _sender_of(request.id)):
                 sender.raised = True
                 if discards and sender.pending:
                     AdaptedRun(sender.ctx).discard_pending()

@@ -104,7 +104,9 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
     adapted = AdaptedRun(ctx)
     sender = Sender(ctx, adapted.attempt, traced.args[2])
     if (done := commits.committed(sender.attempt.checkpoint)) and (failure := done.get("failure")):
-        lost = NoRetry("its process was lost after a commit that followed the task's error, retry or replacement")
+        lost = NoRetry(
+            "its process was lost after a commit that followed the task's exception: check its effects, and send it again"
+        )
         adapted.complete()
         raise ends.reported(lost) if failure["heard"] else lost
     attempt, before = sender.attempt, SENDER.set(sender)
