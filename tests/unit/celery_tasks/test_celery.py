@@ -3,7 +3,7 @@
 import math
 import time
 import uuid
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from contextvars import copy_context
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
@@ -1395,7 +1395,13 @@ def test_a_task_of_a_hook_does_not_overtake_those_that_the_failed_task_has_sent_
     def send(text):
         celery.note.apply_async([text], order_key="one")
 
-    @celery.task(shared=False, on_failure=lambda *_: send("second"))
+    def on_failure(*_):
+        with suppress(KeyError), rota.current_run().transaction():
+            send("rolled back")
+            raise KeyError
+        send("second")
+
+    @celery.task(shared=False, on_failure=on_failure)
     def charge():
         rota.current_run().write("insert into charge values (1)")
         send("first")
@@ -1407,16 +1413,19 @@ def test_a_task_of_a_hook_does_not_overtake_those_that_the_failed_task_has_sent_
     assert [args[0] for args, _ in celery.calls] == ["first", "second"]
 
 
-def test_an_eager_call_that_fails_under_the_id_of_its_caller_discards_nothing(celery, start):
+@pytest.mark.parametrize("fails", ["call", "caller"])
+def test_an_eager_call_under_the_id_of_its_caller_neither_discards_nor_commits(celery, start, fails):
     @celery.task(bind=True, shared=False)
     def charge(self):
         rota.current_run().follow(Call("shop-note", {"text": "followed"}, "celery"))
-        celery.add.apply([1, "x"], task_id=self.request.id)
+        celery.add.apply([1, "x" if fails == "call" else 2], task_id=self.request.id)
+        if fails == "caller":
+            raise ValueError
 
     box = start()
     charge.delay()
     box.advance("1m")
-    assert celery.calls == [((), {"text": "followed"})]
+    assert celery.calls == [((), {"text": "followed"})] * (fails == "call")
 
 
 def test_the_commit_of_a_hook_makes_no_success_of_an_expected_error(celery, start):

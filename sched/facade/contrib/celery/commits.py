@@ -148,7 +148,7 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
 
     @wraps(mark_as_done)
     def done(task_id: str, result: Any, request: Any = None, store_result: bool = True, **more: Any) -> None:  # noqa: FBT001, FBT002 - as in Celery
-        if sender := _sender_of(task_id):
+        if sender := _sender_of(task_id, request):
             if sender.attempt.lost:
                 return
             sender.result = (result,)
@@ -164,7 +164,7 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
 
     @wraps(mark_as_failure)
     def failure(task_id: str, exc: BaseException, *args: Any, **more: Any) -> None:
-        if sender := _sender_of(task_id):
+        if sender := _sender_of(task_id, more.get("request")):
             attempt = sender.attempt
             sender.resumes |= attempt.commit == "sent" and isinstance(exc, Unreachable)
             if sender.resumes or attempt.lost or attempt.superseded:
@@ -184,7 +184,7 @@ def _watch_tracer() -> None:
     def watched(handle: Callable[..., Any], *, discards: bool) -> Callable[..., Any]:
         @wraps(handle)
         def handle_after_note(info: Any, task: Any, request: Any, *args: Any, **more: Any) -> Any:
-            if not request.is_eager and (sender := _sender_of(request.id)):
+            if sender := _sender_of(request.id, request):
                 sender.raised = True
                 if discards and sender.pending:
                     AdaptedRun(sender.ctx).discard_pending()
@@ -196,8 +196,9 @@ def _watch_tracer() -> None:
         setattr(TraceInfo, name, watched(getattr(TraceInfo, name), discards=name != "handle_ignore"))
 
 
-def _sender_of(task_id: str) -> sending.Sender | None:
-    sender = sending.SENDER.get()
+def _sender_of(task_id: str, request: Any) -> sending.Sender | None:
+    """The sender of the running task, unless the outcome is that of another task, or of an eager call under its id."""
+    sender = None if getattr(request, "is_eager", False) else sending.SENDER.get()
     return sender if sender is not None and sender.task_id == task_id else None
 
 

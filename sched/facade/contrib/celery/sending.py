@@ -198,7 +198,10 @@ def send(*batch: Sent) -> None:
         return
     batch = tuple(map(sender.in_its_place, batch))
     others = [sent for sent in batch if sent.task_id != sender.task_id]
-    if sender.pending or (sender.raised and sender.later) or any(map(sender.is_continued_by, others)):
+    behind = (
+        sender.raised and sender.later and not any(transaction())
+    )  # a hook's task must not overtake the deferred ones
+    if sender.pending or behind or any(map(sender.is_continued_by, others)):
         sender.later += others
     else:
         _submit_even_if_lost(others, sender)
