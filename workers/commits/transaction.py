@@ -182,11 +182,13 @@ class HandlerTransaction:
         try:
             yield from self._begin()
             yield from self._write_pending()
+            self._takes_calls = True
+            _INSIDE.set(self)
+            if attempt.joins_block and not self._async:
+                attempt.joins_block()
         except BaseException as error:
             yield from self._close(error)
             raise
-        self._takes_calls = True
-        _INSIDE.set(self)
         return self.connection
 
     @property

@@ -47,6 +47,10 @@ class AdaptedRun:
         """
         self.attempt.provisional = checkpoint
 
+    def join_blocks(self, submit: Callable[[], None]) -> None:
+        """Makes each sync transaction block of the handler begin with a call of `submit`."""
+        self.attempt.joins_block = submit
+
     def reopen(self) -> None:
         """Marks the run as not completed, because the handler's transaction has committed only a checkpoint.
 

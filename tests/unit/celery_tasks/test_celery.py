@@ -1391,6 +1391,27 @@ def test_a_block_in_a_hook_commits_no_write_of_a_task_that_has_not_succeeded(cel
         assert (connection.execute(text("select id from charge")).all(), audited) == ([(1,)] * (end == "retry"), [1])
 
 
+@pytest.mark.parametrize(
+    ("end", "notes"), [("return", ["first", "second"]), ("death", ["first"]), ("rollback", ["first", "second"])]
+)
+def test_a_block_commits_a_write_together_with_the_tasks_that_were_sent_since(celery, start, end, notes):
+    @celery.task(shared=False, acks_late=True)
+    def charge():
+        rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
+        celery.note.apply_async(["first"], order_key="one")
+        with suppress(KeyError), rota.current_run().transaction():
+            if end == "rollback":
+                raise KeyError
+        if end == "death":
+            raise SystemExit
+        celery.note.apply_async(["second"], order_key="one")
+
+    box = start()
+    charge.delay()
+    box.advance("5m")
+    assert [args[0] for args, _ in celery.calls] == notes
+
+
 def test_a_task_of_a_hook_does_not_overtake_those_that_the_failed_task_has_sent_after_a_write(celery, start):
     def send(text):
         celery.note.apply_async([text], order_key="one")

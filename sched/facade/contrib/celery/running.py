@@ -111,6 +111,7 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
         raise ends.reported(lost) if failure["heard"] else lost
     attempt, before = sender.attempt, SENDER.set(sender)
     adapted.defer_completion(partial(commits.checkpoint, sender, task.backend))
+    adapted.join_blocks(sender.store_deferred)
     commits.watch(task.backend)
     try:
         if done:
@@ -206,6 +207,7 @@ def _send_rest(sender: Sender, adapted: AdaptedRun, own: Sequence[Sent], *, succ
     """Stores the deferred messages of a task that has ended. `succeeds` says whether its run will count as succeeded."""
     job_id, own = sender.ctx.job_id, [*filter(sender.is_continued_by, sender.later), *own]
     rest = [*(sent for sent in sender.later if not sender.is_continued_by(sent)), *own]
+    sender.later = []
     pass_on = partial(cancels.pass_on_changes, job_id, own) if own else lambda: None
     if sender.pending:
         commits.commit(sender.ctx.transaction, rest, pass_on)
