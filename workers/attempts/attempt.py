@@ -157,6 +157,7 @@ class Attempt:
     provisional: set if Celery runs the handler, and has work left after the handler's transaction. The transaction then
         commits the checkpoint that this function returns, and does not complete the run.
     joins_block: set if Celery runs the handler. Each sync block calls it first, to store the tasks that belong to pending writes.
+        After its commit, the block calls the returned function.
     """
 
     delivered: DeliveredRun
@@ -184,7 +185,7 @@ class Attempt:
     warned: tuple[str, ...] = ()
     in_doubt: bool = False
     provisional: Callable[[], str] | None = None
-    joins_block: Callable[[], None] | None = None
+    joins_block: Callable[[], Callable[[], None]] | None = None
     log: LogBuffer | ReadLog | None = None
     had_block: bool = False
     had_failed_step: bool = False

@@ -61,6 +61,7 @@ class HandlerTransaction:
         self._checkpoint = None if checkpoint is ... else results.committable(results.checkpoint(checkpoint))
         self._async = self._takes_calls = False
         self._connection: Any = None
+        self._after_commit: Callable[[], None] | None = None
         self._lock = threading.RLock()
         self._turn = asyncio.Lock()
         """The threads and the tasks of the handler take turns on the connection."""
@@ -185,7 +186,7 @@ class HandlerTransaction:
             self._takes_calls = True
             _INSIDE.set(self)
             if attempt.joins_block and not self._async:
-                attempt.joins_block()
+                self._after_commit = attempt.joins_block()
         except BaseException as error:
             yield from self._close(error)
             raise
@@ -228,6 +229,8 @@ class HandlerTransaction:
                     if self._connection is not None:
                         yield self._in_sync(lambda _: self._endings.__exit__(*details))
             committed = error is None
+            if committed and self._after_commit:
+                self._after_commit()
         except BaseException as raised:
             attempt.in_doubt = not last and error is None and not _is_refusal(raised)
             if attempt.commit == "sent" and _is_refusal(raised):

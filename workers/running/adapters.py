@@ -47,8 +47,8 @@ class AdaptedRun:
         """
         self.attempt.provisional = checkpoint
 
-    def join_blocks(self, submit: Callable[[], None]) -> None:
-        """Makes each sync transaction block of the handler begin with a call of `submit`."""
+    def join_blocks(self, submit: Callable[[], Callable[[], None]]) -> None:
+        """Makes each sync block of the handler begin with a call of `submit`, and call its result after the commit."""
         self.attempt.joins_block = submit
 
     def reopen(self) -> None:

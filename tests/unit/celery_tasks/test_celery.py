@@ -1412,6 +1412,20 @@ def test_a_block_commits_a_write_together_with_the_tasks_that_were_sent_since(ce
     assert [args[0] for args, _ in celery.calls] == notes
 
 
+def test_a_task_that_a_block_has_stored_is_no_longer_held_back(celery, start):
+    @celery.task(shared=False)
+    def charge():
+        rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
+        sent = celery.note.apply_async(["revoked"], countdown=60)
+        with rota.current_run().transaction():
+            pass
+        sent.revoke()
+
+    box, result = start(), charge.delay()
+    box.advance("5m")
+    assert (result.state, noted(celery)) == ("SUCCESS", [])
+
+
 def test_a_task_of_a_hook_does_not_overtake_those_that_the_failed_task_has_sent_after_a_write(celery, start):
     def send(text):
         celery.note.apply_async([text], order_key="one")

@@ -153,13 +153,19 @@ class Sender:
         replaces = self.result is None and sent.nesting > (self.request.get(_NESTING) or 0)
         return sent.task_id == self.task_id or replaces
 
-    def store_deferred(self) -> None:
+    def store_deferred(self) -> Callable[[], None]:
         """Stores the deferred messages in a block, which commits the writes that they have waited for.
 
-        They stay in `later`, because the block may roll back. A second submit of a message stores no second job.
+        The block may roll back, so they stay in `later` until it calls the returned function.
         """
         if deferred := [sent for sent in self.later if not self.is_continued_by(sent)]:
             submit(deferred, repeated=self.repeats)
+
+        def forget() -> None:
+            stored = set(map(id, deferred))
+            self.later = [sent for sent in self.later if id(sent) not in stored]
+
+        return forget
 
     def in_its_place(self, sent: Sent) -> Sent:
         """Lets the job that continues this task keep the task's position among the jobs of its order key.
