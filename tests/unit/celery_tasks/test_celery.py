@@ -1,6 +1,8 @@
 """Celery's tasks in a sandbox: what is sent, how it runs, and what the result backend hears. Processes are in tests/integration."""
 
+import asyncio
 import math
+import sys
 import time
 import uuid
 from contextlib import contextmanager, nullcontext, suppress
@@ -1410,6 +1412,24 @@ def test_a_block_commits_a_write_together_with_the_tasks_that_were_sent_since(ce
     charge.delay()
     box.advance("5m")
     assert [args[0] for args, _ in celery.calls] == notes
+
+
+def test_a_task_that_is_sent_after_an_async_block_does_not_overtake_a_deferred_one(celery, start):
+    async def block(ctx):
+        async with ctx.transaction():
+            pass
+
+    @celery.task(shared=False, on_success=lambda *_: sys.exit())
+    def charge():
+        rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
+        celery.note.apply_async(["first"], order_key="one")
+        asyncio.run(block(rota.current_run()))
+        celery.note.apply_async(["second"], order_key="one")
+
+    box = start()
+    charge.apply_async(link=celery.note.si("next").set(order_key="one"))
+    box.advance("5m")
+    assert [args[0] for args, _ in celery.calls] == ["first", "second", "next"]
 
 
 def test_a_task_that_a_block_has_stored_is_no_longer_held_back(celery, start):

@@ -158,6 +158,8 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
                 later, sender.later = sender.later, []
                 commit(sender.ctx.transaction, later)
                 sender.resumes = True
+            elif sender.later:  # after an async block. A recovery sends nothing once the success is stored
+                sender.store_deferred()()
         mark_as_done(task_id, result, request, store_result, **more)
         if sender:
             sender.resumes = False

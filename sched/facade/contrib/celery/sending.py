@@ -212,9 +212,7 @@ def send(*batch: Sent) -> None:
         return
     batch = tuple(map(sender.in_its_place, batch))
     others = [sent for sent in batch if sent.task_id != sender.task_id]
-    behind = (
-        sender.raised and sender.later and not any(transaction())
-    )  # a hook's task must not overtake the deferred ones
+    behind = sender.later and not any(transaction())  # it must not overtake the deferred ones
     if sender.pending or behind or any(map(sender.is_continued_by, others)):
         sender.later += others
     else:
