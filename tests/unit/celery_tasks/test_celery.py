@@ -1414,7 +1414,8 @@ def test_a_block_commits_a_write_together_with_the_tasks_that_were_sent_since(ce
     assert [args[0] for args, _ in celery.calls] == notes
 
 
-def test_a_task_that_is_sent_after_an_async_block_does_not_overtake_a_deferred_one(celery, start):
+@pytest.mark.parametrize("dies_in", ["task", "hook"])
+def test_a_task_that_is_sent_after_an_async_block_does_not_overtake_a_deferred_one(celery, start, dies_in):
     async def block(ctx):
         async with ctx.transaction():
             pass
@@ -1425,6 +1426,8 @@ def test_a_task_that_is_sent_after_an_async_block_does_not_overtake_a_deferred_o
         celery.note.apply_async(["first"], order_key="one")
         asyncio.run(block(rota.current_run()))
         celery.note.apply_async(["second"], order_key="one")
+        if dies_in == "task":
+            sys.exit()
 
     box = start()
     charge.apply_async(link=celery.note.si("next").set(order_key="one"))

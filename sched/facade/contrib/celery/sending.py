@@ -154,9 +154,9 @@ class Sender:
         return sent.task_id == self.task_id or replaces
 
     def store_deferred(self) -> Callable[[], None]:
-        """Stores the deferred messages in a block, which commits the writes that they have waited for.
+        """Stores the deferred messages, except those that continue the task.
 
-        The block may roll back, so they stay in `later` until it calls the returned function.
+        A block may roll back, so they stay in `later` until the caller calls the returned function.
         """
         if deferred := [sent for sent in self.later if not self.is_continued_by(sent)]:
             submit(deferred, repeated=self.repeats)
@@ -212,10 +212,13 @@ def send(*batch: Sent) -> None:
         return
     batch = tuple(map(sender.in_its_place, batch))
     others = [sent for sent in batch if sent.task_id != sender.task_id]
-    behind = sender.later and not any(transaction())  # it must not overtake the deferred ones
-    if sender.pending or behind or any(map(sender.is_continued_by, others)):
+    if sender.pending or any(map(sender.is_continued_by, others)):
         sender.later += others
     else:
+        if sender.later and not any(
+            transaction()
+        ):  # their writes are discarded or committed, and they have to come first
+            sender.store_deferred()()
         _submit_even_if_lost(others, sender)
     sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
 
