@@ -134,7 +134,7 @@ FACTS = {
     "replaced": "Job {job:short} has replaced it, so it gets no further attempt.",
     "cancel_requested": "It was {reason}, so it gets no further attempt.",
     "heartbeat": "Its last heartbeat came {seconds:rough} ago.",
-    "asked_to_stop": "Its handler was asked to stop. One in a thread that does not check ctx.cancelled can still succeed. To stop such a thread, restart its worker.",
+    "asked_to_stop": "A user has asked its handler to stop. A handler in a thread can still succeed if it does not check ctx.cancelled. To stop such a thread, restart its worker.",
     "recovers": "If that worker has died, Rota recovers the run by itself. Cancel it only to stop its work. A handler in a thread that does not check ctx.cancelled can still succeed.",
     "no_connection": "It may be waiting for a connection, because the store refuses some connections ({cause}).",
     "note": "{run:The}: {note}.",

@@ -41,7 +41,7 @@ def with_queue(limits: list[Any], queue: str) -> str:
 
 
 def due_since(run: Mapping[str, Any]) -> str | None:
-    """Since when a held run has been due. None if it waits to retry, because a held run no longer has the time of that retry."""
+    """The time at which a held run became due. None for a retry, because the store clears its time when it holds the run."""
     return None if run["begun_at"] and run["begun_at"] >= run["due_at"] else run["due_at"]
 
 
