@@ -129,9 +129,8 @@ def pass_on_changes(job_id: str, own: Sequence[sending.Sent]) -> None:
             with suppress(NotFound):  # it has ended
                 view = run(store.show(other))
                 _report_if_revoked(view, run(store.change(other, Cancel(client.name, "revoked"))))
-        if all(
-            sent.task_id != task_of(runs[0]).id for sent in own
-        ):  # only the last task of a replacing chain has its id
+        # Only the last task of a replacing chain has the id of the replaced task.
+        if all(sent.task_id != task_of(runs[0]).id for sent in own):
             report_cancelled(job_id, runs[0], "revoked")
     elif paused := next((each for each in runs if each.get("paused_by")), None):
         for other in others:

@@ -215,9 +215,8 @@ def send(*batch: Sent) -> None:
     if sender.pending or any(map(sender.is_continued_by, others)):
         sender.later += others
     else:
-        if sender.later and not any(
-            transaction()
-        ):  # their writes are discarded or committed, and they have to come first
+        # The writes of the deferred messages are discarded or committed by now, and these messages have to come first.
+        if sender.later and not any(transaction()):
             sender.store_deferred()()
         _submit_even_if_lost(others, sender)
     sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
