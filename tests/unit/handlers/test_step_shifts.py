@@ -12,7 +12,8 @@ import anyio
 import pytest
 import sqlalchemy as sa
 from rota import Context, NoRetry, Retry, Snooze, step
-from rota.workers.steps.replay import shared_locks
+from rota.workers.steps import step_state
+from rota.workers.steps.replay import shared_locks, step_turns
 from rota.workers.steps.replay.loop_hooks import watch_running_loop
 from rota.workers.steps.replay.shared_locks import SharedLocks
 from rota.workers.steps.tasks import branches
@@ -307,7 +308,10 @@ def test_the_backoff_of_an_added_step_ends_while_the_replay_of_another_task_wait
 
 @pytest.mark.parametrize("asleep_in_it", [False, True])
 @pytest.mark.parametrize("races", [False, True])
-def test_an_open_wait_that_ends_in_an_added_wait_stops_the_run(start, asleep_in_it, races):
+def test_an_open_wait_that_ends_in_an_added_wait_stops_the_run(start, monkeypatch, asleep_in_it, races):
+    # After the redrive, the signal's wait is slow to follow the pause into the line. No further poll may overtake it.
+    monkeypatch.setattr(step_state, "LOOK_SECONDS", 0.25)
+    monkeypatch.setattr(step_turns, "_HEAD_START", BOUND)
     added, billed = [], []
     box, job = start(polling(added, billed, "signal", races=races))
     box.advance("210m")

@@ -718,7 +718,7 @@ class Order:
             before = self.timers.firings
             await self._branches.settle()
             delayed = any(each is not call and each.is_cancelled_wait for each in self._calls.copy())
-            if delayed and not any(each.writes for each in line):
+            if (delayed or self.turns.awaits_follower(call)) and not any(each.writes for each in line):
                 await asyncio.sleep(LOOK_SECONDS / 5)
                 before = -1
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _SPARE, _HIGHEST = 8, 2**30
 """The free turns for steps that have yet to begin, and the turn above which none stay free. Postgres stores 32 bits."""
 _HEAD_START, _HEAD_START_WITH_LOCKS = 1.0, 0.05
-"""The seconds for which a commit lets an earlier wait ask the store, so that a signal which has already come wins."""
+"""The seconds for which a commit or an outcome lets a wait ask the store, so that a signal which has already come wins."""
 _HELD, _HELD_WITH_LOCKS = 5.0, 1.0
 """The seconds after which a commit begins although a cancel may be on its way."""
 
@@ -74,6 +74,14 @@ class Turns:
             return waited < (_HELD_WITH_LOCKS if locks else _HELD)
         asking = any(call.signals is not None and call.turn_at < since for call in self.line)
         return asking and waited < (_HEAD_START_WITH_LOCKS if locks else _HEAD_START)
+
+    def awaits_follower(self, call: CallState) -> bool:
+        """Whether a wait must not return yet, because one that has begun together with it has no turn.
+
+        Otherwise the handler's next step could overtake a signal that has already come.
+        """
+        recent = call.has_asked and time.monotonic() - call.turn_at < _HEAD_START
+        return recent and any(each.ahead for each in tuple(self._calls))
 
     async def until_first(self, call: CallState) -> None:
         while self.line[0] is not call:
