@@ -8,12 +8,12 @@ import uuid
 
 import psycopg
 import pytest
-from rota import BrokerClient, Refused, UsageError
+from rota import BrokerClient, Refused, Unreachable, UsageError
 from rota.sched.broker import open_broker, parked
 from rota.sched.broker.conformance import MAIL, Pair, bodies
 from rota.sched.broker.messages import Depth, Outgoing, Publish
 from rota.sched.broker.postgres import consumer, marks, statements
-from rota.sched.broker.topology import EVENTS, JOBS, delay_route
+from rota.sched.broker.topology import EVENTS, JOBS, PARKED, delay_route
 from rota.sched.member.settings import Settings
 from rota.sched.store import open_store
 from rota.sched.store.postgres.upkeep.clock_changes import follow_clock
@@ -315,6 +315,22 @@ async def test_the_lock_of_a_reader_outlasts_the_servers_limit_for_idle_transact
         db.execute("set local idle_in_transaction_session_timeout = '1h'")
         db.execute(statements.ONLY_READER, ["rota.parked"])
         assert db.execute("show idle_in_transaction_session_timeout").fetchone() == ("0",)
+
+
+async def test_a_reader_of_parked_messages_stops_when_it_has_lost_its_lock(broker, db):
+    async with Pair(broker) as pair:
+        for name in "ab":
+            await pair.publisher.send(Outgoing(PARKED, "", b"{}", name))
+        messages = parked.parked(pair.publisher)
+        _, remove = await anext(messages)
+        remove()
+        db.execute(
+            "select pg_terminate_backend(pid, 60000) from pg_locks join pg_database on oid = database"
+            " where datname = current_database() and classid::int = hashtext('rota reader')"
+        )
+        with pytest.raises(Unreachable):
+            await anext(messages)
+        assert [message.id async for message, _ in parked.parked(pair.publisher)] == ["b"]
 
 
 async def test_parked_messages_are_listed_replayed_and_removed(broker, db):

@@ -176,26 +176,34 @@ class StoreLink:
         return [Depth(messages, consumers) if known or messages else None for known, messages, consumers, *_ in rows]
 
     async def first(self, queue: str, most: int | None) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
-        with self._only_reader(queue) if most is None else nullcontext():
+        with self._only_reader(queue) if most is None else nullcontext(lambda: None) as check_lock:
             if most is None:
                 most = depth.messages if (depth := await self.passive(queue)) else 0
             async with aclosing(self._browse(queue, most)) as messages:
                 async for each in messages:
+                    check_lock()
                     yield each
 
     @contextmanager
-    def _only_reader(self, queue: str) -> Iterator[None]:
+    def _only_reader(self, queue: str) -> Iterator[Callable[[], None]]:
         """Raises Refused while another command reads the whole queue, because both would replay each message.
 
-        An open transaction holds the lock, so that it also works behind a pooler.
+        An open transaction holds the lock, so that it also works behind a pooler. The yielded function raises Unreachable
+        if that transaction has ended.
         """
+
+        def check() -> None:
+            with self._store.outages():
+                connection.exec_driver_sql("select 1")
+
         with ExitStack() as stack:
             stack.callback((engine := self._store.engine("reader", 1)).dispose)
             with self._store.outages():
-                alone = stack.enter_context(engine.connect()).exec_driver_sql(sql.ONLY_READER, (queue,)).scalar()
+                connection = stack.enter_context(engine.connect())
+                alone = connection.exec_driver_sql(sql.ONLY_READER, (queue,)).scalar()
             if not alone:
                 raise other_reader(queue)
-            yield
+            yield check
 
     async def _browse(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
         after = 0
