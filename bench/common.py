@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any
 
 import psycopg
 from handlers import app, live, noop
+from psycopg import sql
 from rich.console import Console
 from rich.table import Table
 from rota import Client
@@ -290,7 +291,11 @@ def new_urls(server: str | None = None, name: str = NAME) -> Iterator[tuple[str,
     drop_database(server, name)
     management.delete_vhost(name)
     try:
-        yield create_database(server, name), management.create_vhost(name)
+        with psycopg.connect(
+            url := create_database(server, name)
+        ) as db:  # the server's role is named like Rota's schema
+            db.execute(sql.SQL("alter database {} set search_path = public").format(sql.Identifier(name)))
+        yield url, management.create_vhost(name)
     finally:
         drop_database(server, name)
         management.delete_vhost(name)
