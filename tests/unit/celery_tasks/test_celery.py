@@ -1435,6 +1435,30 @@ def test_a_task_that_is_sent_after_an_async_block_does_not_overtake_a_deferred_o
     assert [args[0] for args, _ in celery.calls] == ["first", "second", "next"]
 
 
+@pytest.mark.parametrize("defers", [False, True])
+def test_an_invalid_message_fails_its_own_send_and_no_other(celery, start, defers):
+    @celery.task(shared=False)
+    def charge():
+        if defers:
+            rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
+        with pytest.raises(UsageError, match="order_key"):
+            celery.note.apply_async(["invalid"], order_key="x" * 1000)
+        celery.note.delay("valid")
+
+    box = start()
+    result = charge.delay()
+    box.advance("5m")
+    assert (result.state, [args[0] for args, _ in celery.calls]) == ("SUCCESS", ["valid"])
+
+
+@pytest.mark.parametrize(("ignores", "kept"), [(False, 3), (True, None)])
+def test_the_history_heeds_the_ignore_result_of_a_call(celery, start, ignores, kept):
+    box = start()
+    result = celery.add.apply_async([1, 2], ignore_result=ignores)
+    box.run_due()
+    assert box.client.wait(result.id) == kept
+
+
 def test_a_task_that_a_block_has_stored_is_no_longer_held_back(celery, start):
     @celery.task(shared=False)
     def charge():
