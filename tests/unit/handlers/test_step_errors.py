@@ -1524,8 +1524,10 @@ def test_a_wait_for_a_future_that_ends_right_after_the_timeout_returns_its_resul
 def test_a_slow_read_of_the_stored_steps_fires_no_timeout_of_a_thread(start, monkeypatch, hand_over):
     def flow(ctx: Context):
         with ThreadPoolExecutor() as pool:
+            ended = threading.Event()  # each `future.done()` would count as a timeout, which a resume waits for
             future = pool.submit(lambda: (ctx.step("quote", lambda: rota.current_run().job_id), time.sleep(hand_over)))
-            until(lambda: future.done() or (ctx._own_steps and ctx._own_steps.calls))
+            future.add_done_callback(lambda _: ended.set())
+            until(lambda: ended.is_set() or (ctx._own_steps and ctx._own_steps.calls))
             future.result(0.05 if ctx.attempt == 1 and ctx._whole.run.returned else BOUND)
         ctx.sleep("rest", 60)
 
