@@ -1451,12 +1451,34 @@ def test_an_invalid_message_fails_its_own_send_and_no_other(celery, start, defer
     assert (result.state, [args[0] for args, _ in celery.calls]) == ("SUCCESS", ["valid"])
 
 
-@pytest.mark.parametrize(("ignores", "kept"), [(False, 3), (True, None)])
-def test_the_history_heeds_the_ignore_result_of_a_call(celery, start, ignores, kept):
+@pytest.mark.parametrize("ends", ["fails", "returns"])
+@pytest.mark.parametrize("invalid", [0, 1])
+def test_no_part_of_a_refused_replacement_is_sent(celery, start, monkeypatch, tmp_path, ends, invalid):
+    celery.backend_cls = f"file://{tmp_path}"  # it cannot count, so a task polls for the group's end
+    monkeypatch.setattr(groups, "BATCH_SECONDS", 0)
+
+    @celery.task(shared=False, bind=True)
+    def charge(self):
+        rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
+        celery.note.delay("earlier")
+        members = [celery.note.si("member"), celery.note.si("member")]
+        members[invalid].set(order_key="x" * 1000)
+        with suppress(*[UsageError] * (ends == "returns")):
+            self.replace(group(members))
+
     box = start()
-    result = celery.add.apply_async([1, 2], ignore_result=ignores)
+    result = charge.delay()
+    box.advance("5m")
+    assert [args[0] for args, _ in celery.calls] == ["earlier"]
+    assert result.state == ("FAILURE" if ends == "fails" else "SUCCESS")
+    assert not [*box.client.jobs(), *box.client.runs()]
+
+
+def test_the_ignore_result_of_a_call_leaves_the_result_for_jobs_that_need_it(celery, start):
+    box = start()
+    result = celery.add.apply_async([1, 2], ignore_result=True)
     box.run_due()
-    assert box.client.wait(result.id) == kept
+    assert box.client.wait(result.id) == 3
 
 
 def test_a_task_that_a_block_has_stored_is_no_longer_held_back(celery, start):

@@ -171,8 +171,7 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
         return f"retried as another job, with the key {sending.key_of(sender.task_id)} or that key and #2"
     if error is not None:
         return f"ignored: {error}" if str(error) else "ignored"
-    unwanted = task.ignore_result or sender.request.get("ignore_result")
-    return None if unwanted or sender.result is None else for_history(sender.result[0], value)
+    return None if task.ignore_result or sender.result is None else for_history(sender.result[0], value)
 
 
 def _end_if_cancelled(sender: Sender, adapted: AdaptedRun) -> None:

@@ -214,7 +214,7 @@ def send(*batch: Sent) -> None:
     batch = tuple(map(sender.in_its_place, batch))
     others = [sent for sent in batch if sent.task_id != sender.task_id]
     if sender.pending or any(map(sender.is_continued_by, others)):
-        _check(others)
+        _check(others, sender)
         sender.later += others
     else:
         # The writes of the deferred messages are discarded or committed by now, and these messages have to come first.
@@ -225,10 +225,15 @@ def send(*batch: Sent) -> None:
 
 
 @highest_limit()
-def _check(batch: Sequence[Sent]) -> None:
+def _check(batch: Sequence[Sent], sender: Sender) -> None:
     """Raises the UsageError of an invalid message at its own send. Once deferred, it would fail the commit of all others."""
-    for sent in batch:
-        new_job(sent.call, sent.when, **sent.options)
+    try:
+        for sent in batch:
+            new_job(sent.call, sent.when, **sent.options)
+    except UsageError:
+        if any(map(sender.is_continued_by, batch)):  # the rest of the replacement would wait for this message for ever
+            sender.later = [sent for sent in sender.later if not sender.is_continued_by(sent)]
+        raise
 
 
 def _submit_even_if_lost(batch: Sequence[Sent], sender: Sender) -> None:
