@@ -171,7 +171,7 @@ class SetLimit:
         if self.key is None:
             return replace(old, own={**old.own, **self.rules})
         if old.key is None:
-            raise UsageError(f"limit {old.name} has no keys: leave out the key, or give the limit a key in the code")
+            raise without_keys(old.name)
         keys = dict(old.own.get("keys", {}))
         key = given_key(self.key)
         keys[key] = {**keys.get(key, {}), **self.rules}
@@ -193,7 +193,13 @@ class UnsetLimit:
             return replace(old, own={})
         names = {given_key(self.key), self.key}  # version 0.2.0 stored a key as it was given
         keys = {key: rules for key, rules in old.own.get("keys", {}).items() if key not in names}
+        if old.key is None and keys == old.own.get("keys", {}):  # the limit may have had keys before a deploy
+            raise without_keys(old.name)
         return replace(old, own=given({**old.own, "keys": keys or None}))
+
+
+def without_keys(name: str) -> UsageError:
+    return UsageError(f"limit {name} has no keys: leave out the key, or give the limit a key in the code")
 
 
 LimitChange = SetLimit | UnsetLimit | PauseLimit | ReportOutcomes | EnforceLimits

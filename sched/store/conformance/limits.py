@@ -422,8 +422,9 @@ def test_changes_of_unknown_limits_are_refused(house: House) -> None:
     for change in (SetLimit("strip", running=2), UnsetLimit("queue:mail"), PauseLimit("strip", 60.0, "me")):
         with pytest.raises(NotFound, match="known: stripe"):
             gate.change(change)
-    with pytest.raises(UsageError, match="has no keys"):
-        gate.change(SetLimit("stripe", key="a", running=1))
+    for change in (SetLimit("stripe", key="a", running=1), UnsetLimit("stripe", key="a")):
+        with pytest.raises(UsageError, match="has no keys"):
+            gate.change(change)
 
 
 def test_a_limit_of_another_job_does_not_hold_a_run(house: House) -> None:

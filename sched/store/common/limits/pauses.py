@@ -11,8 +11,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.base.durations import rfc3339
-from rota.sched.base.errors import UsageError
-from rota.sched.model.limits import PauseLimit, ReportOutcomes, StoredLimit, changed
+from rota.sched.model.limits import PauseLimit, ReportOutcomes, StoredLimit, changed, without_keys
 from rota.sched.model.limits.circuit import KEY_ROW, circuit_of, key_row
 from rota.sched.model.limits.gates import SWEPT
 from rota.sched.model.limits.groups import gates_in
@@ -49,7 +48,7 @@ def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps
         return  # the limit was removed meanwhile
     limit = known.get(name) or changed((yield from store.known_limits()), PauseLimit(name, 0, ""), now)
     if key is not None and limit.key is None and SWEPT not in limit.state:  # a renamed limit may still have paused keys
-        raise UsageError(f"limit {name} has no keys: leave out the key, or give the limit a key in the code")
+        raise without_keys(name)
     old = limit if key is None else StoredLimit(row_name, own={"limit": name, "key": key})
     if SWEPT in limit.state:
         old = known.get(row_name, old)
