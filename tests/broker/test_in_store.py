@@ -328,7 +328,7 @@ async def test_a_reader_of_parked_messages_stops_when_it_has_lost_its_lock(broke
             "select pg_terminate_backend(pid, 60000) from pg_locks join pg_database on oid = database"
             " where datname = current_database() and classid::int = hashtext('rota reader')"
         )
-        with pytest.raises(Unreachable):
+        with pytest.raises(Unreachable, match="run the command again"):
             await anext(messages)
         assert [message.id async for message, _ in parked.parked(pair.publisher)] == ["b"]
 

@@ -193,8 +193,11 @@ class StoreLink:
         """
 
         def check() -> None:
-            with self._store.outages():
-                connection.exec_driver_sql("select 1")
+            try:
+                with self._store.outages():
+                    connection.exec_driver_sql("select 1")
+            except Unreachable as error:
+                raise Unreachable(f"the connection that locks queue {queue} is lost: run the command again") from error
 
         with ExitStack() as stack:
             stack.callback((engine := self._store.engine("reader", 1)).dispose)
