@@ -1435,43 +1435,24 @@ def test_a_task_that_is_sent_after_an_async_block_does_not_overtake_a_deferred_o
     assert [args[0] for args, _ in celery.calls] == ["first", "second", "next"]
 
 
-@pytest.mark.parametrize("defers", [False, True])
-def test_an_invalid_message_fails_its_own_send_and_no_other(celery, start, defers):
+@pytest.mark.parametrize("invalid_in", ["chain", "group", "chord"])
+def test_an_invalid_deferred_message_fails_the_commit_so_that_nothing_follows(celery, start, tmp_path, invalid_in):
+    celery.backend_cls = f"file://{tmp_path}"  # it cannot count, so a task would poll for the end of a chord
+    valid, invalid = celery.note.si("member"), celery.note.si("invalid").set(order_key="x" * 1000)
+
     @celery.task(shared=False)
     def charge():
-        if defers:
-            rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
-        with pytest.raises(UsageError, match="order_key"):
-            celery.note.apply_async(["invalid"], order_key="x" * 1000)
-        celery.note.delay("valid")
+        rota.current_run().follow(Call("shop-note", {}, "celery"))
+        if invalid_in != "chain":
+            (group(valid, invalid) if invalid_in == "group" else chord([valid, invalid], valid.clone())).delay()
 
-    box = start()
-    result = charge.delay()
+    box, first = start(), charge.si()
+    first.link(celery.note.si("receipt"))
+    (first | invalid if invalid_in == "chain" else first).delay()
     box.advance("5m")
-    assert (result.state, [args[0] for args, _ in celery.calls]) == ("SUCCESS", ["valid"])
-
-
-@pytest.mark.parametrize("ends", ["fails", "returns"])
-@pytest.mark.parametrize("invalid", [0, 1])
-def test_no_part_of_a_refused_replacement_is_sent(celery, start, monkeypatch, tmp_path, ends, invalid):
-    celery.backend_cls = f"file://{tmp_path}"  # it cannot count, so a task polls for the group's end
-    monkeypatch.setattr(groups, "BATCH_SECONDS", 0)
-
-    @celery.task(shared=False, bind=True)
-    def charge(self):
-        rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
-        celery.note.delay("earlier")
-        members = [celery.note.si("member"), celery.note.si("member")]
-        members[invalid].set(order_key="x" * 1000)
-        with suppress(*[UsageError] * (ends == "returns")):
-            self.replace(group(members))
-
-    box = start()
-    result = charge.delay()
-    box.advance("5m")
-    assert [args[0] for args, _ in celery.calls] == ["earlier"]
-    assert result.state == ("FAILURE" if ends == "fails" else "SUCCESS")
-    assert not [*box.client.jobs(), *box.client.runs()]
+    (dead,) = box.client.dead()
+    assert "order_key" in str(dead)
+    assert (celery.calls, [*box.client.jobs(), *box.client.runs()]) == ([], [])
 
 
 def test_the_ignore_result_of_a_call_leaves_the_result_for_jobs_that_need_it(celery, start):

@@ -29,7 +29,6 @@ from rota.sched.model.celery_tasks import MOST_TWINS, REVOKED, name_of
 from rota.sched.model.job import Call
 from rota.sched.model.order import Continuing
 from rota.sched.model.policy import given
-from rota.sched.model.request import new_job
 from rota.sched.model.submission import Submission
 from rota.sched.timing.schedule import Once, at
 
@@ -214,7 +213,6 @@ def send(*batch: Sent) -> None:
     batch = tuple(map(sender.in_its_place, batch))
     others = [sent for sent in batch if sent.task_id != sender.task_id]
     if sender.pending or any(map(sender.is_continued_by, others)):
-        _check(others, sender)
         sender.later += others
     else:
         # The writes of the deferred messages are discarded or committed by now, and these messages have to come first.
@@ -222,18 +220,6 @@ def send(*batch: Sent) -> None:
             sender.store_deferred()()
         _submit_even_if_lost(others, sender)
     sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
-
-
-@highest_limit()
-def _check(batch: Sequence[Sent], sender: Sender) -> None:
-    """Raises the UsageError of an invalid message at its own send. Once deferred, it would fail the commit of all others."""
-    try:
-        for sent in batch:
-            new_job(sent.call, sent.when, **sent.options)
-    except UsageError:
-        if any(map(sender.is_continued_by, batch)):  # the rest of the replacement would wait for this message for ever
-            sender.later = [sent for sent in sender.later if not sender.is_continued_by(sent)]
-        raise
 
 
 def _submit_even_if_lost(batch: Sequence[Sent], sender: Sender) -> None:
