@@ -5,6 +5,7 @@ from __future__ import annotations
 import psycopg
 from rota.cli.commands.doctor import examine
 from rota.sched.member.settings import Settings
+from rota.sched.store.postgres.reading.doctor import _dead_rows
 
 
 def test_pgp_01_doctor_reports_dead_rows_and_the_session_that_keeps_them(house, store_url, monkeypatch):
@@ -27,3 +28,8 @@ def test_pgp_01_doctor_reports_dead_rows_and_the_session_that_keeps_them(house, 
     figures = {each["name"]: each for each in checks["bloat"].figures}
     assert set(figures) == {"job", "run", "dead", "key", "member", "duty", "event", "broker_message", "broker_consumer"}
     assert figures["duty"]["limit"] == 50
+    assert "last vacuumed" in _dead_rows(figures["duty"])
+    house.sql("select pg_stat_reset_single_table_counters('rota.dead'::regclass)")
+    (bloat,) = (check for check in examine(Settings(store=store_url)) if check.name == "bloat")
+    (fresh,) = (table for table in bloat.figures if table["name"] == "dead")
+    assert _dead_rows(fresh).endswith("no vacuum on record")

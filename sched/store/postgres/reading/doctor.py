@@ -67,6 +67,7 @@ TABLES = f"""
 select jsonb_build_object('name', c.relname, 'live', s.n_live_tup, 'dead', s.n_dead_tup, 'bytes', pg_total_relation_size(c.oid),
   'limit', ({_option("autovacuum_vacuum_threshold")}
     + {_option("autovacuum_vacuum_scale_factor")} * greatest(c.reltuples, 0))::bigint,
+  'vacuumed', coalesce(s.last_autovacuum, s.last_vacuum) is not null,
   'vacuumed_s', extract(epoch from clock_timestamp()
     - coalesce(greatest(s.last_autovacuum, s.last_vacuum), pg_postmaster_start_time()))::float8)
 from pg_stat_user_tables s join pg_class c on c.oid = s.relid
@@ -254,9 +255,8 @@ def _bloat() -> Steps[list[Check]]:
 
 def _dead_rows(table: Row) -> str:
     size, ago = size_text(table["bytes"]), duration_text(round(table["vacuumed_s"]))
-    return (
-        f"{table['name']} has {table['dead']} dead rows and {table['live']} live ones, {size}, last vacuumed {ago} ago"
-    )
+    vacuum = f"last vacuumed {ago} ago" if table["vacuumed"] else "no vacuum on record"
+    return f"{table['name']} has {table['dead']} dead rows and {table['live']} live ones, {size}, {vacuum}"
 
 
 def _snapshot(holder: Row) -> Check:
