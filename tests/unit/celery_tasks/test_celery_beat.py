@@ -296,6 +296,12 @@ def test_doctor_names_the_cleanup_schedule_as_apply_will(celery):
     assert f"as {celery.main}-backend-cleanup'" in str(row)
 
 
+def test_doctor_warns_of_an_entry_whose_task_is_unknown(celery):
+    celery.conf.beat_schedule = {name: {"task": f"shop.{name}", "schedule": 5} for name in ("note", "nose")}
+    code, checks = rota("doctor")
+    assert (code, troubles(checks)) == (0, {("schedule nose", "warning")})
+
+
 @pytest.mark.filterwarnings("ignore::celery.exceptions.CDeprecationWarning")
 def test_doctor_lists_all_differences_of_an_app_that_rota_refuses(celery):
     settings = {

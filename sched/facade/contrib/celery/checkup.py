@@ -131,11 +131,12 @@ def _names(celery: Any) -> Iterator[Check]:
 def _schedules(celery: Any) -> Iterator[Check]:
     """Checks the beat entries. The findings matter only to projects that replace beat with Rota's schedules."""
     app, entries, only = App(app_name(celery)), beat.entries(celery), "If Rota's schedules replace beat,"
+    refusal = "`rota apply` and `rota worker` store no schedule at all, because of"
     for name, entry in entries.items():
         try:
             own = beat.declare_entry(app, celery, name, entry)
         except UsageError as error:
-            yield _warn("schedule", f"`rota worker` refuses {error}", f"or {_KEEP_BEAT}")
+            yield _warn("schedule", f"{refusal} {error}", f"or {_KEEP_BEAT}")
             continue
         when: Any = app.schedules[own].when
         task, where = celery.tasks.get(entry["task"]), f"schedule {name}"
@@ -143,6 +144,8 @@ def _schedules(celery: Any) -> Iterator[Check]:
             f"every {duration_text(when.every)}, from its first start" if when.every else f"{when.cron} in {when.tz}"
         )
         yield Check(where, "ok", f"{times}, as {own}")
+        if task is None:
+            yield _warn(where, f"the app has no task {entry['task']}", "correct the name, unless another app runs it")
         sends = type(task).apply_async if task is not None else Task.apply_async
         if not sends.__module__.startswith("celery.") and sends is not Task.apply_async:
             yield _warn(where, f"{only} a tick does not call the task's own apply_async", _KEEP_BEAT)
