@@ -194,7 +194,9 @@ class UnsetLimit:
         names = {given_key(self.key), self.key}  # version 0.2.0 stored a key as it was given
         keys = {key: rules for key, rules in old.own.get("keys", {}).items() if key not in names}
         if old.key is None and keys == old.own.get("keys", {}):  # the limit may have had keys before a deploy
-            raise without_keys(old.name)
+            raise UsageError(
+                f"limit {old.name} has no keys, and nothing is set for key {self.key!r}: see `rota limits list`"
+            )
         return replace(old, own=given({**old.own, "keys": keys or None}))
 
 
