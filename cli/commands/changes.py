@@ -85,6 +85,7 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
 
     Name them, or select them with filters. A schedule that matches the filters ends, too. Runs that wait, retry, sleep or are held
     end at once. A running attempt continues unless you give --running, but no further one begins.
+    A cancel undoes nothing: a handler with steps is not resumed, so a saga cannot undo what it has done.
     """
     which = keywords(which)
     if not ids:
