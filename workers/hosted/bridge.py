@@ -391,13 +391,15 @@ class Bridge(Worker):
         """Logs why the first task of a queue waits. Returns that, unless it waits on purpose."""
         with Client(self._store, "worker") as client:
             runs = [run for state in _UNSTARTED for run in client.runs(queue=queue, state=state, limit=10)]
-            rows: list[Any] = [*runs, *client.jobs(queue=queue, limit=10)]
-            ids = [row.get("job_id") or row["id"] for row in rows if row["handler"] not in REPORTS]
+            jobs = client.jobs(queue=queue, limit=10 + len([*client.schedules(queue=queue)]))
+            # Not a whole schedule, whose earlier runs are in history.
+            targets = [f"{run['job_id']}@{run['scheduled_for']}" for run in runs if run["handler"] not in REPORTS]
+            targets += [job["id"] for job in jobs if job["handler"] not in REPORTS and not job["schedule"]]
             time.sleep(LOOK_SECONDS[0])
-            if not ids or time.monotonic() - self._active_at < LOOK_SECONDS[1] or client.get(ids[0]).history:
+            if not targets or time.monotonic() - self._active_at < LOOK_SECONDS[1] or client.get(targets[0]).history:
                 return None
-            reason = client.explain(ids[0])[0]
-        why = f"it has started no task for a minute, although queue {queue} has some. Of job {short(ids[0])}: {reason.text}"
+            reason, job = client.explain(targets[0])[0], short(targets[0])
+        why = f"it has started no task for a minute, although queue {queue} has some. Of job {job}: {reason.text}"
         log.warning("this worker is idle: %s", why)
         return None if reason.code in _ON_PURPOSE else why
 

@@ -1,11 +1,14 @@
 """A worker that takes no task says why. Rota's own reports to Celery do not count as work."""
 
 import time
+from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
+from rota import App, every
 from rota.sched.base.stalls import Stalls
 from rota.sched.model.celery_tasks import FIND_CANCELS
+from rota.testing import Sandbox
 from rota.workers.hosted.bridge import Bridge
 
 
@@ -15,3 +18,23 @@ def test_only_a_task_ends_the_idle_time(handler, works):
     attempt = SimpleNamespace(started=time.monotonic(), run=SimpleNamespace(handler=handler))
     Bridge._note_work(bridge, SimpleNamespace(attempt=attempt))
     assert (bridge._active_at > 0) is works
+
+
+@pytest.mark.parametrize(("waits", "says"), [("task", "paused queue celery"), ("tick", "has been due")])
+def test_a_schedule_that_has_run_does_not_hide_why_the_worker_is_idle(monkeypatch, caplog, waits, says):
+    monkeypatch.setattr("rota.workers.hosted.bridge.LOOK_SECONDS", (0, 0))
+    app = App("shop")
+    tick = app.handler(lambda: None, name="tick", queue="celery")
+    with Sandbox(app) as box:
+        for number in range(12):
+            box.client.submit(tick.call(), every("1m"), name=f"beat-{number}")
+        box.advance("90s")
+        if waits == "task":
+            box.client.pause_queue("celery")
+            box.now += timedelta(minutes=5)
+            box.client.submit(tick.call())
+        else:
+            box.client.trigger("beat-0")
+        Bridge._explain_first(SimpleNamespace(_store=box.client.store, _active_at=0.0), "celery")
+    (line,) = (each for each in caplog.messages if each.startswith("this worker is idle"))
+    assert says in line.partition("Of job")[2]

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 PAGE = 1000
 """The most edges of one step of a scan, and the most members of one page."""
 RESULT_PAGE = 200
-"""The most members of a page with results, which have up to 64 kB each."""
+"""The most members of a page with results, which have up to 64 KiB each."""
 RECHECK_SECONDS = 86_400.0
 """The interval at which housekeeping checks that a waiter still exists, if only in history.
 
