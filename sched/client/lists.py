@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from rota.sched.base.arguments import check_count, check_flags, quoted
 from rota.sched.base.errors import NotFound, UsageError
-from rota.sched.base.ids import id_range
+from rota.sched.base.ids import NAME, id_range
 from rota.sched.client.plans import Plan, named
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
@@ -74,9 +74,11 @@ def by_task_name(store: Store, which: S, *, unannounced: bool = False) -> Plan[S
 
     A dotted name that matches a handler's full name, APP.HANDLER, stays as it is.
 
-    unannounced: replace the name even if no worker has registered that handler in the store. Lists set this. Requests
-        that change jobs do not, so that their error shows the name as the user gave it.
+    unannounced: replace the name even if no worker has registered that handler in the store. This also replaces Celery's name
+        of a queue. Lists set this. Requests that change jobs do not, so that their error shows the name as the user gave it.
     """
+    if unannounced and which.queue and not NAME.fullmatch(which.queue):
+        which = replace(which, queue=name_of(which.queue))
     if which.handler is None or (handler := name_of(which.handler)) == which.handler:
         return which
     known = yield store.handlers()

@@ -1455,6 +1455,22 @@ def test_an_invalid_deferred_message_fails_the_commit_so_that_nothing_follows(ce
     assert (celery.calls, [*box.client.jobs(), *box.client.runs()]) == ([], [])
 
 
+def test_lists_take_celerys_name_of_a_queue_and_changes_say_rotas(celery, start):
+    celery.conf.task_routes = {"shop.add": {"queue": "mail.out"}}
+    client = (box := start()).client
+    for args, countdown in (([1, 2], None), ([1, "x"], None), ([3, 4], 600)):
+        celery.add.apply_async(args, countdown=countdown)
+    box.run_due()
+    lists = (
+        client.runs(queue="mail.out", state="succeeded"),
+        client.dead(queue="mail.out"),
+        client.jobs(queue="mail.out"),
+    )
+    assert [{(row["queue"], row["handler"]) for row in rows} for rows in lists] == [{("mail-out", "shop-add")}] * 3
+    with pytest.raises(UsageError, match="as in 'mail-out'"):
+        client.pause_queue("mail.out")
+
+
 def test_the_ignore_result_of_a_call_leaves_the_result_for_jobs_that_need_it(celery, start):
     box = start()
     result = celery.add.apply_async([1, 2], ignore_result=True)
