@@ -63,7 +63,18 @@ It waits this long for the host to start the kept ones. Then it takes them back,
 LOOK_SECONDS = (5.0, 60.0)
 """The time until the first check that tasks can reach the host, and the interval of later checks."""
 IDLE = "idle_worker"
-_ON_PURPOSE = {"paused", "held", "not_due", "retrying", "running", "order", "order_blocked", "replaces", "overlap"}
+_ON_PURPOSE = {
+    "paused",
+    "held",
+    "not_due",
+    "retrying",
+    "running",
+    "order",
+    "order_blocked",
+    "replaces",
+    "overlap",
+    "too_late",
+}
 """The codes of `explain` for a wait that is no problem of the worker."""
 _UNSTARTED: tuple[State, ...] = ("waiting", "held")
 RECENT = 200
@@ -157,6 +168,15 @@ class _Forward(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         with suppress(RuntimeError):  # the loop has closed
             self._loop.call_soon_threadsafe(self._bridge.send, "log", record.name, record.levelno, self.format(record))
+
+
+def _waiting(client: Client, queue: str) -> list[str]:
+    """Picks up to two tasks that wait in a queue, because one of them may be paused. Each explanation reads the whole status."""
+    for state in _UNSTARTED:
+        if runs := [run for run in client.runs(queue=queue, state=state, limit=10) if run["handler"] not in REPORTS]:
+            return [*dict.fromkeys(f"{run['job_id']}@{run['scheduled_for']}" for run in (runs[-1], runs[0]))]
+    jobs = client.jobs(queue=queue, limit=10 + len([*client.schedules(queue=queue)]))
+    return [job["id"] for job in jobs if job["handler"] not in REPORTS and not job["schedule"]][:1]
 
 
 class Bridge(Worker):
@@ -388,17 +408,17 @@ class Bridge(Worker):
             self._stats.stalls.ended(IDLE)
 
     def _explain_first(self, queue: str) -> str | None:
-        """Logs why the first task of a queue waits. Returns that, unless it waits on purpose."""
+        """Logs why the tasks of a queue wait. Returns that, unless they wait on purpose."""
         with Client(self._store, "worker") as client:
-            runs = [run for state in _UNSTARTED for run in client.runs(queue=queue, state=state, limit=10)]
-            jobs = client.jobs(queue=queue, limit=10 + len([*client.schedules(queue=queue)]))
-            # Not a whole schedule, whose earlier runs are in history.
-            targets = [f"{run['job_id']}@{run['scheduled_for']}" for run in runs if run["handler"] not in REPORTS]
-            targets += [job["id"] for job in jobs if job["handler"] not in REPORTS and not job["schedule"]]
+            targets = _waiting(client, queue)
             time.sleep(LOOK_SECONDS[0])
-            if not targets or time.monotonic() - self._active_at < LOOK_SECONDS[1] or client.get(targets[0]).history:
+            if time.monotonic() - self._active_at < LOOK_SECONDS[1]:
                 return None
-            reason, job = client.explain(targets[0])[0], short(targets[0])
+            live = [each for each in targets if not ((view := client.get(each)).history or view.dead)]
+            reasons = [(short(each), client.explain(each)[0]) for each in live]
+        if not reasons:
+            return None
+        job, reason = min(reasons, key=lambda each: each[1].code in _ON_PURPOSE)
         why = f"it has started no task for a minute, although queue {queue} has some. Of job {job}: {reason.text}"
         log.warning("this worker is idle: %s", why)
         return None if reason.code in _ON_PURPOSE else why
