@@ -71,7 +71,10 @@ def set_(name: Name, client: Client, **rules: Any) -> None:
 @command("rota limits unset stripe", "rota limits unset stripe --key acme", options=KEY, group=group)
 def unset(name: Name, client: Client, key: str | None) -> None:
     """Remove what `rota limits set` has set. The numbers in the code apply again."""
+    before = _row(client, name).get("rules")
     _change(client, UnsetLimit(name, key))
+    if _row(client, name).get("rules") == before:
+        output.complain(f"the rules of limit {name} have not changed: check the name and the key")
 
 
 @command(
@@ -105,9 +108,8 @@ def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
     """Carries out a change of a limit, and prints the limit."""
     for each in (change, *more):
         client.run(client.store.limits(each))
-    limits = {row["name"]: row for row in client.run(client.store.limits())}
     name = getattr(change, "name", "")
-    row = limits.get(name)
+    row = _row(client, name)
     text_ = f"{name}: {row['rules'] or 'no rules'}, {_state(row)}" if row else f"{name}: no limit"
     output.report(row or {"name": name}, text_)
     kind, _, queue = name.partition(":")
@@ -115,6 +117,10 @@ def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
         output.complain(
             f"there is no queue {queue!r} so far, so this limit holds no run: `rota status` lists the queues"
         )
+
+
+def _row(client: Client, name: str) -> Row:
+    return next((row for row in client.run(client.store.limits()) if row["name"] == name), {})
 
 
 def _state(row: Row) -> str:
