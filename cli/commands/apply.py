@@ -64,8 +64,10 @@ def _lines(each: Applied) -> Iterator[str]:
     more = NOTES.get(each.what, f": {each.what}")
     yield f"{MARKS[each.what]} {each.name}{more}"
     for name, value in each.after.items():
-        before = f"{_brief(name, each.before.get(name))} -> " if each.what != "added" else ""
-        yield f"    {name}: {before}{_brief(name, value)}"
+        before, text = _brief(name, each.before.get(name)), _brief(name, value)
+        if each.what != "added":
+            text = f"{before} -> {text}" if before != text else f"{text} (changed in a part that only --json shows)"
+        yield f"    {name}: {text}"
 
 
 def _brief(name: str, value: object) -> str:

@@ -25,7 +25,7 @@ from rota.sched.client.explain.upcoming import blocked, not_due, own_time
 from rota.sched.client.lists import full_id
 from rota.sched.client.plans import Plan, single
 from rota.sched.client.show import naming, showing
-from rota.sched.model.celery_tasks import task_of
+from rota.sched.model.celery_tasks import has_task, task_of
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.model.waits import waits_for
 from rota.sched.store.common.needs.waiters import summary
@@ -72,7 +72,7 @@ def _findings(view: JobView, status: StatusView, target: str, schedule: Row | No
         for reason in of_run(run, job or schedule, status, view.steps)
     ]
     if len(view.runs) > MOST:
-        found.append(Finding("more_runs", say("more_runs", number=len(view.runs) - MOST), do("list_runs", job=view.id)))
+        found.append(Finding("more_runs", say("more_runs", number=len(view.runs)), do("list_runs", job=view.id)))
     stopped = blocked(job, status) if job else []
     if schedule and not job and any(is_stopped(run, schedule, status) for run in view.runs):
         stopped = [each for each in blocked(schedule, status) if each.code == "paused"]
@@ -93,9 +93,8 @@ def _findings(view: JobView, status: StatusView, target: str, schedule: Row | No
     found += own_time(job, status.now)
     if job and job["overdue"]:
         found.insert(0, Finding("overdue", say("overdue", expected=job["overdue"])))
-    if any(
-        task_of(row).name for row in (job or {}, *view.runs)
-    ):  # `rota worker` would add the schedules of a running beat
+    # `rota worker` would add the schedules of a running beat.
+    if any(has_task(row.get("args")) for row in (job or {}, *view.runs)):
         found = [*map(_for_celery, found)]
     explained = view.runs or view.dead or view.needs or stopped
     return [*(found or [forgotten(status, target)]), *(() if explained else _key_used(view, target))]

@@ -76,7 +76,7 @@ FACTS = {
     "claimed_next": "A scheduler will claim it next.",
     "trouble": "{meaning:sentence}: {advice}.",
     "overdue": "{expected:overdue}.",
-    "more_runs": "{number:count|more run is|more runs are} still live.",
+    "more_runs": "The job has {number} live runs in all.",
     "key_used": "This matters only if you have submitted {key} more than once: for {days:count|day}, a submit with a used key returns the first job ({job:short}) and stores no other, unless it sets on_conflict.",
     # The next run of a job.
     "job_due": "It has been due since {at:time}.",

@@ -6,6 +6,7 @@ import re
 import sys
 import uuid
 from contextlib import nullcontext
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import takewhile
 from types import SimpleNamespace
@@ -17,11 +18,13 @@ from celery.beat import BeatLazyFunc
 from celery.schedules import crontab, schedule
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
-from rota import Limit, UsageError, cron, every
+from rota import App, Limit, UsageError, cron, every
 from rota.cli import common
+from rota.cli.commands.apply import _lines
 from rota.cli.main import app as cli
 from rota.contrib.celery import adopt, adoption, beat, periodic_tasks
 from rota.contrib.celery.adoption import app_name, app_of
+from rota.sched.client.explain import explain
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.timing.ticks import next_tick, ticks_after
 from rota.testing import Sandbox
@@ -326,3 +329,26 @@ def test_doctor_says_that_a_rota_limit_replaces_the_rate_limit(celery):
     both, shared = (str(row) for row in rota("doctor")[1] if row["name"] == "rate_limit")
     assert re.search("Rota ignores it.*: shop.both'", both)
     assert re.search("applies to all workers together.*: shop.shared'", shared)
+
+
+def test_apply_says_that_a_hidden_part_of_the_arguments_has_changed(celery):
+    celery.conf.beat_schedule = {"often": {"task": "shop.note", "schedule": 60, "options": {"expires": 2}}}
+    with Sandbox(app := adopt(celery)) as box:
+        box.client.apply(app)
+        celery.conf.beat_schedule["often"]["options"]["expires"] = 4
+        beat.declare(app := App(app.name), celery)
+        (change,) = (each for each in box.client.apply(app) if each.name == "often")
+    assert list(_lines(change))[1:] == ["    args: {} (changed in a part that only --json shows)"]
+
+
+def test_explain_counts_all_runs_of_a_schedule_and_offers_celerys_worker(celery):
+    celery.conf.beat_schedule = {"often": {"task": "shop.note", "schedule": 60}}
+    with Sandbox(app := adopt(celery)) as box:
+        box.client.apply(app)
+        for _ in range(7):
+            box.now += timedelta(seconds=60)
+            box._duties.claim()
+        view = box.client.get("often")
+        reasons = explain(view, replace(box.client.status(), degraded=["no_worker"]), "often")
+    assert reasons[0].remedy.startswith("celery -A PROJECT worker")
+    assert [each.text for each in reasons if each.code == "more_runs"] == ["The job has 7 live runs in all."]
