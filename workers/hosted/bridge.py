@@ -77,6 +77,8 @@ _ON_PURPOSE = {
 }
 """The codes of `explain` for a wait that is no problem of the worker."""
 _UNSTARTED: tuple[State, ...] = ("waiting", "held")
+_SEARCHED = 200
+"""The most runs of each state among which an idle worker looks for one that it could start."""
 RECENT = 200
 _CHUNK = 1 << 18
 
@@ -171,11 +173,14 @@ class _Forward(logging.Handler):
 
 
 def _waiting(client: Client, queue: str) -> list[str]:
-    """Picks up to two tasks that wait in a queue, because one of them may be paused. Each explanation reads the whole status."""
+    """Picks a sent task and a schedule's run that wait in a queue. A schedule may be paused, or its runs may expire."""
+    schedules = {job["id"] for job in client.schedules(queue=queue)}
     for state in _UNSTARTED:
-        if runs := [run for run in client.runs(queue=queue, state=state, limit=10) if run["handler"] not in REPORTS]:
-            return [*dict.fromkeys(f"{run['job_id']}@{run['scheduled_for']}" for run in (runs[-1], runs[0]))]
-    jobs = client.jobs(queue=queue, limit=10 + len([*client.schedules(queue=queue)]))
+        runs = [run for run in client.runs(queue=queue, state=state, limit=_SEARCHED) if run["handler"] not in REPORTS]
+        sent = [run for run in runs if run["job_id"] not in schedules]
+        if runs:  # the latest comes first
+            return [*dict.fromkeys(f"{run['job_id']}@{run['scheduled_for']}" for run in (*sent[-1:], runs[0]))]
+    jobs = client.jobs(queue=queue, limit=10 + len(schedules))
     return [job["id"] for job in jobs if job["handler"] not in REPORTS and not job["schedule"]][:1]
 
 
@@ -410,6 +415,7 @@ class Bridge(Worker):
     def _explain_first(self, queue: str) -> str | None:
         """Logs why the tasks of a queue wait. Returns that, unless they wait on purpose."""
         with Client(self._store, "worker") as client:
+            client.brief = True  # a task's arguments can have 16 MiB
             targets = _waiting(client, queue)
             time.sleep(LOOK_SECONDS[0])
             if time.monotonic() - self._active_at < LOOK_SECONDS[1]:

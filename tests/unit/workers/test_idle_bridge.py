@@ -40,17 +40,22 @@ def test_a_schedule_that_has_run_does_not_hide_why_the_worker_is_idle(monkeypatc
     assert says in line.partition("Of job")[2]
 
 
-@pytest.mark.parametrize(("tick_is", "has_task"), [("paused", True), ("paused", False), ("too late", False)])
+@pytest.mark.parametrize(
+    ("tick_is", "has_task"), [("paused", True), ("paused", False), ("too late", True), ("too late", False)]
+)
 def test_only_a_run_that_could_start_makes_an_idle_worker_a_stall(monkeypatch, tick_is, has_task):
     monkeypatch.setattr("rota.workers.hosted.bridge.LOOK_SECONDS", (0, 0))
     app = App("shop")
     tick = app.handler(lambda: None, name="tick", queue="celery")
     with Sandbox(app) as box:
-        task = box.client.submit(tick.call()) if has_task else None
-        box._duties.claim()
         box.client.submit(tick.call(), every("1m"), name="beat", expires="4s" if tick_is == "too late" else None)
-        box.now += timedelta(seconds=61)
-        box._duties.claim()
+        for minute in range(13):
+            box.now += timedelta(seconds=30)
+            if minute == 1:
+                task = box.client.submit(tick.call()) if has_task else None
+            box._duties.claim()
+            box.now += timedelta(seconds=30)
+            box._duties.claim()
         if tick_is == "paused":
             box.client.pause("beat")
         else:
