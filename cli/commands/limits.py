@@ -10,7 +10,7 @@ from rota.cli.options import MAY_BE_EMPTY, REASON, count, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.client.explain.reasons import why_paused
-from rota.sched.model.limits import NEVER, EnforceLimits, PauseLimit, SetLimit, UnsetLimit, key_text
+from rota.sched.model.limits import NEVER, EnforceLimits, PauseLimit, SetLimit, UnsetLimit, check_limit_name, key_text
 from rota.sched.model.policy import positive
 
 if TYPE_CHECKING:
@@ -73,8 +73,10 @@ def unset(name: Name, client: Client, key: str | None) -> None:
     """Remove what `rota limits set` has set. The numbers in the code apply again."""
     before = _row(client, name).get("rules")
     _change(client, UnsetLimit(name, key))
-    if _row(client, name).get("rules") == before:
-        output.complain(f"the rules of limit {name} have not changed: check the name and the key")
+    if key is not None and _row(client, name).get("rules") == before:
+        output.complain(
+            f"nothing was set for key {key!r} of limit {name}: check its spelling. `rota limits resume` ends a pause"
+        )
 
 
 @command(
@@ -92,6 +94,7 @@ def pause(name: Name, client: Client, span: str | None, key: str | None, reason:
 
     No run with this limit or key starts. Those that have started continue.
     """
+    check_limit_name(name)
     _change(client, PauseLimit(name, positive(span, "--for"), client.name, reason, key=key), EnforceLimits())
 
 

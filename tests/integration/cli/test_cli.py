@@ -561,10 +561,11 @@ def test_limits_can_be_changed_on_the_command_line(rota):
     assert (row["name"], row["paused_reason"], row["active"], row["held"]) == ("queue:mail", "maintenance", 0, 0)
     assert "LIMIT" in rota("status").output
     assert "open" in rota("limits", "resume", "queue:mail").output
-    assert "have not changed" in rota("limits", "unset", "queue:mail", "--key", "Acme").stderr
+    assert "nothing was set for key 'Acme'" in rota("limits", "unset", "queue:mail", "--key", "Acme").stderr
     assert not rota("limits", "unset", "queue:mail", "--key", "acme").stderr
     assert rota("limits", "unset", "queue:mail").output == "queue:mail: no limit\n"
     assert "limit 'mail' is unknown" in rota("limits", "pause", "mail").stderr
+    assert "as in 'mail-out'" in rota("limits", "pause", "queue:mail.out").stderr
     assert "there is no queue 'mial' so far" in rota("limits", "pause", "queue:mial").stderr
 
 
