@@ -124,16 +124,21 @@ def _open_children(client: Client, target: str) -> str:
 
 
 def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
-    """Cancels what the filters select. Scripts get a line for each job or run, and people get only the counts."""
+    """Cancels what the filters select. Scripts get a line for each job or run, and people get the counts and the schedules."""
     verb = "would be cancelled" if which["dry_run"] else "cancelled"
 
     def batch(done: Cancelled) -> None:
         for target in done.targets:
             output.report({"id": target, "done": verb})
 
+    wider: dict[str, Any] = {name: which.get(name) for name in ("queue", "handler", "tenant")}
+    schedules = {job["id"]: job["name"] or short(job["id"]) for job in client.schedules(**wider)}
     done = client.cancel(progress=batch, **which)
     runs = sum("@" in target for target in done.targets)
     lines = [f"{count_text(len(done.targets) - runs, 'job')} and {count_text(runs, 'single run')} {verb}"]
+    if ended := [schedules[target] for target in done.targets if target in schedules]:
+        names = ", ".join(sorted(ended)[:10]) + ", ..." * (len(ended) > 10)
+        lines.append(f"that includes {count_text(len(ended), 'schedule')}: {names}")
     if done.running > done.asked and not which["running"]:
         lines.append(_STILL_RUNNING.format(done.running - done.asked))
     if done.more:
