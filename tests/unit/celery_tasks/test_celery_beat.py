@@ -299,10 +299,16 @@ def test_doctor_names_the_cleanup_schedule_as_apply_will(celery):
     assert f"as {celery.main}-backend-cleanup'" in str(row)
 
 
-def test_doctor_warns_of_an_entry_whose_task_is_unknown(celery):
-    celery.conf.beat_schedule = {name: {"task": f"shop.{name}", "schedule": 5} for name in ("note", "nose")}
+def test_doctor_warns_of_an_entry_whose_task_is_unknown_or_lacks_an_argument(celery):
+    @celery.task(name="shop.pair", shared=False, bind=True)
+    def pair(self, x, y): ...
+
+    calls = {"fits": ("pair", [1, 2]), "short": ("pair", [1]), "unknown": ("nose", [])}
+    celery.conf.beat_schedule = {
+        name: {"task": f"shop.{task}", "schedule": 5, "args": args} for name, (task, args) in calls.items()
+    }
     code, checks = rota("doctor")
-    assert (code, troubles(checks)) == (0, {("schedule nose", "warning")})
+    assert (code, troubles(checks)) == (0, {("schedule short", "warning"), ("schedule unknown", "warning")})
 
 
 @pytest.mark.filterwarnings("ignore::celery.exceptions.CDeprecationWarning")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import sys
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any
@@ -144,8 +145,7 @@ def _schedules(celery: Any) -> Iterator[Check]:
             f"every {duration_text(when.every)}, from its first start" if when.every else f"{when.cron} in {when.tz}"
         )
         yield Check(where, "ok", f"{times}, as {own}")
-        if task is None:
-            yield _warn(where, f"the app has no task {entry['task']}", "correct the name, unless another app runs it")
+        yield from _call(where, task, entry)
         sends = type(task).apply_async if task is not None else Task.apply_async
         if not sends.__module__.startswith("celery.") and sends is not Task.apply_async:
             yield _warn(where, f"{only} a tick does not call the task's own apply_async", _KEEP_BEAT)
@@ -156,3 +156,15 @@ def _schedules(celery: Any) -> Iterator[Check]:
             yield _warn("beat", f"{only} Sentry's monitor_beat_tasks gets no check-ins", _KEEP_BEAT)
         if not (celery.conf.timezone or celery.conf.enable_utc):
             yield _warn("timezone", f"{only} they use the time zone of the worker that started last", "set timezone")
+
+
+def _call(where: str, task: Any, entry: dict[str, Any]) -> Iterator[Check]:
+    if task is None:
+        yield _warn(where, f"the app has no task {entry['task']}", "correct the name, unless another app runs it")
+        return
+    try:  # a decorator may add arguments, so only the outermost function counts
+        inspect.signature(task.run, follow_wrapped=False).bind(*entry.get("args") or (), **entry.get("kwargs") or {})
+    except TypeError as error:
+        yield _warn(where, f"its arguments do not fit the task: {error}", "correct args and kwargs")
+    except ValueError:  # a builtin may have no signature
+        return

@@ -132,6 +132,6 @@ def _words(celery: Any, own: App, start: Start) -> list[str]:
     elif routed := sorted({h.queue for h in own.handlers.values() if h.hosted} - own.queues):
         log.warning(
             "as in Celery, this worker does not consume the queues %s unless you name them with --queue",
-            ", ".join(known.get(queue, queue) for queue in routed),
+            ", ".join(routed),
         )
     return words
