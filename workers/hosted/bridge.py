@@ -173,13 +173,14 @@ class _Forward(logging.Handler):
 
 
 def _waiting(client: Client, queue: str) -> list[str]:
-    """Picks a sent task and a schedule's run that wait in a queue. A schedule may be paused, or its runs may expire."""
+    """Picks a sent task that waits in a queue, and runs of a few schedules, each of which may be paused or expire."""
     schedules = {job["id"] for job in client.schedules(queue=queue)}
     for state in _UNSTARTED:
         runs = [run for run in client.runs(queue=queue, state=state, limit=_SEARCHED) if run["handler"] not in REPORTS]
-        sent = [run for run in runs if run["job_id"] not in schedules]
-        if runs:  # the latest comes first
-            return [*dict.fromkeys(f"{run['job_id']}@{run['scheduled_for']}" for run in (*sent[-1:], runs[0]))]
+        sent = [run for run in runs if run["job_id"] not in schedules]  # the latest comes first
+        ticks = {run["job_id"]: run for run in reversed(runs) if run["job_id"] in schedules}
+        if runs:
+            return [f"{run['job_id']}@{run['scheduled_for']}" for run in [*sent[-1:], *ticks.values()][:5]]
     jobs = client.jobs(queue=queue, limit=10 + len(schedules))
     return [job["id"] for job in jobs if job["handler"] not in REPORTS and not job["schedule"]][:1]
 

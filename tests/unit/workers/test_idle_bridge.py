@@ -62,3 +62,18 @@ def test_only_a_run_that_could_start_makes_an_idle_worker_a_stall(monkeypatch, t
             box.now += timedelta(seconds=10)
         why = Bridge._explain_first(SimpleNamespace(_store=box.client.store, _active_at=0.0), "celery")
     assert task.id[:18] in why if task else why is None
+
+
+def test_a_paused_schedule_does_not_hide_the_runs_of_another(monkeypatch):
+    monkeypatch.setattr("rota.workers.hosted.bridge.LOOK_SECONDS", (0, 0))
+    app = App("shop")
+    tick = app.handler(lambda: None, name="tick", queue="celery")
+    with Sandbox(app) as box:
+        slow = box.client.submit(tick.call(), every("150s"))
+        box.client.submit(tick.call(), every("1m"), name="fast")
+        for _ in range(8):
+            box.now += timedelta(seconds=30)
+            box._duties.claim()
+        box.client.pause("fast")
+        why = Bridge._explain_first(SimpleNamespace(_store=box.client.store, _active_at=0.0), "celery")
+    assert slow.id[:18] in why
