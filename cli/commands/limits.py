@@ -104,6 +104,8 @@ def resume(name: Name, client: Client, key: str | None) -> None:
 
     Without --key, this also resumes all keys of the limit.
     """
+    if not _row(client, name):  # an earlier release may have paused an invalid name
+        check_limit_name(name)
     _change(client, PauseLimit(name, 0, "", key=key))
 
 

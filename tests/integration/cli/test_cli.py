@@ -574,7 +574,8 @@ def test_limits_can_be_changed_on_the_command_line(rota):
     assert not rota("limits", "unset", "queue:mail", "--key", "acme").stderr
     assert rota("limits", "unset", "queue:mail").output == "queue:mail: no limit\n"
     assert "limit 'mail' is unknown" in rota("limits", "pause", "mail").stderr
-    assert "as in 'mail-out'" in rota("limits", "pause", "queue:mail.out").stderr
+    for verb in ("pause", "resume"):
+        assert "as in 'mail-out'" in rota("limits", verb, "queue:mail.out").stderr
     assert "there is no queue 'mial' so far" in rota("limits", "pause", "queue:mial").stderr
 
 
