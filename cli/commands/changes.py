@@ -132,7 +132,8 @@ def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
             output.report({"id": target, "done": verb})
 
     wider: dict[str, Any] = {name: which.get(name) for name in ("queue", "handler", "tenant")}
-    schedules = {job["id"]: job["name"] or short(job["id"]) for job in client.schedules(**wider)}
+    unnamed = output.scripted.get() or which["state"] not in {None, "scheduled", "paused"}
+    schedules = {job["id"]: job["name"] or short(job["id"]) for job in (() if unnamed else client.schedules(**wider))}
     done = client.cancel(progress=batch, **which)
     runs = sum("@" in target for target in done.targets)
     lines = [f"{count_text(len(done.targets) - runs, 'job')} and {count_text(runs, 'single run')} {verb}"]

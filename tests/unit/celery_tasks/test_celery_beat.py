@@ -303,7 +303,14 @@ def test_doctor_warns_of_an_entry_whose_task_is_unknown_or_lacks_an_argument(cel
     @celery.task(name="shop.pair", shared=False, bind=True)
     def pair(self, x, y): ...
 
-    calls = {"fits": ("pair", [1, 2]), "short": ("pair", [1]), "unknown": ("nose", [])}
+    class WithSession(celery.Task):
+        def __call__(self, *args):
+            return super().__call__(*args, session="open")
+
+    @celery.task(name="shop.query", shared=False, base=WithSession)
+    def query(x, session): ...
+
+    calls = {"filled": ("query", [1]), "fits": ("pair", [1, 2]), "short": ("pair", [1]), "unknown": ("nose", [])}
     celery.conf.beat_schedule = {
         name: {"task": f"shop.{task}", "schedule": 5, "args": args} for name, (task, args) in calls.items()
     }

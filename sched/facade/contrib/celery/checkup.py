@@ -162,8 +162,11 @@ def _call(where: str, task: Any, entry: dict[str, Any]) -> Iterator[Check]:
     if task is None:
         yield _warn(where, f"the app has no task {entry['task']}", "correct the name, unless another app runs it")
         return
+    if not task.typing or type(task).__call__ is not Task.__call__:  # its class may change the arguments
+        return
+    args, kwargs = entry.get("args") or (), dict(entry.get("kwargs") or {})
     try:  # a decorator may add arguments, so only the outermost function counts
-        inspect.signature(task.run, follow_wrapped=False).bind(*entry.get("args") or (), **entry.get("kwargs") or {})
+        inspect.signature(task.run, follow_wrapped=False).bind(*args, **kwargs)
     except TypeError as error:
         yield _warn(where, f"its arguments do not fit the task: {error}", "correct args and kwargs")
     except ValueError:  # a builtin may have no signature
