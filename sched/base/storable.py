@@ -77,6 +77,11 @@ checked_loads = json.JSONDecoder(object_pairs_hook=_distinct, parse_float=_unsig
 """The same as `loads`, but raises ValueError if an object has a key twice, as after `json.dumps({1: "a", "1": "b"})`."""
 
 
+def same(one: object, other: object) -> bool:
+    """Whether two JSON values are the same. For Python's `==`, 1 equals 1.0 and True, but a handler can tell them apart."""
+    return one == other and json.dumps(one, sort_keys=True) == json.dumps(other, sort_keys=True)
+
+
 def as_text(value: object) -> str:
     """Returns a value from `loads` as the operator `->>` of Postgres returns it.
 

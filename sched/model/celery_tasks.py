@@ -23,6 +23,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.sched.base.storable import same
 from rota.sched.model.inheritance import ENVELOPE
 
 if TYPE_CHECKING:
@@ -107,7 +108,7 @@ def has_task(args: object) -> bool:
 def changed_names(before: object, after: object) -> list[str]:
     """The names of the arguments that differ."""
     old, new = _object(before), _object(after)
-    return sorted(name for name in {*old, *new} if name not in old or name not in new or old[name] != new[name])
+    return sorted(name for name in {*old, *new} if not same(old.get(name, ...), new.get(name, ...)))
 
 
 def _tasks(value: object, depth: int = _DEPTH) -> Iterator[dict[str, Any]]:

@@ -16,7 +16,7 @@ from rota.sched.base.arguments import check_count, check_flags, check_text
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey, check_name, new_job_id, short, split_run
 from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, LEFT_OUT, for_record
-from rota.sched.base.storable import loads
+from rota.sched.base.storable import loads, same
 from rota.sched.model import request as requests
 from rota.sched.model.celery_tasks import changed_names, has_task
 from rota.sched.model.inheritance import ENVELOPE
@@ -381,9 +381,10 @@ def _rescheduled(old: When | None, parts: Mapping[str, Any]) -> Schedule | None:
 def differences(old: Definition, new: Definition) -> tuple[dict[str, Any], dict[str, Any]]:
     """Returns the fields that differ, with their old and new values. None stands for a field that a definition does not have."""
     before, after = old.to_json(), new.to_json()
-    names = sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
+    names = {name for name in {*before, *after} if before.get(name) != after.get(name)}
+    names |= set() if same(before["args"], after["args"]) else {"args"}
     before["args"], after["args"] = for_record(old.args), for_record(new.args)
-    return {name: before.get(name) for name in names}, {name: after.get(name) for name in names}
+    return {name: before.get(name) for name in sorted(names)}, {name: after.get(name) for name in sorted(names)}
 
 
 def stale(job_id: str, version: int, expected: int, changes: Sequence[Mapping[str, Any]]) -> Conflict:

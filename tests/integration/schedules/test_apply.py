@@ -87,6 +87,20 @@ def test_a_policy_loses_the_numbers_that_the_code_no_longer_has(client):
     assert client.apply(later) == []
 
 
+@pytest.mark.parametrize(("old", "new"), [(1, 1.0), (1, True), ([0], [False])])
+def test_arguments_differ_if_their_json_does_although_python_calls_them_equal(client, old, new):
+    def declaring(value):
+        app = App("shop")
+        app.schedule("nightly", app.handler(name="note")(lambda value: None).call(value=value), every("1h"))
+        return app
+
+    client.apply(declaring(old))
+    (applied,) = client.apply(declaring(new))
+    recorded = client.get("nightly").job["changes"][-1]
+    for both in ([applied.before, applied.after], [recorded["from"], recorded["to"]]):
+        assert json.dumps(both) == json.dumps([{"args": {"value": old}}, {"args": {"value": new}}])
+
+
 def test_a_changed_expect_is_applied_once(client):
     for expect, before in (("26h", {}), ("3d", {"expect": 93_600.0}), (None, {"expect": 259_200.0})):
         app = an_app(nightly=(cron("0 2 * * *"), 1, {"expect": expect}))
