@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import IdRange, id_range, short
-from rota.sched.model.celery_tasks import MOST_TWINS, task_of
+from rota.sched.model.celery_tasks import MOST_TWINS, name_of, task_of
 from rota.sched.model.limits.held import is_paused
 from rota.sched.store.common.limits.admission import add_causes
 from rota.sched.store.views import Filter
@@ -65,6 +65,8 @@ def find_job(store: Finding, text: str, sender: Sender | None = None, *, tasks: 
     if not ids and sender is None and (printed or text.startswith("key:")):
         ids = yield from with_key(text) if printed else store.jobs_with_key(text.removeprefix("key:"))
     if not ids or not (sender is None or (yield from store.permitted(sender, ids[0]))):
+        if tasks and sender is None and (own := name_of(text)) != text and (yield from store.jobs_named(own)):
+            raise NotFound(f"there is no job {text!r}, because names have only letters, digits, _ and -: use {own!r}")
         ways = "a full id or a name" if sender else "an id, the beginning of one, a name or a key"
         raise NotFound(f"there is no job {text!r}: give {ways}")
     if len(ids) > 1:

@@ -18,7 +18,7 @@ from celery.beat import BeatLazyFunc
 from celery.schedules import crontab, schedule
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
-from rota import App, Limit, UsageError, cron, every
+from rota import App, Limit, NotFound, UsageError, cron, every
 from rota.cli import common
 from rota.cli.commands.apply import _lines
 from rota.cli.main import app as cli
@@ -352,6 +352,15 @@ def test_apply_says_that_a_hidden_part_of_the_arguments_has_changed(celery):
         beat.declare(app := App(app.name), celery)
         (change,) = (each for each in box.client.apply(app) if each.name == "often")
     assert list(_lines(change))[1:] == ["    args: {} (changed in a part that only --json shows)"]
+
+
+@pytest.mark.parametrize("entry", ["add every 30 s", "shop.note"])
+def test_the_error_for_the_name_of_a_beat_entry_gives_that_of_its_schedule(celery, entry):
+    celery.conf.beat_schedule = {entry: {"task": "shop.note", "schedule": 30}}
+    with Sandbox(app := adopt(celery)) as box:
+        box.client.apply(app)
+        with pytest.raises(NotFound, match=f"use '{name_of(entry)}'"):
+            box.client.trigger(entry)
 
 
 def test_explain_counts_all_runs_of_a_schedule_and_offers_celerys_worker(celery):
