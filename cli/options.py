@@ -15,8 +15,9 @@ from rota.sched.base.durations import instant, is_bare, rfc3339, seconds
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.json_schema import linked
 from rota.sched.base.time_syntax import time_in_number
+from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
-from rota.sched.model.names import HandlerRow, check_queue
+from rota.sched.model.names import HandlerRow, check_queue, unknown
 from rota.sched.model.policy import OWN
 from rota.sched.timing.policies import misfires
 from rota.sched.timing.schedule import When, when_from_json
@@ -24,6 +25,8 @@ from rota.sched.timing.zones import instant_in
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+
+    from rota.sched.client.client import Client
 
 
 _AS_LISTED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d")
@@ -260,6 +263,15 @@ def advise_queue(queue: str | None, known: dict[str, HandlerRow]) -> None:
             check_queue(queue, known)
     except NotFound as error:
         output.complain(str(error))
+
+
+def advise_filters(client: Client, which: Mapping[str, Any]) -> None:
+    """Warns on stderr of an unknown handler or queue in filters that have matched nothing. Celery's names count as known."""
+    handler, queue = which.get("handler"), which.get("queue")
+    known = client.run(client.store.handlers()) if handler or queue else {}
+    if handler and not known.keys() & {handler, name_of(handler)}:
+        output.complain(str(unknown("handler", handler, sorted(known))))
+    advise_queue(queue and name_of(queue), known)
 
 
 NEW_ARG = repeated(

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 from rota.cli.common import command
-from rota.cli.options import OF_LIVE_RUNS, flag, given_keywords, text
+from rota.cli.options import OF_LIVE_RUNS, advise_filters, flag, given_keywords, text
 from rota.cli.render import output
 from rota.cli.render.rows import COLUMNS
 from rota.sched.base.durations import count_text, size_text
@@ -77,6 +77,8 @@ def _export_day(client: Client, text: str, out: str | None, which: Mapping[str, 
         path = Path(out or f"rota-history-{day}.jsonl.gz")
         with _whole_file(path, force=force) as sink:
             done = {**_write(client, day, which, sink), "file": str(path)}
+    if not done["rows"]:
+        advise_filters(client, which)
     if not done["complete"]:
         output.complain(f"{day} is not over yet: runs that end later, or the results of their handlers, are missing")
     line = f"{day}: {count_text(done['rows'], 'run')}, {size_text(done['bytes'])}"

@@ -104,9 +104,13 @@ def resume(name: Name, client: Client, key: str | None) -> None:
 
     Without --key, this also resumes all keys of the limit.
     """
-    if not _row(client, name):  # an earlier release may have paused an invalid name
+    if not (before := _row(client, name)):  # an earlier release may have paused an invalid name
         check_limit_name(name)
-    _change(client, PauseLimit(name, 0, "", key=key))
+    _change(client, change := PauseLimit(name, 0, "", key=key))
+    keys = [each["key"] for each in before.get("paused_keys", ())]
+    if not (change.key in keys if key is not None else keys or before.get("paused_until") or before.get("trying")):
+        what = f"limit {name}" if key is None else f"key {key!r} of limit {name}"
+        output.complain(f"{what} was not paused: `rota limits list` shows what is")
 
 
 def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:

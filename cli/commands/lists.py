@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rota.cli.common import command
-from rota.cli.options import OF_JOBS, OF_RUNS, count, flag, keywords, text
+from rota.cli.options import OF_JOBS, OF_RUNS, advise_filters, count, flag, keywords, text
 from rota.cli.render import output, rows
 from rota.sched.base import deprecation
 from rota.sched.base.shell import word
@@ -44,7 +44,8 @@ def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) ->
     But if you pause a job that a limit holds before its first attempt, it returns to this list.
     """
     found = (client.schedules if schedules else client.jobs)(limit=limit or SHOWN + 1, **keywords(which))
-    _print("job", (_with_wait_of_run(client, row) for row in found) if output.scripted.get() else found, limit)
+    listed = (_with_wait_of_run(client, row) for row in found) if output.scripted.get() else found
+    _print(client, which, "job", listed, limit)
     key = None if schedules else which["order_key"]
     if key and "turn" in map(waits_for, client.runs(order_key=key, state="waiting", limit=SHOWN)):
         output.complain(f"redriven jobs also wait in this line: see `rota runs --order-key={word(key)}`")
@@ -72,7 +73,7 @@ def runs(client: Client, limit: int | None, *, history: bool, **which: Any) -> N
     found = list(client.runs(history=history, limit=limit or SHOWN + 1, **keywords(which)))
     state = found[0]["state"] if found else None
     listed = found if output.scripted.get() else rows.with_holders(client, found)
-    _print("dead" if state == "dead" else "history" if state in OUTCOMES else "run", listed, limit)
+    _print(client, which, "dead" if state == "dead" else "history" if state in OUTCOMES else "run", listed, limit)
 
 
 @command(
@@ -87,7 +88,7 @@ def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> No
     Rota does not delete them with old history. Redrive or discard them.
     """
     found = (client.causes if causes else client.dead)(limit=limit or SHOWN + 1, **keywords(which))
-    _print("cause" if causes else "dead", found, limit)
+    _print(client, which, "cause" if causes else "dead", found, limit)
 
 
 def _with_wait_of_run(client: Client, job: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -96,7 +97,9 @@ def _with_wait_of_run(client: Client, job: Mapping[str, Any]) -> Mapping[str, An
     return next(({**job, "waits_for": waits_for(run)} for run in runs), job)
 
 
-def _print(kind: RowKind, found: Iterable[Mapping[str, Any]], limit: int | None) -> None:
+def _print(
+    client: Client, which: Mapping[str, Any], kind: RowKind, found: Iterable[Mapping[str, Any]], limit: int | None
+) -> None:
     """Prints the rows. Without a `limit`, `found` has one row more than SHOWN if the list goes on."""
     listed = [{name: value for name, value in row.items() if name != "state" or kind == "run"} for row in found]
     shown = [with_waits_for(row) if kind in {"job", "run"} else row for row in listed[: limit or SHOWN]]
@@ -105,5 +108,7 @@ def _print(kind: RowKind, found: Iterable[Mapping[str, Any]], limit: int | None)
         rows.columns(kind, shown),
         "no jobs: those that a scheduler has claimed are in `rota runs`" if kind == "job" else "no runs",
     )
-    if len(shown) < len(listed):
+    if not listed:
+        advise_filters(client, which)
+    elif len(shown) < len(listed):
         output.complain(f"these are only the first {SHOWN}: pass --limit to list more")

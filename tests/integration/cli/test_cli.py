@@ -224,6 +224,14 @@ def test_a_handler_name_that_two_apps_share_needs_the_apps_name(rota, clash):
     assert "no runs redriven" in rota("redrive", "--handler", "shop.send").output
 
 
+@pytest.mark.parametrize("command", ["jobs", "runs", "runs --history", "dead", "dead --causes", "dead --json"])
+def test_an_empty_list_warns_of_an_unknown_handler_or_queue(rota, command):
+    for option, name, known in (("--handler", "sned", "send"), ("--queue", "mial", "mail")):
+        listed = rota(*command.split(), option, name)
+        assert (listed.exit_code, f"{name!r} is unknown (known: {known})" in listed.stderr) == (0, True)
+    assert not rota(*command.split(), "--handler", "app.send", "--queue", "mail").stderr
+
+
 @pytest.mark.parametrize("command", ["redrive", "discard", "pause", "resume"])
 def test_a_filter_with_an_unknown_name_is_rejected_with_the_known_ones(rota, command):
     handler = rota(command, "--handler", "sned")
@@ -577,6 +585,13 @@ def test_limits_can_be_changed_on_the_command_line(rota):
     for verb in ("pause", "resume"):
         assert "as in 'mail-out'" in rota("limits", verb, "queue:mail.out").stderr
     assert "there is no queue 'mial' so far" in rota("limits", "pause", "queue:mial").stderr
+
+
+@pytest.mark.parametrize("wrong", ["queue:mial", "tenant:acne", "queue:mail --key Acme"])
+def test_a_resume_of_the_wrong_limit_or_key_says_that_it_has_ended_no_pause(rota, wrong):
+    rota("limits", "pause", "queue:mail", "--key", "acme")
+    assert "was not paused" in rota("limits", "resume", *wrong.split()).stderr
+    assert not rota("limits", "resume", "queue:mail", "--key", "acme").stderr
 
 
 def test_one_key_of_a_limit_can_be_paused_on_the_command_line(rota):

@@ -109,6 +109,11 @@ def test_an_invalid_export_fails_with_a_reason(rota, args, code, message):
     assert (done.exit_code, message in done.output) == (code, True)
 
 
+def test_an_empty_export_warns_of_an_unknown_handler(rota, day):
+    assert "handler 'sned' is unknown" in rota("export", "--day", day, "--handler", "sned", "--out", "a.gz").stderr
+    assert not rota("export", "--day", day, "--handler", "send", "--out", "b.gz").stderr
+
+
 def test_a_day_that_is_dropped_during_its_export_leaves_no_file(rota, house, day, tmp_path, monkeypatch):
     find = type(house.store).find
 
