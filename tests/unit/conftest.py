@@ -89,9 +89,8 @@ def a_begun_run(key=None, fence=2, attempt=1, losses=0, **more):
 
 
 def a_delivered_attempt(**more):
-    """An attempt whose message is not settled yet."""
-    run = a_begun_run(**more)
-    job = DeliveredRun(SimpleNamespace(epoch=1, tag=1), Work(*run.key, 1), run.key, "mail", 0.0)
-    return Attempt(
-        job, run, SimpleNamespace(name="work", limit=None, hosted=False, schema={"additionalProperties": False}), 0.0
-    )
+    """An attempt that began long ago, and whose message is not settled yet."""
+    run, long_ago = a_begun_run(**more), -3600.0  # the monotonic clock starts at 0 when the machine boots
+    job = DeliveredRun(SimpleNamespace(epoch=1, tag=1), Work(*run.key, 1), run.key, "mail", long_ago)
+    handler = SimpleNamespace(name="work", limit=None, hosted=False, schema={"additionalProperties": False})
+    return Attempt(job, run, handler, long_ago)
