@@ -330,6 +330,8 @@ def revised(job_id: str, old: Definition, update: Update, now: datetime) -> Defi
         when=_revised_when(short(job_id), old.when, update, now),
         policy=_revised_policy(old.policy, update.parts),
     )
+    if new.args != old.args and same(loads(new.args), loads(old.args)):  # no store keeps the sign of -0.0
+        new = replace(new, args=old.args)
     requests.check_expect(new.policy, new.when)
     if new.when != old.when:
         requests.check_when(new.when)

@@ -87,7 +87,7 @@ def test_a_policy_loses_the_numbers_that_the_code_no_longer_has(client):
     assert client.apply(later) == []
 
 
-@pytest.mark.parametrize(("old", "new"), [(1, 1.0), (1, True), ([0], [False])])
+@pytest.mark.parametrize(("old", "new"), [(1, 1.0), (1, True), ([0], [False]), (1e16, 10**16)])
 def test_arguments_differ_if_their_json_does_although_python_calls_them_equal(client, old, new):
     def declaring(value):
         app = App("shop")
@@ -99,6 +99,11 @@ def test_arguments_differ_if_their_json_does_although_python_calls_them_equal(cl
     recorded = client.get("nightly").job["changes"][-1]
     for both in ([applied.before, applied.after], [recorded["from"], recorded["to"]]):
         assert json.dumps(both) == json.dumps([{"args": {"value": old}}, {"args": {"value": new}}])
+
+
+def test_an_update_to_minus_zero_changes_nothing_because_no_store_keeps_that_sign(client):
+    job = client.submit(an_app().handlers["refresh"].call(depth=1), every("1h"))
+    assert [client.update(job, arg={"depth": each}).changed for each in (0.0, -0.0)] == [True, False]
 
 
 def test_a_changed_expect_is_applied_once(client):

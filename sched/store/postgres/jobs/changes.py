@@ -6,6 +6,7 @@ they can miss a job or run whose due time is set to the past (lanes.py).
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
@@ -196,7 +197,7 @@ def hasten(job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
 
 
 def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
-    yield Query(NOTE, {"id": job_id, "note": Jsonb(entry), "kept": kept})
+    yield Query(NOTE, {"id": job_id, "note": Jsonb(entry, lambda value: for_jsonb(json.dumps(value))), "kept": kept})
 
 
 def wake(job_id: str, *, at_once: bool) -> Steps[None]:
