@@ -17,7 +17,7 @@ from rota.sched.base.json_schema import linked
 from rota.sched.base.time_syntax import time_in_number
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
-from rota.sched.model.names import HandlerRow, check_queue, unknown
+from rota.sched.model.names import HandlerRow, check_queue, own_name, unknown
 from rota.sched.model.policy import OWN
 from rota.sched.timing.policies import misfires
 from rota.sched.timing.schedule import When, when_from_json
@@ -266,12 +266,13 @@ def advise_queue(queue: str | None, known: dict[str, HandlerRow]) -> None:
 
 
 def advise_filters(client: Client, which: Mapping[str, Any]) -> None:
-    """Warns on stderr of an unknown handler or queue in filters that have matched nothing. Celery's names count as known."""
+    """Warns on stderr of an unknown handler or queue in filters that have matched nothing. The names that Celery and Django use count, too."""
     handler, queue = which.get("handler"), which.get("queue")
     known = client.run(client.store.handlers()) if handler or queue else {}
-    if handler and not known.keys() & {handler, name_of(handler)}:
+    if handler and not known.keys() & {handler, own_name(handler, known)}:
         output.complain(str(unknown("handler", handler, sorted(known))))
-    advise_queue(queue and name_of(queue), known)
+    if queue and not any(name_of(queue) in row.queues for row in known.values()):
+        advise_queue(queue, known)
 
 
 NEW_ARG = repeated(

@@ -200,6 +200,9 @@ def _pause_or_resume(
     job, whole = (client.pause, client.pause_queue) if pausing else (client.resume, client.resume_queue)
     if queue is not None:
         _each([f"queue {queue}"], lambda _: _pause_result(whole(queue, reason=reason)))
+        limits = () if pausing else client.run(client.store.limits())
+        if any(row["name"] == f"queue:{queue}" and row["paused_until"] for row in limits):
+            output.complain(f"the queue's limit is still paused: `rota limits resume queue:{queue}` ends that pause")
         return
 
     def one(target: str) -> tuple[dict[str, Any], str]:

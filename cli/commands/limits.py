@@ -122,7 +122,12 @@ def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
     text_ = f"{name}: {row['rules'] or 'no rules'}, {_state(row)}" if row else f"{name}: no limit"
     output.report(row or {"name": name}, text_)
     kind, _, queue = name.partition(":")
-    if row and queue and kind == "queue" and queue not in {each["name"] for each in client.status().queues}:
+    if kind != "queue" or not queue:
+        return
+    paused = {each["name"]: each["paused"] for each in client.status().queues}
+    if paused.get(queue):
+        output.complain(f"queue {queue} itself is paused: `rota resume --queue {queue}` ends that pause")
+    elif row and queue not in paused:
         output.complain(
             f"there is no queue {queue!r} so far, so this limit holds no run: `rota status` lists the queues"
         )

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 from rota.cli import common
 from rota.cli.common import command, need_unix
-from rota.cli.options import OF_JOBS, OF_RUNS, STORE, count, given_keywords, keywords, text
+from rota.cli.options import OF_JOBS, OF_RUNS, STORE, advise_filters, count, given_keywords, keywords, text
 from rota.cli.render import output
 from rota.cli.render.load import show_load
 from rota.sched.base.durations import seconds
@@ -86,4 +86,6 @@ def load(
     """
     spread = seconds(jitter, "--jitter")
     found = [dict(row) for row in client.schedules(limit=limit and limit + 1, **keywords(which))]
+    if not found:
+        advise_filters(client, which)
     show_load(found[:limit], spread, cut=limit is not None and len(found) > limit)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.cli.render.output import duration
-from rota.sched.model.celery_tasks import name_of
+from rota.sched.model.names import own_name
 from rota.sched.model.trends import failed_share
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 def of_handler(rows: list[HandlerFigures], name: str | None) -> list[HandlerFigures]:
     """The rows of a handler, which is named with or without its app, or as a task of Celery. All rows for None."""
     found = [row for row in rows if name in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
-    return found or [row for row in rows if row["handler"] == name_of(name or "")]
+    return found or [row for row in rows if row["handler"] == own_name(name or "", [row["handler"]])]
 
 
 def rate_text(period: HandlerPeriod) -> str:

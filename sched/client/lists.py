@@ -16,7 +16,7 @@ from rota.sched.client.plans import Plan, named
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.job import JobRef
-from rota.sched.model.names import split_handler
+from rota.sched.model.names import own_name, split_handler
 from rota.sched.model.states import LISTED_STATES, OUTCOMES
 from rota.sched.store.common.large_args import is_brief, whole
 from rota.sched.store.transaction import transaction
@@ -70,7 +70,7 @@ class Listing(Generic[T_co]):
 
 
 def by_task_name(store: Store, which: S, *, unannounced: bool = False) -> Plan[S]:
-    """If the filter's handler is the name of a Celery task, replaces it with Rota's name for that task.
+    """If the filter's handler is the name of a Celery or Django task, replaces it with Rota's name for that task.
 
     A dotted name that matches a handler's full name, APP.HANDLER, stays as it is.
 
@@ -79,11 +79,12 @@ def by_task_name(store: Store, which: S, *, unannounced: bool = False) -> Plan[S
     """
     if unannounced and which.queue and not NAME.fullmatch(which.queue):
         which = replace(which, queue=name_of(which.queue))
-    if which.handler is None or (handler := name_of(which.handler)) == which.handler:
+    if which.handler is None or name_of(which.handler) == which.handler:
         return which
     known = yield store.handlers()
     if which.handler in known:
         return which
+    handler = own_name(which.handler, known)
     of_app = split_handler(which.handler)[0] in {None, *(row.app for row in known.values())}
     return replace(which, handler=handler) if handler in known or (unannounced and not of_app) else which
 

@@ -12,11 +12,12 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import NotFound, Refused
+from rota.sched.base.ids import name_of_path
 from rota.sched.base.stored_words import AMBIGUOUS
 from rota.sched.model.celery_tasks import name_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
     from datetime import datetime
 
 LATELY = timedelta(minutes=30)
@@ -97,6 +98,11 @@ def find_handler(name: str, known: dict[str, HandlerRow]) -> HandlerRow:
     return unambiguous(name, known[name])
 
 
+def own_name(task: str, known: Collection[str]) -> str:
+    """Rota's name for a task of Celery or Django. The two differ for long or unusual names, so a `known` one decides."""
+    return django if (django := name_of_path(task)) in known else name_of(task)
+
+
 def check_queue(name: str, known: dict[str, HandlerRow]) -> None:
     """Raises NotFound if no worker has ever served the queue. `known` has all handlers."""
     served = {queue for row in known.values() for queue in row.queues}
@@ -106,7 +112,7 @@ def check_queue(name: str, known: dict[str, HandlerRow]) -> None:
 
 def unknown(what: str, name: str, known: Sequence[str]) -> NotFound:
     """Returns the error for a `what` (handler or queue) that no worker has announced. It suggests similar names."""
-    if (own := name_of(name)) in known:
+    if (own := own_name(name, known)) in known:
         return NotFound(f"{what} {name!r} is unknown, because names have only letters, digits, _ and -: use {own!r}")
     known = [each for each in known if what == "queue" or ("." in each) == ("." in name)]
     listed = f"known: {similar(name, known)}" if known else f"no {what} is known yet"

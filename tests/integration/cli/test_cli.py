@@ -11,6 +11,7 @@ import psycopg
 import pytest
 from rota import Client, every
 from rota.cli.main import app
+from rota.sched.base.ids import name_of_path
 from rota.sched.model.dead import ALIVE
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
@@ -224,12 +225,21 @@ def test_a_handler_name_that_two_apps_share_needs_the_apps_name(rota, clash):
     assert "no runs redriven" in rota("redrive", "--handler", "shop.send").output
 
 
-@pytest.mark.parametrize("command", ["jobs", "runs", "runs --history", "dead", "dead --causes", "dead --json"])
+@pytest.mark.parametrize("command", ["jobs", "runs", "runs --history", "dead", "dead --causes", "dead --json", "load"])
 def test_an_empty_list_warns_of_an_unknown_handler_or_queue(rota, command):
     for option, name, known in (("--handler", "sned", "send"), ("--queue", "mial", "mail")):
         listed = rota(*command.split(), option, name)
         assert (listed.exit_code, f"{name!r} is unknown (known: {known})" in listed.stderr) == (0, True)
     assert not rota(*command.split(), "--handler", "app.send", "--queue", "mail").stderr
+
+
+def test_a_list_takes_the_path_of_a_django_task_whose_handler_name_ends_in_a_hash(rota, store_url):
+    name = name_of_path(path := "shop.tasks.zażółć")
+    with Client.open(store_url) as client:
+        client.run(client.store.announce([HandlerRow(name, "app", "mail", SCHEMA)], ["mail"]))
+    rota("submit", name, "--args", '{"n": 1}', "--in", "1h")
+    assert json.loads(rota("jobs", "--handler", path, "--json").output)["handler"] == name
+    assert not rota("dead", "--handler", path).stderr
 
 
 @pytest.mark.parametrize("command", ["redrive", "discard", "pause", "resume"])
@@ -592,6 +602,14 @@ def test_a_resume_of_the_wrong_limit_or_key_says_that_it_has_ended_no_pause(rota
     rota("limits", "pause", "queue:mail", "--key", "acme")
     assert "was not paused" in rota("limits", "resume", *wrong.split()).stderr
     assert not rota("limits", "resume", "queue:mail", "--key", "acme").stderr
+
+
+def test_a_resume_of_a_queue_or_of_its_limit_says_that_the_other_is_still_paused(rota):
+    rota("limits", "pause", "queue:mail")
+    assert "`rota limits resume queue:mail`" in rota("resume", "--queue", "mail").stderr
+    rota("pause", "--queue", "mail")
+    assert "`rota resume --queue mail`" in rota("limits", "resume", "queue:mail").stderr
+    assert not rota("resume", "--queue", "mail").stderr
 
 
 def test_one_key_of_a_limit_can_be_paused_on_the_command_line(rota):
