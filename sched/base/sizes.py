@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.least_size import least_size
+from rota.sched.base.storable import loads
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -109,7 +110,7 @@ def body_limit() -> int:
 
 def for_record(args: str) -> Any:
     """Returns the arguments to store in the log of a job's updates or a run's redrives. LEFT_OUT if they are large."""
-    return dict(LEFT_OUT) if len(args) > LARGE else json.loads(args)
+    return dict(LEFT_OUT) if len(args) > LARGE else loads(args)
 
 
 def up_to_few(rows: Sequence[T], args: Callable[[T], str]) -> Sequence[T]:

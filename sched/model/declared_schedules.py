@@ -112,8 +112,7 @@ def difference(row: Mapping[str, Any] | None, job: NewJob) -> Applied | None:
     if row is None:
         return Applied(name, "added", {}, {"handler": job.handler, **new.to_json()})
     old = _definition(row)
-    new = replace(new, args=stored_text(storable.loads(new.args)))  # no store keeps the sign of -0.0
-    if old == new:
+    if old == replace(new, args=stored_text(storable.loads(new.args))):  # no store keeps the sign of -0.0
         return None
     before, after = differences(old, new)
     for field in ("handler", "tenant"):

@@ -317,7 +317,7 @@ class Definition:
     def to_json(self) -> dict[str, Any]:
         """Returns the fields by name, in the form of the job's record of changes."""
         when = {} if self.when is None else self.when.to_json()
-        return {**when, **self.policy.to_json(), "args": json.loads(self.args), "queue": self.queue}
+        return {**when, **self.policy.to_json(), "args": loads(self.args), "queue": self.queue}
 
 
 def revised(job_id: str, old: Definition, update: Update, now: datetime) -> Definition:
@@ -330,8 +330,6 @@ def revised(job_id: str, old: Definition, update: Update, now: datetime) -> Defi
         when=_revised_when(short(job_id), old.when, update, now),
         policy=_revised_policy(old.policy, update.parts),
     )
-    if new.args != old.args and same(loads(new.args), loads(old.args)):  # no store keeps the sign of -0.0
-        new = replace(new, args=old.args)
     requests.check_expect(new.policy, new.when)
     if new.when != old.when:
         requests.check_when(new.when)

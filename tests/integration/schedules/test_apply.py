@@ -101,9 +101,14 @@ def test_arguments_differ_if_their_json_does_although_python_calls_them_equal(cl
         assert json.dumps(both) == json.dumps([{"args": {"value": old}}, {"args": {"value": new}}])
 
 
-def test_an_update_to_minus_zero_changes_nothing_because_no_store_keeps_that_sign(client):
-    job = client.submit(an_app().handlers["refresh"].call(depth=1), every("1h"))
-    assert [client.update(job, arg={"depth": each}).changed for each in (0.0, -0.0)] == [True, False]
+def test_an_update_to_minus_zero_records_the_stored_zero_and_makes_that_submit_a_duplicate(client):
+    note = App("shop").handler(name="note")(lambda value: None)
+    job = client.submit(note.call(value=5), every("1h"), name="nightly")
+    for value in (-0.0, 5, 0.0, -0.0):
+        client.update(job, arg={"value": value})
+        assert client.submit(note.call(value=value), every("1h"), name="nightly").id == job.id
+    recorded = [change["to"] for change in client.get(job).job["changes"] if change["to"]]
+    assert json.dumps(recorded) == json.dumps([{"args": {"value": value}} for value in (0.0, 5, 0.0)])
 
 
 def test_a_changed_expect_is_applied_once(client):
