@@ -201,8 +201,10 @@ def _pause_or_resume(
     if queue is not None:
         _each([f"queue {queue}"], lambda _: _pause_result(whole(queue, reason=reason)))
         limits = () if pausing else client.run(client.store.limits())
-        if any(row["name"] == f"queue:{queue}" and row["paused_until"] for row in limits):
-            output.complain(f"the queue's limit is still paused: `rota limits resume queue:{queue}` ends that pause")
+        for row in (each for each in limits if each["name"] == f"queue:{queue}"):
+            if row["paused_until"] or any(key["paused_until"] for key in row["paused_keys"]):
+                what = "the queue's limit" if row["paused_until"] else "a key of the queue's limit"
+                output.complain(f"{what} is still paused: `rota limits resume queue:{queue}` ends that pause")
         return
 
     def one(target: str) -> tuple[dict[str, Any], str]:

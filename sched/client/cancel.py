@@ -21,7 +21,7 @@ from rota.sched.client.members import cancelling_members
 from rota.sched.model.dead import PORTION, mentions
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
-from rota.sched.model.names import find_handler
+from rota.sched.model.names import find_handler, unknown
 from rota.sched.model.states import LISTED_STATES
 from rota.sched.store.optional import OrderKeys, lacks
 from rota.sched.store.transaction import transaction
@@ -129,8 +129,10 @@ def _check_choice(target: str | None, named: Sequence[str], *, members: bool) ->
 
 def _check_names(store: Store, which: Filter) -> Plan[None]:
     """Raises NotFound for an unknown queue or handler. Raises Refused if several apps have the handler and there is no queue."""
-    if which.queue is not None and which.queue not in {each["name"] for each in (yield store.status()).queues}:
-        raise NotFound(f"there is no queue {which.queue!r}: `rota status` lists the queues")
+    if which.queue is not None:
+        queues = sorted(each["name"] for each in (yield store.status()).queues)
+        if which.queue not in queues:
+            raise unknown("queue", which.queue, queues)
     if which.handler is None:
         return
     try:

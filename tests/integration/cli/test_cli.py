@@ -233,6 +233,14 @@ def test_an_empty_list_warns_of_an_unknown_handler_or_queue(rota, command):
     assert not rota(*command.split(), "--handler", "app.send", "--queue", "mail").stderr
 
 
+@pytest.mark.parametrize("command", ["cancel", "redrive", "discard", "pause", "resume"])
+def test_a_change_answers_celerys_name_of_a_queue_with_rotas(rota, store_url, command):
+    with Client.open(store_url) as client:
+        client.run(client.store.announce([HandlerRow("post", "app", "mail-out", SCHEMA)], ["mail-out"]))
+    refused = rota(command, "--queue", "mail.out")
+    assert (refused.exit_code > 0, "'mail-out'" in refused.stderr) == (True, True)
+
+
 def test_a_list_takes_the_path_of_a_django_task_whose_handler_name_ends_in_a_hash(rota, store_url):
     name = name_of_path(path := "shop.tasks.zażółć")
     with Client.open(store_url) as client:
@@ -604,8 +612,9 @@ def test_a_resume_of_the_wrong_limit_or_key_says_that_it_has_ended_no_pause(rota
     assert not rota("limits", "resume", "queue:mail", "--key", "acme").stderr
 
 
-def test_a_resume_of_a_queue_or_of_its_limit_says_that_the_other_is_still_paused(rota):
-    rota("limits", "pause", "queue:mail")
+@pytest.mark.parametrize("key", [(), ("--key", "acme")])
+def test_a_resume_of_a_queue_or_of_its_limit_says_that_the_other_is_still_paused(rota, key):
+    rota("limits", "pause", "queue:mail", *key)
     assert "`rota limits resume queue:mail`" in rota("resume", "--queue", "mail").stderr
     rota("pause", "--queue", "mail")
     assert "`rota resume --queue mail`" in rota("limits", "resume", "queue:mail").stderr
