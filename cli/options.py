@@ -271,8 +271,11 @@ def advise_filters(client: Client, which: Mapping[str, Any]) -> None:
     known = client.run(client.store.handlers()) if handler or queue else {}
     if handler and not known.keys() & {handler, own_name(handler, known)}:
         output.complain(str(unknown("handler", handler, sorted(known))))
-    if queue and not any(name_of(queue) in row.queues for row in known.values()):
-        advise_queue(queue, known)
+    served = {each for row in known.values() for each in row.queues}
+    if queue and not served & (names := {queue, name_of(queue)}):
+        queues = served | {each["name"] for each in client.status().queues}  # a queue may have jobs, but no worker yet
+        if not queues & names:
+            output.complain(str(unknown("queue", queue, sorted(queues))))
 
 
 NEW_ARG = repeated(

@@ -200,11 +200,8 @@ def _pause_or_resume(
     job, whole = (client.pause, client.pause_queue) if pausing else (client.resume, client.resume_queue)
     if queue is not None:
         _each([f"queue {queue}"], lambda _: _pause_result(whole(queue, reason=reason)))
-        limits = () if pausing else client.run(client.store.limits())
-        for row in (each for each in limits if each["name"] == f"queue:{queue}"):
-            if row["paused_until"] or any(key["paused_until"] for key in row["paused_keys"]):
-                what = "the queue's limit" if row["paused_until"] else "a key of the queue's limit"
-                output.complain(f"{what} is still paused: `rota limits resume queue:{queue}` ends that pause")
+        if not pausing:
+            _advise_paused_limit(client, f"queue:{queue}")
         return
 
     def one(target: str) -> tuple[dict[str, Any], str]:
@@ -266,6 +263,20 @@ def _check_handler(client: Client, handler: str) -> None:
     except NotFound:
         if not (any(client.jobs(handler=handler, limit=1)) or any(client.runs(handler=handler, limit=1))):
             raise
+
+
+def _advise_paused_limit(client: Client, name: str) -> None:
+    """Warns on stderr if the limit of a resumed queue, or a key of that limit, still holds runs back."""
+    for row in (each for each in client.run(client.store.limits()) if each["name"] == name):
+        paused = sum(bool(key["paused_until"]) for key in row["paused_keys"])
+        keys, hint = count_text(paused, "paused key"), f"rota limits resume {name}"
+        if row["paused_until"]:
+            also = f", and also resumes {keys}" if paused else ""
+            output.complain(f"the queue's limit is still paused: `{hint}` ends that pause{also}")
+        elif paused:
+            output.complain(
+                f"the queue's limit still has {keys}: see `rota limits list`. `{hint} --key KEY` resumes one"
+            )
 
 
 def _pause_result(done: PauseResult) -> tuple[dict[str, Any], str]:

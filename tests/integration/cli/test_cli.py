@@ -233,6 +233,12 @@ def test_an_empty_list_warns_of_an_unknown_handler_or_queue(rota, command):
     assert not rota(*command.split(), "--handler", "app.send", "--queue", "mail").stderr
 
 
+def test_an_empty_list_knows_a_queue_that_has_jobs_but_no_worker_yet(rota):
+    rota("submit", "send", "--args", '{"n": 1}', "--queue", "reports", "--in", "1h")
+    assert not rota("dead", "--queue", "reports").stderr
+    assert "'reprots' is unknown (known: reports" in rota("dead", "--queue", "reprots").stderr
+
+
 @pytest.mark.parametrize("command", ["cancel", "redrive", "discard", "pause", "resume"])
 def test_a_change_answers_celerys_name_of_a_queue_with_rotas(rota, store_url, command):
     with Client.open(store_url) as client:
@@ -612,10 +618,18 @@ def test_a_resume_of_the_wrong_limit_or_key_says_that_it_has_ended_no_pause(rota
     assert not rota("limits", "resume", "queue:mail", "--key", "acme").stderr
 
 
-@pytest.mark.parametrize("key", [(), ("--key", "acme")])
-def test_a_resume_of_a_queue_or_of_its_limit_says_that_the_other_is_still_paused(rota, key):
-    rota("limits", "pause", "queue:mail", *key)
-    assert "`rota limits resume queue:mail`" in rota("resume", "--queue", "mail").stderr
+@pytest.mark.parametrize(
+    ("paused", "hint"),
+    [
+        ([""], "`rota limits resume queue:mail` ends that pause\n"),
+        (["--key=acme"], "`rota limits resume queue:mail --key KEY` resumes one"),
+        (["", "--key=acme"], "`rota limits resume queue:mail` ends that pause, and also resumes 1 paused key"),
+    ],
+)
+def test_a_resume_of_a_queue_or_of_its_limit_says_that_the_other_is_still_paused(rota, paused, hint):
+    for key in paused:
+        rota("limits", "pause", "queue:mail", *key.split())
+    assert hint in rota("resume", "--queue", "mail").stderr
     rota("pause", "--queue", "mail")
     assert "`rota resume --queue mail`" in rota("limits", "resume", "queue:mail").stderr
     assert not rota("resume", "--queue", "mail").stderr
