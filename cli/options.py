@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -12,7 +13,7 @@ from rota.cli.digits import Digits, with_decimals
 from rota.cli.render import output
 from rota.sched.base.arguments import MOST, check_filled
 from rota.sched.base.durations import instant, is_bare, rfc3339, seconds
-from rota.sched.base.errors import NotFound, UsageError
+from rota.sched.base.errors import NotFound, Unreachable, UsageError
 from rota.sched.base.json_schema import linked
 from rota.sched.base.time_syntax import time_in_number
 from rota.sched.model.celery_tasks import name_of
@@ -271,9 +272,10 @@ def advise_filters(client: Client, which: Mapping[str, Any]) -> None:
     known = client.run(client.store.handlers()) if handler or queue else {}
     if handler and not known.keys() & {handler, own_name(handler, known)}:
         output.complain(str(unknown("handler", handler, sorted(known))))
-    served = {each for row in known.values() for each in row.queues}
-    if queue and not served & (names := {queue, name_of(queue)}):
-        queues = served | {each["name"] for each in client.status().queues}  # a queue may have jobs, but no worker yet
+    queues = {each for row in known.values() for each in row.queues}
+    if queue and not queues & (names := {queue, name_of(queue)}):
+        with suppress(Unreachable):  # a role may list runs without the right to read the status
+            queues |= {each["name"] for each in client.status().queues}  # those that have jobs, but no worker yet
         if not queues & names:
             output.complain(str(unknown("queue", queue, sorted(queues))))
 

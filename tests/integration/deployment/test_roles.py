@@ -50,6 +50,10 @@ def test_a_client_can_need_a_key_that_looks_like_that_of_a_retried_task(store_ur
         assert [member.job_id for waiter in waiters for member in owner.members(waiter)] == [first.id] * 2
 
 
+def test_the_warning_of_an_unknown_queue_needs_no_more_rights_than_the_list(rota):
+    assert rota("client", "dead", "--queue", "mial") == 0
+
+
 def test_a_reader_can_explain_a_dead_run(store_url):
     with Client.open(store_url) as client, psycopg.connect(store_url, autocommit=True) as db:
         job = client.submit(send.call(n=1)).id
