@@ -12,7 +12,7 @@ from rota.cli.common import command, still_paused
 from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
+from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, short
 from rota.sched.client.cancel import total_of
 from rota.sched.client.cancel_order import in_cancel_order
@@ -201,7 +201,8 @@ def _pause_or_resume(
     if queue is not None:
         _each([f"queue {queue}"], lambda _: _pause_result(whole(queue, reason=reason)))
         if not pausing:
-            _advise_paused_limit(client, f"queue:{queue}")
+            with suppress(Unreachable):  # the resume has succeeded
+                _advise_paused_limit(client, f"queue:{queue}")
         return
 
     def one(target: str) -> tuple[dict[str, Any], str]:

@@ -54,6 +54,18 @@ def test_the_warning_of_an_unknown_queue_needs_no_more_rights_than_the_list(rota
     assert rota("client", "dead", "--queue", "mial") == 0
 
 
+def test_a_resume_of_a_queue_succeeds_although_the_limits_cannot_be_read_for_its_warning(rota, store_url):
+    with Client.open(store_url) as client, psycopg.connect(store_url, autocommit=True) as db:
+        client.submit(send.call(n=1), queue="mail")
+        client.pause_queue("mail")
+        db.execute(f"revoke select on rota.limits from {trust.role('worker')}")
+        try:
+            assert rota("worker", "resume", "--queue", "mail") == 0
+        finally:
+            db.execute(f"grant select on rota.limits to {trust.role('worker')}")
+        assert not any(queue["paused"] for queue in client.status().queues)
+
+
 def test_a_reader_can_explain_a_dead_run(store_url):
     with Client.open(store_url) as client, psycopg.connect(store_url, autocommit=True) as db:
         job = client.submit(send.call(n=1)).id
