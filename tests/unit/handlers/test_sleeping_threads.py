@@ -60,7 +60,9 @@ def test_a_thread_that_is_on_its_way_to_a_step_keeps_the_run_awake(start, asker)
                 (thread := threading.Thread(target=ask, args=[ctx])).start()
                 thread.join()
             elif asker == "a timer":
-                threading.Timer(0.2, ask, [ctx]).start()
+                (timer := threading.Timer(0.2, ask, [ctx])).start()
+                answer.result()
+                timer.join()  # only the resume gets here. Rota refuses a step that begins after the handler's end
             elif asker in {"a queued call", "a pool"}:
                 wait([pool.submit(time.sleep, 0.05 * (asker == "a queued call")), pool.submit(ask, ctx)])
             else:
