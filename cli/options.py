@@ -267,7 +267,10 @@ def advise_queue(queue: str | None, known: dict[str, HandlerRow]) -> None:
 
 
 def advise_filters(client: Client, which: Mapping[str, Any]) -> None:
-    """Warns on stderr of an unknown handler or queue in filters that have matched nothing. The names that Celery and Django use count, too."""
+    """Warns on stderr if a filter names an unknown handler or queue. Call it after the filter has matched nothing.
+
+    It also knows the names that Celery and Django use.
+    """
     handler, queue = which.get("handler"), which.get("queue")
     known = client.run(client.store.handlers()) if handler or queue else {}
     if handler and not known.keys() & {handler, own_name(handler, known)}:

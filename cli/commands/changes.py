@@ -8,11 +8,12 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 import typer
+from rota.cli.commands.limits import advise_limit_of_queue
 from rota.cli.common import command, still_paused
 from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
+from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
 from rota.sched.base.ids import RunKey, short
 from rota.sched.client.cancel import total_of
 from rota.sched.client.cancel_order import in_cancel_order
@@ -201,8 +202,7 @@ def _pause_or_resume(
     if queue is not None:
         _each([f"queue {queue}"], lambda _: _pause_result(whole(queue, reason=reason)))
         if not pausing:
-            with suppress(Unreachable):  # the resume has succeeded
-                _advise_paused_limit(client, f"queue:{queue}")
+            advise_limit_of_queue(client, queue)
         return
 
     def one(target: str) -> tuple[dict[str, Any], str]:
@@ -264,20 +264,6 @@ def _check_handler(client: Client, handler: str) -> None:
     except NotFound:
         if not (any(client.jobs(handler=handler, limit=1)) or any(client.runs(handler=handler, limit=1))):
             raise
-
-
-def _advise_paused_limit(client: Client, name: str) -> None:
-    """Warns on stderr if the limit of a resumed queue, or a key of that limit, still holds runs back."""
-    for row in (each for each in client.run(client.store.limits()) if each["name"] == name):
-        paused = sum(bool(key["paused_until"]) for key in row["paused_keys"])
-        keys, hint = count_text(paused, "paused key"), f"rota limits resume {name}"
-        if row["paused_until"]:
-            also = f", and also resumes {keys}" if paused else ""
-            output.complain(f"the queue's limit is still paused: `{hint}` ends that pause{also}")
-        elif paused:
-            output.complain(
-                f"the queue's limit still has {keys}: see `rota limits list`. `{hint} --key KEY` resumes one"
-            )
 
 
 def _pause_result(done: PauseResult) -> tuple[dict[str, Any], str]:

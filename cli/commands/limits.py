@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -9,6 +10,7 @@ from rota.cli.common import add_group, command
 from rota.cli.options import MAY_BE_EMPTY, REASON, count, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
+from rota.sched.base.errors import Unreachable
 from rota.sched.client.explain.reasons import why_paused
 from rota.sched.model.limits import NEVER, EnforceLimits, PauseLimit, SetLimit, UnsetLimit, check_limit_name, key_text
 from rota.sched.model.policy import positive
@@ -108,9 +110,10 @@ def resume(name: Name, client: Client, key: str | None) -> None:
         check_limit_name(name)
     _change(client, change := PauseLimit(name, 0, "", key=key))
     keys = [each["key"] for each in before.get("paused_keys", ())]
-    if not (change.key in keys if key is not None else keys or before.get("paused_until") or before.get("trying")):
-        what = f"limit {name}" if key is None else f"key {key!r} of limit {name}"
-        output.complain(f"{what} was not paused: `rota limits list` shows what is")
+    if key is not None and change.key not in keys:
+        output.complain(f"key {key!r} of limit {name} was not paused: `rota limits list` shows the pauses")
+    elif not (keys or before.get("paused_until") or before.get("trying")):
+        output.complain(f"limit {name} was not paused: `rota limits list` shows the pauses")
 
 
 def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
@@ -122,15 +125,35 @@ def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
     text_ = f"{name}: {row['rules'] or 'no rules'}, {_state(row)}" if row else f"{name}: no limit"
     output.report(row or {"name": name}, text_)
     kind, _, queue = name.partition(":")
-    if kind != "queue" or not queue:
-        return
-    paused = {each["name"]: each["paused"] for each in client.status().queues}
-    if paused.get(queue):
-        output.complain(f"queue {queue} itself is paused: `rota resume --queue {queue}` ends that pause")
-    elif row and queue not in paused:
-        output.complain(
-            f"there is no queue {queue!r} so far, so this limit holds no run: `rota status` lists the queues"
-        )
+    if kind == "queue" and queue:
+        _advise_queue_of_limit(client, queue, has_limit=bool(row))
+
+
+def _advise_queue_of_limit(client: Client, queue: str, *, has_limit: bool) -> None:
+    """Warns on stderr if a queue is paused, or does not exist. Call it after a change of the queue's limit."""
+    with suppress(Unreachable):  # the change itself has succeeded
+        paused = {each["name"]: each["paused"] for each in client.status().queues}
+        if paused.get(queue):
+            output.complain(f"queue {queue} itself is paused: `rota resume --queue {queue}` ends that pause")
+        elif has_limit and queue not in paused:
+            output.complain(
+                f"there is no queue {queue!r} so far, so this limit holds no run: `rota status` lists the queues"
+            )
+
+
+def advise_limit_of_queue(client: Client, queue: str) -> None:
+    """Warns on stderr if a queue's limit is paused, or has paused keys. Call it after a resume of the queue."""
+    with suppress(Unreachable):  # the resume itself has succeeded
+        row = _row(client, f"queue:{queue}")
+        paused = sum(bool(key["paused_until"]) for key in row.get("paused_keys", ()))
+        keys, hint = count_text(paused, "paused key"), f"rota limits resume queue:{queue}"
+        if row.get("paused_until"):
+            also = f", and also resumes {keys}" if paused else ""
+            output.complain(f"the queue's limit is still paused: `{hint}` ends that pause{also}")
+        elif paused:
+            output.complain(
+                f"the queue's limit still has {keys}: see `rota limits list`. `{hint} --key KEY` resumes one"
+            )
 
 
 def _row(client: Client, name: str) -> Row:

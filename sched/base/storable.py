@@ -78,7 +78,7 @@ checked_loads = json.JSONDecoder(object_pairs_hook=_distinct, parse_float=_unsig
 
 
 def same(one: object, other: object) -> bool:
-    """Whether two JSON values are the same. For Python's `==`, 1 equals 1.0 and True, but a handler can tell them apart."""
+    """Whether two JSON values have the same types and content. Unlike `==`, this distinguishes 1, 1.0 and True, as a handler can."""
     return one == other and json.dumps(one, sort_keys=True) == json.dumps(other, sort_keys=True)
 
 

@@ -54,16 +54,20 @@ def test_the_warning_of_an_unknown_queue_needs_no_more_rights_than_the_list(rota
     assert rota("client", "dead", "--queue", "mial") == 0
 
 
-def test_a_resume_of_a_queue_succeeds_although_the_limits_cannot_be_read_for_its_warning(rota, store_url):
+@pytest.mark.parametrize(
+    ("table", "command"), [("limits", "resume --queue mail"), ("expected", "limits resume queue:mail")]
+)
+def test_a_resume_succeeds_although_the_role_cannot_read_what_its_warning_needs(rota, store_url, table, command):
     with Client.open(store_url) as client, psycopg.connect(store_url, autocommit=True) as db:
         client.submit(send.call(n=1), queue="mail")
-        client.pause_queue("mail")
-        db.execute(f"revoke select on rota.limits from {trust.role('worker')}")
+        assert rota("owner", *command.replace("resume", "pause").split()) == 0
+        db.execute(f"revoke select on rota.{table} from {trust.role('worker')}")
         try:
-            assert rota("worker", "resume", "--queue", "mail") == 0
+            assert rota("worker", *command.split()) == 0
         finally:
-            db.execute(f"grant select on rota.limits to {trust.role('worker')}")
+            db.execute(f"grant select on rota.{table} to {trust.role('worker')}")
         assert not any(queue["paused"] for queue in client.status().queues)
+        assert not any(limit["paused_until"] for limit in client.run(client.store.limits()))
 
 
 def test_a_reader_can_explain_a_dead_run(store_url):
