@@ -9,11 +9,12 @@ from contextlib import closing
 
 import psycopg
 import pytest
-from rota import Client, every
+from rota import Breaker, Client, Limit, every
 from rota.cli.main import app
 from rota.sched.base.ids import name_of_path
 from rota.sched.model.dead import ALIVE
 from rota.sched.model.job import Call
+from rota.sched.model.limits import EnforceLimits, ReportOutcomes
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
 from typer.testing import CliRunner
@@ -616,6 +617,19 @@ def test_a_resume_of_the_wrong_limit_or_key_says_that_it_has_ended_no_pause(rota
     rota("limits", "pause", "queue:mail", "--key", "acme")
     assert "was not paused" in rota("limits", "resume", *wrong.split()).stderr
     assert not rota("limits", "resume", "queue:mail", "--key", "acme").stderr
+
+
+def test_a_resume_of_a_limit_has_no_warning_if_it_ends_only_a_keys_pause_or_a_breakers_trial(rota, store_url):
+    rota("limits", "pause", "queue:mail", "--key", "acme")
+    assert not rota("limits", "resume", "queue:mail").stderr
+    limit = Limit("api", breaker=Breaker(on=(OSError,), of=1, pause=0.01, within="1h"))
+    handler = HandlerRow("send", "app", "mail", SCHEMA, {"limit": {"name": "api", **limit.rules()}})
+    with Client.open(store_url) as client:
+        client.run(client.store.announce([handler], ["mail"]))
+        for change in EnforceLimits(), ReportOutcomes("api", "1", "worker", "OSError"):
+            client.run(client.store.limits(change))
+        until(lambda: any(row["trying"] for row in client.run(client.store.limits())))
+    assert ["was not paused" in rota("limits", "resume", "api").stderr for _ in range(2)] == [False, True]
 
 
 @pytest.mark.parametrize(

@@ -99,9 +99,10 @@ def test_a_changed_argument_does_not_have_its_old_text(record):
     assert shown_args(row(hidden | {"to": "bob"}, **record(hidden))) == "sent as (<old>,), changed since: to"
 
 
-def test_the_record_of_a_change_names_the_arguments_without_their_values():
-    old = stored(SECRET, argsrepr="(<card>,)")
-    change = {"did": "changed", "by": "ann", "at": "noon", "from": {"args": old}, "to": {"args": old | {"card": "new"}}}
+@pytest.mark.parametrize(("before", "after"), [(SECRET, "new"), (1, True), (1, 1.0)])
+def test_the_record_of_a_change_names_the_arguments_without_their_values(before, after):
+    old = stored(before, argsrepr="(<card>,)")
+    change = {"did": "changed", "by": "ann", "at": "noon", "from": {"args": old}, "to": {"args": old | {"card": after}}}
     assert change_text(change) == "changed by ann at noon, args card"
 
 

@@ -4,6 +4,8 @@ import json
 import random
 
 import pytest
+from rota.cli.render.trends import of_handler
+from rota.sched.base.ids import name_of_path
 from rota.sched.member.monitor import Collector
 from rota.sched.member.stats import Stats
 from rota.sched.member.trends import Trends
@@ -31,6 +33,13 @@ class Worker:
 
 def figures(*workers):
     return {row["handler"]: row for row in handler_figures([each.report() for each in workers], [], NOW)}
+
+
+def test_screens_find_the_figures_of_a_celery_or_django_task_by_its_own_name():
+    handlers = {"shop.tasks.send": "shop-tasks-send", "shop.tasks.zażółć": name_of_path("shop.tasks.zażółć")}
+    rows = list(figures(*(Worker().ran(9, handler, 0.1) for handler in handlers.values())).values())
+    for task, handler in handlers.items():
+        assert [row["handler"] for row in of_handler(rows, task)] == [handler]
 
 
 def test_what_changed_after_a_deploy_comes_first():
