@@ -167,7 +167,7 @@ class End(NamedTuple):
     retry: the run starts again after `seconds`. The attempt counts.
     snooze: the run starts again after `seconds`. The attempt does not count.
     release: another worker can start the run at once. The attempt does not count.
-    checkpoint: the attempt continues. `result` is a checkpoint for later attempts.
+    checkpoint: the attempt continues. `result` is a checkpoint for later attempts, also after a redrive.
     progress: the attempt continues. `result` is a progress report for people.
     completed: the handler's transaction has already completed the run, and now the handler has returned or raised. The
         store replaces the placeholder NO_RESULT with `result`, adds `error`, and clears `goes_on`. A `result` of

@@ -281,8 +281,8 @@ class Run(NamedTuple):
             )
         if self.state != "running" or self.fence != end.fence:
             return None
-        if end.kind == "checkpoint":
-            return self._replace(checkpoint=end.result)
+        if end.kind == "checkpoint":  # a new one shows progress
+            return self._replace(checkpoint=end.result, losses=self.losses if end.result == self.checkpoint else 0)
         if end.kind == "step":
             return self._replace(attempt=1, losses=0, expires_at=None, due_at=now if end.redispatch else self.due_at)
         if end.kind == "progress":

@@ -28,6 +28,16 @@ def repeated(steps: Collection[Step], name: str) -> list[str]:
     return sorted({step.step_name for step in (*rows, *causes)})
 
 
+def resumed(rows: Collection[Step]) -> Step | None:
+    """The row that replaces those of a repeated step, if that has a checkpoint and no result. A crash would have left the same."""
+    rows = sorted(rows, key=lambda row: row.number)
+    checkpoints = [row.checkpoint for row in rows if row.checkpoint]
+    if not checkpoints or not all(row.call_of for row in rows):
+        return None
+    failure: dict[str, Any] = dict.fromkeys(("ended_at", "result", "until", "turn", "error", "attempts"))
+    return rows[0]._replace(checkpoint=checkpoints[-1], **failure)
+
+
 def winners_over(steps: Collection[Step], name: str) -> list[str]:
     """The outcomes that a redrive from a step keeps, although one of them has probably cancelled that step's task."""
     if not (first := _first_outcome(steps, name)):

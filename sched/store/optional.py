@@ -531,10 +531,6 @@ class SqlConnections(Protocol):
         """The asyncio twin of `drive`."""
         raise UsageError(_NO_SQL)
 
-    def commit_checkpoint(self, end: End) -> Transaction[dict[RunKey, Standing]]:
-        """Stores a handler's checkpoint, as `settle` does, but so that `begin` still returns it after a redrive."""
-        raise UsageError("this store cannot keep a checkpoint through a redrive: leave out `checkpoint`")
-
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
         """Stores the ends of a group of runs, whose `ctx.write` statements commit together.
 

@@ -39,7 +39,7 @@ def committing_member(ctx: Context, key: str, hold: float) -> str:
 def dying_member(ctx: Context, key: str) -> str:
     """Die, and succeed after a redrive."""
     if ctx.last_checkpoint is None:
-        with ctx.transaction(checkpoint=1):  # only such a checkpoint outlasts a redrive
+        with ctx.transaction(checkpoint=1):
             pass
         raise NoRetry("planned death of a member: redrive the run")
     return batch_member(ctx, key)

@@ -24,6 +24,7 @@ from rota.sched.model.dead import LEAST_PORTION, DeadFilter, DeadResult, DeadRow
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.refusals import GIVEN_UP, refusal
+from rota.sched.model.step_redrives import resumed
 from rota.sched.model.steps import ANSWER
 from rota.sched.store.common.dead_children import cancel_given_up, reopen_calls, still_dead_below
 from rota.sched.store.common.find_job import find_job
@@ -113,7 +114,7 @@ def _take(
     ids = sorted({key.job_id for key in written})
     batch.keys_back = {job_id: batch.keys_back[job_id] for job_id in ids if job_id in batch.keys_back}
     for key in written.keys() & repeats.keys():
-        batch.discarded += yield from _forget(keeping_steps(store), key, repeats[key])
+        batch.discarded += yield from _forget(keeping_steps(store), key, repeats[key], how and how.from_step)
     for key in written if how and how.still_wanted and not lacks(store, KeptSteps) else ():
         yield from keeping_steps(store).forget_steps(key, [ANSWER], give_back=False)
     for job_id in batch.keys_back:
@@ -140,13 +141,15 @@ def _take(
     return batch, written
 
 
-def _forget(store: Any, key: RunKey, names: Sequence[str]) -> Steps[list[RunKey]]:
-    """Deletes the steps that a run repeats. Returns the dead children that it discards with them."""
-    discarded = []
-    for row in (yield from store.steps_of(key)):
+def _forget(store: Any, key: RunKey, names: Sequence[str], step: str | None) -> Steps[list[RunKey]]:
+    """Deletes the rows that a run repeats from `step`. Returns the dead children that it discards with them."""
+    discarded, rows = [], (yield from store.steps_of(key))
+    for row in rows:
         if row.call_id and row.step_name in names:
             discarded += yield from drop_children(store, row.call_id, key.job_id, cancel=True)
     yield from store.forget_steps(key, names, give_back=False)
+    if unfinished := resumed([row for row in rows if row.name == step]):
+        yield from store.write_wait(key, unfinished, renews=False)
     return discarded
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import pytest
 from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import NO_RESULT, End
+from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import Policy, Retry, policy
 from rota.sched.timing.schedule import every
@@ -285,6 +286,16 @@ def test_a_checkpoint_outlives_its_worker(house: House) -> None:
     late = End(begun.key, begun.fence, "checkpoint", result='{"page": 8}')
     assert house.run(house.store.settle([late])) != {}, "the write is fenced"
     assert dispatch.dispatch < again.dispatch
+
+
+def test_a_checkpoint_survives_a_redrive(house: House) -> None:
+    scheduler, worker, _, begun = house.started()
+    for page in "67":
+        house.run(house.store.settle([End(begun.key, begun.fence, "checkpoint", result=page)]))
+    house.run(house.store.settle([End(begun.key, begun.fence, "dead", "failed")]))
+    house.run(house.store.redrive(DeadFilter([begun.key]), Redrive("ann")))
+    (second,) = house.begin(worker, *house.claim(scheduler))
+    assert second.checkpoint == "7"
 
 
 def test_only_the_running_attempt_can_report_progress(house: House) -> None:

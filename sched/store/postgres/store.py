@@ -217,7 +217,6 @@ class PostgresStore(Base):
     holds_suspects = True
     settle = staticmethod(begin_and_end.settle)
     holds = staticmethod(begin_and_end.holds)
-    commit_checkpoint = staticmethod(begin_and_end.commit_checkpoint)
     compare = staticmethod(begin_and_end.compare)
 
     discard = redrive.discard

@@ -159,25 +159,14 @@ def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         after = runs[end.key].settled(end, now) if end.key in runs else None
         if after is not None and (end.kind != "step" or (yield from keep_step(end, now))):
             runs[end.key] = (yield from fallen_asleep(after, end, now)) if end.sleeps else after
+            if end.kind == "checkpoint":
+                yield from _keep_checkpoint(end.key, str(end.result))
         elif end.kind not in {"completed", "pardon"}:
             refused.append(end.key)
     runs |= yield from without_stopped(runs.values(), now)
     yield from store.write(run for key, run in runs.items() if run != before[key])
     standings = yield from _standings([*refused, *locked], runs | locked, now)
     return standings | {key: standings[key]._replace(locked=True) for key in locked}
-
-
-@transaction()
-def commit_checkpoint(store: Base, end: End) -> Steps[dict[RunKey, Standing]]:
-    """Like `settle` for one checkpoint, but also stores a copy that outlasts a redrive.
-
-    A changed checkpoint shows progress, so it resets the run's count of lost workers.
-    """
-    refused = yield from settle(store, [end]).steps()
-    if not refused and (yield from _keep_checkpoint(end.key, str(end.result))):
-        runs = yield from store.runs_of([end.key])
-        yield from store.write(run._replace(losses=0) for run in runs.values() if run.losses)
-    return refused
 
 
 @transaction()
@@ -208,17 +197,16 @@ def _standings(keys: Collection[RunKey], runs: dict[RunKey, Run], now: str) -> S
     }
 
 
-def _keep_checkpoint(key: RunKey, text: str) -> Steps[bool]:
-    """Stores the checkpoint of a locked run. Returns whether it differs from the one before."""
-    if rows := (yield Query(sa.select(t.run_checkpoint.c.value).where(t.of_run(t.run_checkpoint, key)))):
+def _keep_checkpoint(key: RunKey, text: str) -> Steps[None]:
+    """Stores a copy of a locked run's checkpoint, for a redrive or a backfill."""
+    if (yield Query(sa.select(t.run_checkpoint.c.job_id).where(t.of_run(t.run_checkpoint, key)))):
         yield Query(sa.update(t.run_checkpoint).where(t.of_run(t.run_checkpoint, key)).values(value=text))
     else:
         yield Query(sa.insert(t.run_checkpoint), [{**key._asdict(), "value": text}])
-    return not rows or rows[0][0] != text
 
 
 def _with_checkpoint(run: Run) -> Steps[Run]:
-    """Gives a redriven or backfilled run the checkpoint that was last committed for its job and scheduled time.
+    """Gives a redriven or backfilled run the checkpoint that was last stored for its job and scheduled time.
 
     A run that has a checkpoint of its own keeps it.
     """

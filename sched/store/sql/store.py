@@ -196,7 +196,6 @@ class SqlStore(Base):
     holds_suspects = True
     latest_starts = begin_and_end.latest_starts
     settle = begin_and_end.settle
-    commit_checkpoint = begin_and_end.commit_checkpoint
     compare = begin_and_end.compare
 
     react = redrive.react

@@ -577,6 +577,30 @@ def test_each_step_has_its_own_checkpoint(shop, portions):
 
 
 @on_every_store
+def test_a_redrive_from_a_step_keeps_its_checkpoint_until_it_has_a_result(shop):
+    def mail(ctx):
+        for n in range(ctx.last_checkpoint or 0, 3):
+            if n == 2 and "failed" not in shop.calls:
+                shop.calls.append("failed")
+                raise KeyError
+            shop.calls.append(n)
+            ctx.checkpoint(n + 1)
+
+    def newsletter(ctx):
+        try:
+            ctx.step("mail", mail, ctx)
+        except KeyError:
+            ctx.sleep("pause", 0)
+        raise NoRetry
+
+    job = shop.submit(newsletter)
+    assert shop.run() == ["dead"]
+    for calls in ([0, 1, "failed", 2], [0, 1, "failed", 2, 0, 1, 2]):
+        shop.client.redrive(job, from_step="mail", still_wanted=True)
+        assert (shop.run(), shop.calls) == (["dead"], calls)
+
+
+@on_every_store
 def test_a_redrive_from_a_step_keeps_the_steps_beside_it_and_those_that_a_deploy_has_put_above_it(shop):
     async def pays(ctx: Context):
         if shop.calls:

@@ -488,7 +488,7 @@ async def test_a_portion_commits_with_its_checkpoint_under_the_fence(worker, pla
 
 @pytest.mark.tier("core")
 @on_every_store
-async def test_only_a_committed_checkpoint_survives_a_redrive_and_none_survives_its_run(worker, place):
+async def test_the_latest_checkpoint_survives_a_redrive_but_not_its_run(worker, place):
     async def kept():
         link = place.store.async_link("test")
         await place.store.keep_house(link, 1e6, lambda _: asyncio.sleep(0, []))
@@ -498,9 +498,8 @@ async def test_only_a_committed_checkpoint_survives_a_redrive_and_none_survives_
         )[0]
 
     (ctx,), house = worker.begin(), worker.house
-    for value in ("first", "é" * 29_000):
-        await block(ctx, lambda _: None, awaited=False, checkpoint=value)
-    ctx.checkpoint("plain")
+    await block(ctx, lambda _: None, awaited=False, checkpoint="first")
+    ctx.checkpoint("é" * 29_000)
     house.run(place.store.settle([ctx._attempt.end("dead", "failed")]))
     assert await kept() == 1
     with Client(place.store) as client:

@@ -71,14 +71,6 @@ _COMMITTED = (
     "select c.value::text from rota.run_checkpoint c where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for"
 )
 _STEP = "select 1 from rota.step s where s.job_id = r.job_id and s.scheduled_for = r.scheduled_for limit 1"
-COPY_CHECKPOINT = f"""
-with x as (
-  insert into rota.run_checkpoint as c (job_id, scheduled_for, value) values (%s, %s, %s::jsonb)
-  on conflict (job_id, scheduled_for) do update set value = excluded.value where c.value <> excluded.value
-  returning job_id as id, scheduled_for as tick
-)
-update rota.run r set losses = 0 from x where {SAME_RUN} and r.losses > 0
-"""
 
 _MAY_BEGIN = f"""{SAME_RUN} and r.dispatch = x.dispatch
     and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
@@ -239,9 +231,17 @@ returning x.n, r.limits
 
 
 def _keep(free: str) -> str:
+    """Stores checkpoints, each with a copy that outlasts the run's row. A new one shows progress, so it resets the lost workers."""
     return f"""
-update rota.run r set checkpoint = x.value
-from {_REPORTS} where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running' and {DURABLE} returning x.n, null
+with kept as (
+  update rota.run r set checkpoint = x.value, losses = case when r.checkpoint = x.value then r.losses else 0 end
+  from {_REPORTS} where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running' and {DURABLE} returning x.*
+),
+copied as (
+  insert into rota.run_checkpoint (job_id, scheduled_for, value) select id, tick, value from kept
+  on conflict (job_id, scheduled_for) do update set value = excluded.value
+)
+select n, null from kept
 """
 
 
@@ -421,17 +421,6 @@ def _settle_any(ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
 
 def holds(key: RunKey, fence: int) -> Steps[bool]:
     return bool((yield Query(HOLDS, (*key, fence))))
-
-
-@transaction(pinned=True)
-def commit_checkpoint(end: End) -> Steps[dict[RunKey, Standing]]:
-    """Like `settle` for one checkpoint, but also stores a copy that outlasts a redrive.
-
-    A changed checkpoint shows progress, so it resets the run's count of lost workers.
-    """
-    if not (refused := (yield from _settle([end]))):
-        yield Query(COPY_CHECKPOINT, (*end.key, end.result))
-    return refused
 
 
 @transaction(pinned=True, generic=True, single=True, again=True)
