@@ -17,26 +17,23 @@ if TYPE_CHECKING:
 
     from rota.sched.client.apply import Applied
 
-MARKS = {"added": "+", "changed": "~", "removed": "-", "left": " ", "ended": "-"}
-NOTES = {
-    "left": " is no longer in the code: --prune cancels it",
-    "ended": ": ended, because its `end` has passed or it has reached its `max_runs`",
-}
+MARKS = {"added": "+", "changed": "~", "removed": "-", "ended": "-"}
+NOTES = {"ended": ": ended, because its `end` has passed or it has reached its `max_runs`"}
 
 
 @command(
     "rota apply billing:app --dry-run",
-    "rota apply billing:app --yes --prune",
+    "rota apply billing:app --yes",
     options={
         "app": argument("MODULE:app", "The app. Default: ROTA_APP."),
         **STORE,
         **DRY_RUN,
-        "prune": flag("--prune", "Also cancel schedules that are no longer in the code."),
+        "prune": flag("--prune", "Remove schedules even if the app declares none at all."),
         "yes": flag("--yes", "Do not ask for confirmation."),
     },
 )
 def apply(store: str | None, app: str | None, *, dry_run: bool, prune: bool, yes: bool) -> None:
-    """Store the schedules that an app declares with `app.schedule`.
+    """Store the schedules that an app declares with `app.schedule`, and remove those that it no longer declares.
 
     Prints what differs from the store, and asks before it changes anything if you run it in a terminal without --json. It never
     touches schedules of other apps, or those that people have submitted. So you can run it at each deploy, on several hosts at
@@ -48,16 +45,15 @@ def apply(store: str | None, app: str | None, *, dry_run: bool, prune: bool, yes
     loaded = load_app(common.settings("store", "app", store=store, app=app).app)
     with common.client(store) as client:
         ask = sys.stdin.isatty() and not (yes or dry_run or output.scripted.get())
-        found = client.apply(loaded, prune=prune, dry_run=dry_run or ask)
+        found = client.apply(loaded, prune=prune or None, dry_run=dry_run or ask)
         for each in found:
             output.report(each._asdict(), *_lines(each))
             if "cron" in each.after and (declared := loaded.schedules.get(each.name)):
                 advise(declared.when, f"{each.name}: ")
-        changes = [each for each in found if each.what != "left"]
-        if not changes:
+        if not found:
             output.say(f"the schedules of app {loaded.name} are up to date")
         elif ask and typer.confirm("Apply?", err=True):
-            client.apply(loaded, prune=prune)
+            client.apply(loaded, prune=prune or None)
 
 
 def _lines(each: Applied) -> Iterator[str]:

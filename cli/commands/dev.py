@@ -212,7 +212,7 @@ async def _run(
         if settings.broker.startswith("local:"):
             await recover(store, link, settings.lease)
         await worker.announce(link)  # so that a job can be submitted as soon as the next line is printed
-        await _apply(store, app, prune=f"{DEV_FOLDER}/{DEV_FILE}" in settings.store)
+        await _apply(store, app, prune=f"{DEV_FOLDER}/{DEV_FILE}" in settings.store or None)
         place = _open_console(settings)
         output.say(*_introduction(settings, app, store, place).split("\n"))
         members = [asyncio.create_task(each.run(stop)) for each in (Scheduler(settings), worker)]
@@ -238,7 +238,7 @@ async def _run(
     return changes.result() if changes.done() and not changes.cancelled() else None
 
 
-async def _apply(store: Store, app: App, *, prune: bool) -> None:
+async def _apply(store: Store, app: App, *, prune: bool | None) -> None:
     """Brings the schedules in line with the code."""
     async with AsyncClient(store, "rota dev") as client:
         try:

@@ -78,6 +78,8 @@ class NamedSchedule(Submission):
     """A schedule that an app declares. Its `name` is not one of its `options`."""
 
     name: str = ""
+    built_in: bool = False
+    """An adapter has added this schedule by itself, so it does not show that the app's own schedules were loaded."""
 
     def __init__(self, call: Call, when: Schedule, name: str, **options: Any) -> None:
         super().__init__(call, when, **options)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Protocol, cast, runtime_checkable
 
 from rota.sched.base.arguments import check_flags, quoted
-from rota.sched.base.errors import UsageError
+from rota.sched.base.errors import Refused, UsageError
 from rota.sched.client import plans
 from rota.sched.model import request as requests
 from rota.sched.model.declared_schedules import Applied as Applied  # noqa: PLC0414, TC002 - programs import it from here
@@ -38,14 +38,15 @@ class AnyApp(Protocol):
     def load(self) -> object: ...
 
 
-def applying(store: Store, app: AnyApp, by: str, *, prune: bool, dry_run: bool) -> Plan[list[Applied]]:
+def applying(store: Store, app: AnyApp, by: str, *, prune: bool | None, dry_run: bool) -> Plan[list[Applied]]:
     """Stores the schedules of an app, and changes those that differ. Returns what it has done, or would do with `dry_run`.
 
-    Raises Conflict if a name belongs to another schedule. After an error, nothing has changed.
+    Raises Conflict if a name belongs to another schedule, and Refused if `prune` is None and an app has lost all its
+    schedules. After an error, nothing has changed.
     """
     if not isinstance(app, AnyApp):
         raise UsageError(f"app is {quoted(app)}: give a rota.App")
-    check_flags(prune=prune, dry_run=dry_run)
+    check_flags(prune=False if prune is None else prune, dry_run=dry_run)
     app.load()
     tried: list[Applied] = []
 
@@ -53,10 +54,17 @@ def applying(store: Store, app: AnyApp, by: str, *, prune: bool, dry_run: bool) 
         done = []
         for own in app.apps:
             jobs = [_job(own, name) for name in own.schedules]
-            done += yield from apply_schedules(cast("Applying", store), own.name, jobs, by, prune=prune)
+            found = yield from apply_schedules(cast("Applying", store), own.name, jobs, by, prune=prune is not False)
+            removed = [each.name for each in found if each.what == "removed"]
+            if removed and not prune and all(each.built_in for each in own.schedules.values()):
+                raise Refused(
+                    f"app {own.name} declares no schedule, but the store has {', '.join(removed)}: check that the app "
+                    "imports the modules with its schedules, or remove them all with `rota apply --prune` or prune=True"
+                )
+            done += found
         # A retry that changes nothing means that an earlier try committed and its response was lost. Return that try's
         # changes.
-        if not tried or any(each.what != "left" for each in done):
+        if not tried or done:
             tried[:] = done
         return list(tried)
 

@@ -29,13 +29,12 @@ if TYPE_CHECKING:
 class Applied(NamedTuple):
     """A difference between the code and the store, and what is done about it.
 
-    what: `added`, `changed` or `removed`. `ended` if the declared schedule has no further tick. `left` if the schedule
-        is no longer in the code, but stays because the apply does not prune.
+    what: `added`, `changed` or `removed`. `ended` if the declared schedule has no further tick.
     before, after: the fields that differ, with their old and new values.
     """
 
     name: str
-    what: Literal["added", "changed", "removed", "left", "ended"]
+    what: Literal["added", "changed", "removed", "ended"]
     before: Mapping[str, Any]
     after: Mapping[str, Any]
 

@@ -180,8 +180,14 @@ def apply(world: World, dice: Dice) -> None:
     changed = [each.name for each in done if each.what in {"added", "changed"}]
     expect(app is not model.applied or not changed, f"the same code has changed {changed}")
     model.applied = app
+    paused = {job.name for job in model.jobs.values() if job.declared and job.alive and job.paused}
     rows = {row["id"]: row for row in client.schedules() if row["policy"] and row["policy"].get("app")}
-    _note_declared(world, app, rows, {each.name for each in done if each.what in {"removed", "changed"}})
+    _note_declared(
+        world,
+        app,
+        rows,
+        {each.name for each in done if each.what == "changed" or (each.what == "removed" and each.name in paused)},
+    )
     expect("report" not in app.schedules or "report" in [row["name"] for row in rows.values()], "report is not stored")
 
 

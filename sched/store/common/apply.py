@@ -49,7 +49,10 @@ class Applying(Store, Changing, Protocol):
 
 
 def apply_schedules(store: Applying, app: str, jobs: Sequence[NewJob], by: str, *, prune: bool) -> Steps[list[Applied]]:
-    """Stores the declared schedules `jobs`, and returns what differed. Raises Conflict if a name belongs to another schedule."""
+    """Stores the declared schedules `jobs`, and returns what differed. Raises Conflict if a name belongs to another schedule.
+
+    prune: also end the app's other schedules.
+    """
     yield from store.lock_declarations()
     rows = (yield from store.find("schedule", Filter(limit=None)).steps()).rows
     named = {row["name"]: row for row in rows if row["name"]}
@@ -62,11 +65,17 @@ def apply_schedules(store: Applying, app: str, jobs: Sequence[NewJob], by: str, 
         done += [step] if step else []
     yield from work.finish()
     for name, row in sorted(named.items()):
-        if owner(row["policy"]) == app:
-            done.append(Applied(name, "removed" if prune else "left", {}, {}))
-            if prune:
-                yield from store.change(row["id"], Cancel(by, f"no longer in the code of app {app}")).steps()
+        if prune and owner(row["policy"]) == app and (stored := (yield from store.lock_job(row["id"], None))):
+            yield from note_declared(store, row["id"], stored, cancelled=True)
+            yield from _end(store, row["id"], stored, Cancel(by, f"no longer in the code of app {app}"))
+            done.append(Applied(name, "removed", {}, {}))
     return done
+
+
+def _end(store: Applying, job_id: str, row: StoredJob, cancel: Cancel) -> Steps[None]:
+    """Ends a locked schedule, and lets its live runs finish. Cancels those of a paused one: no user could resume them."""
+    if row.paused_by is not None or not (yield from store.end_schedule(job_id, cancel.why)):
+        yield from store.change(job_id, cancel).steps()
 
 
 @dataclass
@@ -141,9 +150,9 @@ class _Apply:
             else:
                 yield from self._count_on(job, job_id, memory)
                 return step if edited.changed else None
-        # End only the schedule, and let its live runs finish. But cancel the runs, too, if the handler or tenant has
-        # changed, or if the schedule is paused: no user could resume them.
-        if not (same and row.paused_by is None and (yield from self.store.end_schedule(job_id, cancel.why))):
+        if same:
+            yield from _end(self.store, job_id, row, cancel)
+        else:
             yield from self.store.change(job_id, cancel).steps()
         if stored_schedule(row.schedule) == schedule:
             self.before[step.name] = row

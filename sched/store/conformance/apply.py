@@ -124,6 +124,22 @@ def test_an_end_in_the_past_ends_a_declared_schedule_and_lets_its_runs_go_on(hou
     assert (house.stored(), len(house.begin(house.join("worker"), dispatch))) == (0, 1)
 
 
+def test_a_removed_schedule_has_no_further_tick_and_its_runs_finish(house: House) -> None:
+    _apply(house, _declared(every("1h")))
+    house.bed.pass_time(3600)
+    (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    assert _apply(house, prune=True) == ["removed"]
+    house.run(house.store.settle([End(run.key, run.fence, "retry", seconds=60.0)]))
+    assert (house.stored(), _hours(house, 3)) == (0, 1)
+
+
+def test_a_removed_schedule_that_is_declared_again_keeps_its_pause(house: House) -> None:
+    _apply(house, _declared(every("1h")))
+    house.change("bonus", Pause("ops", "wrong amount"))
+    assert (_apply(house, prune=True), _apply(house, _declared(every("1h")))) == (["removed"], ["added"])
+    assert _hours(house, 1) == 0
+
+
 @pytest.mark.parametrize("code", [{"n": 2}, {"handler": "other"}, {"tenant": "acme"}, {"queue": "other"}], ids=str)
 def test_an_apply_never_undoes_a_pause(house: House, code: dict[str, Any]) -> None:
     _apply(house, _declared(every("1h")))

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from rota import App, Client, cron, every
 from rota.cli.main import app as command
-from rota.sched.base.errors import Conflict
+from rota.sched.base.errors import Conflict, Refused
 from rota.sched.store import open_store
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.views import Filter
@@ -75,8 +76,15 @@ def test_schedules_are_added_changed_and_removed_only_if_the_code_says_so(client
     client.update("nightly", tz="Europe/Rome", by="ann")
     (back,) = client.apply(later)
     assert (back.before, back.after) == ({"tz": "Europe/Rome"}, {"tz": "Europe/Paris"}), "the code decides"
-    assert steps(client.apply(an_app(nightly=NIGHTLY))) == [("nightly", "changed"), ("poll", "left")]
-    assert steps(client.apply(an_app(), prune=True)) == [("nightly", "removed"), ("poll", "removed")]
+    assert steps(client.apply(an_app(nightly=NIGHTLY), prune=False)) == [("nightly", "changed")]
+    assert steps(client.apply(an_app(daily=NIGHTLY, poll=(every("5m"), 7, {})))) == [
+        ("daily", "added"),
+        ("nightly", "removed"),
+    ]
+    with pytest.raises(Refused, match=r"app shop declares no schedule, but the store has daily, poll: .* --prune"):
+        client.apply(an_app())
+    assert steps(client.apply(an_app(), prune=True)) == [("daily", "removed"), ("poll", "removed")]
+    assert client.apply(an_app()) == []
     assert {row["name"] for row in client.run(client.store.find("schedule", Filter())).rows} == {"by-hand", "theirs"}
 
 
@@ -176,3 +184,9 @@ app.schedule("nightly", refresh.call(), cron("* 2 * * *"))
     assert json.loads(rota("--json"))["what"] == "added"
     assert run("apply", "deployed_app:app").output == "the schedules of app shop are up to date\n"
     assert "every minute" in run("update", "nightly", "--cron", "* 3 * * *").stderr
+    schedules = sys.modules["deployed_app"].app.schedules
+    schedules["daily"] = schedules.pop("nightly")
+    assert rota().endswith("- nightly: removed\n")
+    schedules.clear()
+    assert CliRunner().invoke(command, ["apply", "deployed_app:app"], env={"ROTA_STORE": store_url}).exit_code
+    assert rota("--prune") == "- daily: removed\n"

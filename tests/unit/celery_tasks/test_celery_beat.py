@@ -18,12 +18,13 @@ from celery.beat import BeatLazyFunc
 from celery.schedules import crontab, schedule
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
-from rota import App, Limit, NotFound, UsageError, cron, every
+from rota import App, Limit, NotFound, Refused, UsageError, cron, every
 from rota.cli import common
 from rota.cli.commands.apply import _lines
 from rota.cli.main import app as cli
-from rota.contrib.celery import adopt, adoption, beat, periodic_tasks
+from rota.contrib.celery import adopt, beat, periodic_tasks
 from rota.contrib.celery.adoption import app_name, app_of
+from rota.contrib.celery.intake import Intake
 from rota.sched.client.explain import explain
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.timing.ticks import next_tick, ticks_after
@@ -55,13 +56,28 @@ def rota(*words):
     return done.exit_code, [json.loads(line) for line in done.output.splitlines()]
 
 
-def test_a_worker_warns_of_beat_when_it_adds_a_schedule(celery, caplog):
+def test_the_start_of_a_worker_leaves_the_entries_to_beat(celery):
     celery.conf.beat_schedule = {"often": {"task": "shop.note", "schedule": 60}}
-    with Sandbox(adopt(celery)):
+    with Sandbox(app := adopt(celery)) as box:
         celery.conf.broker_transport_options = {}
-        for _ in range(2):
-            adoption.apply_schedules(celery, everything=True)
-    assert sum("often" in line and "celery beat" in line for line in caplog.messages) == 1
+        consumer = SimpleNamespace(connection=SimpleNamespace(transport=SimpleNamespace()))
+        started = SimpleNamespace(
+            _celery=celery, _launch=object(), _consumer=consumer, _end_reader=list, feeder=SimpleNamespace()
+        )
+        Intake.start(started)
+        assert [row["name"] for row in box.client.schedules()] == [f"{app.name}-find-cancels"]
+
+
+def test_apply_removes_a_deleted_entry_and_refuses_a_project_without_entries(celery):
+    celery.conf.beat_schedule = {name: {"task": "shop.note", "schedule": 60} for name in ("old", "new")}
+    with Sandbox(app := adopt(celery)) as box:
+        box.client.apply(app)
+        del app.schedules["old"]
+        assert [each[:2] for each in box.client.apply(app)] == [("old", "removed")]
+        del app.schedules["new"]
+        assert app.schedules, "Rota's own schedules remain"
+        with pytest.raises(Refused, match="declares no schedule, but the store has new"):
+            box.client.apply(app)
 
 
 # Times

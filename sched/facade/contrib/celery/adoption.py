@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import logging
 import sys
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
@@ -33,13 +32,8 @@ if TYPE_CHECKING:
     from rota.sched.handlers.handler import Handler
 
 
-log = logging.getLogger("rota.celery")
-
 CANCEL_SECONDS = 30
 """The interval of a built-in schedule that finds tasks that were cancelled through Rota, and reports them to Celery."""
-_OTHER_CODE = (
-    "If this worker has outdated code, or another project has this app name, run `rota apply` with the right code"
-)
 _BY_CELERY = Retry(attempts=1_000_000_000, base=1, cap=60, on=RetryAfter)
 """The retry policy of tasks. It has no practical limit, because Celery decides about retries and counts them."""
 _REPORTS = Retry(attempts=20, cap="10m")
@@ -221,6 +215,7 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
         handler.hosted, handler.thread_hook = True, _fresh_connections
     if celery.conf.result_backend:
         app.schedule(_cancels_name(app), find_cancels.call(), every(CANCEL_SECONDS, overlap="skip"))
+        app.schedules[_cancels_name(app)].built_in = True
 
 
 def _cancels_name(app: App) -> str:
@@ -238,20 +233,14 @@ def _fresh_connections() -> Iterator[None]:
             django.close_old_connections()
 
 
-def apply_schedules(celery: Any, *, everything: bool) -> None:
-    """Stores the app's schedules when a worker starts, just as beat reads its entries at each start.
+def apply_schedules(celery: Any, *, everything: bool = False) -> None:
+    """Stores the schedule that searches for cancels, when a worker starts. Only `rota apply` stores beat's entries.
 
-    everything: if false, store only the schedule that searches for cancels, because the project still runs beat.
+    everything: store the entries, too, because a sandbox has no beat.
     """
     app = whole = app_of(celery)
     if not everything:
         app = App(whole.name)
         app.schedules = {name: each for name, each in whole.schedules.items() if name == _cancels_name(app)}
-    if celery.conf.broker_transport_options.get("apply_schedules", True) and (everything or app.schedules):
-        for each in default.clients_of(None).blocking.apply(app, prune=everything):
-            if each.what in {"changed", "removed"}:
-                log.warning("schedule %s: %s. %s", each.name, each.what, _OTHER_CODE)
-            elif each.what == "added" and each.name != _cancels_name(app):
-                log.warning("schedule %s: added. Do not run `celery beat` as well, or its task runs twice", each.name)
-            else:
-                log.info("schedule %s: %s", each.name, each.what)
+    if celery.conf.broker_transport_options.get("apply_schedules", True) and app.schedules:
+        default.clients_of(None).blocking.apply(app, prune=everything)

@@ -115,7 +115,7 @@ class Intake:
         self._end_reader()
         self.feeder.transport, self._thread = self._consumer.connection.transport, threading.get_ident()
         self.feeder.transport.intake = self
-        adoption.apply_schedules(self._celery, everything=self._launch is not None)
+        adoption.apply_schedules(self._celery)
 
     def attach(self, hub: Any) -> None:
         self._hub, self._timer = hub, hub.call_repeatedly(LOOK_SECONDS, self._tick)
