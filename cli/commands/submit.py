@@ -89,7 +89,8 @@ NEEDS = {
         "meta": text("Context for `ctx.meta`, as a JSON object. Not for schedules.", "JSON", callback=json_object),
         "name": text("A unique name for a schedule.", "NAME"),
         "key": text(
-            "An idempotency key, which prevents duplicates for 7 days. With --file, a name for the batch.", "KEY"
+            "An idempotency key, which prevents duplicates while the job lives, and for at least 7 days. With --file, a name for the batch.",
+            "KEY",
         ),
         "on_conflict": text(
             "If a job has this key: refuse a different one (the default), keep that job if it is live, or replace it.",

@@ -20,12 +20,11 @@ if TYPE_CHECKING:
     from rota.sched.model.steps import NewSignal
 
 KEY_SECONDS = 7 * 86_400
-"""The lifetime of an idempotency key, in seconds."""
+"""The shortest lifetime of an idempotency key, in seconds. After it, the key holds while its job is scheduled, live or dead."""
 KEY_RECHECK_SECONDS = 86_400
 """Housekeeping deletes an idempotency key this many seconds after it has expired, unless its job is still live or dead.
 
-In that case, housekeeping sets the key's expiry to the present, and so checks it again a day later. The key stays
-expired. Only `on_conflict="keep"` and `"replace"` still use it to find the job.
+In that case, housekeeping sets the key's expiry to the present, and so checks it again a day later.
 """
 REPLACED = "replaced jobs"
 """The label under which `BaseStore.note_replaced` records that `on_conflict="replace"` has replaced a job.
@@ -38,7 +37,8 @@ FORMER_SECONDS = 14 * 86_400
 OnConflict = Literal["refuse", "keep", "replace"]
 """The action of a submit if another job has its key.
 
-refuse: returns that job if its request was the same, and raises Conflict otherwise. This applies for KEY_SECONDS.
+refuse: returns that job if its request was the same, and raises Conflict otherwise. This applies while the job lives,
+    and at least for KEY_SECONDS.
 keep: returns the job if it has not ended, even if its request differs. Otherwise stores the new one.
 replace: cancels that job, and stores the new one. If an attempt of the old job is running, the new job waits for its
     end, and the old job is not retried.
@@ -195,7 +195,7 @@ class NewJob(NamedTuple):
 
     args: the arguments as JSON text.
     request: a hash of the request. A repeated request has the same hash. Empty if the job has neither a key nor a name.
-    key, scope: make the submit idempotent for KEY_SECONDS.
+    key, scope: make the submit idempotent while the job lives, and at least for KEY_SECONDS.
     name: makes the submit idempotent for the lifetime of the job.
     submitter: the AMQP user who sent the job, or "" if the message does not say. None for jobs from Python, the command line and
         handlers.

@@ -101,11 +101,13 @@ def submit_under_key(world: World, dice: Dice, key: str, modes: tuple[str, ...])
                 return
             connection.commit()
     except Conflict:
-        taken = other is not None and (other.alive or world.now < other.keyed_at + KEY_LIFE)
+        taken = other is not None and (
+            other.alive or other.run().state == "dead" or world.now < other.keyed_at + KEY_LIFE
+        )
         expect(mode == "refuse" and taken, f"{job} is refused, although its key is free")
         return
     if other is not None and mode == "refuse":
-        expect(world.now > other.keyed_at + KEY_LIFE, f"{job} got the key of {other}")
+        expect(world.now > other.keyed_at + KEY_LIFE and not other.alive, f"{job} got the key of {other}")
     elif other is not None and other.alive and mode == "keep":
         expect(ref.id == other.id, f"{job} was stored next to {other}, which it should have kept")
         return

@@ -60,7 +60,7 @@ CODES = {
     "skipped": "the schedule has skipped a tick",
     "missed": "a backfill can run a tick that did not succeed",
     "unread_signal": "the run has ended without taking a signal",
-    "key_used": "a hint, because you have named the job by its key, or an ended schedule by its name. Rota does not record whether you have submitted it again. For 7 days, a submit with a used key stores nothing, except with `keep` or `replace`",
+    "key_used": "a hint, because you have named the job by its key, or an ended schedule by its name. Rota does not record whether you have submitted it again. While a job lives, and for at least 7 days, a submit with its key stores nothing, except with `keep` or `replace`",
     "unknown": "the store has no job with this id",
 }
 """The meaning of each code. An explanation can also have the problems of the status that are in `TROUBLE`."""
@@ -77,7 +77,7 @@ FACTS = {
     "trouble": "{meaning:sentence}: {advice}.",
     "overdue": "{expected:overdue}.",
     "more_runs": "The job has {number} live runs in all.",
-    "key_used": "This matters only if you have submitted {key} more than once: for {days:count|day}, a submit with a used key returns the first job ({job:short}) and stores no other, unless it sets on_conflict.",
+    "key_used": "This matters only if you have submitted {key} more than once: while the job lives, and for at least {days:count|day}, a submit with a used key returns the first job ({job:short}) and stores no other, unless it sets on_conflict.",
     # The next run of a job.
     "job_due": "It has been due since {at:time}.",
     "job_overlaps": "A run is due, but the previous one has not ended, and `overlap` allows only one at a time.",

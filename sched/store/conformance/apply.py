@@ -129,7 +129,7 @@ def test_a_removed_schedule_has_no_further_tick_and_its_runs_finish(house: House
     house.bed.pass_time(3600)
     (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
     assert _apply(house, prune=True) == ["removed"]
-    house.run(house.store.settle([End(run.key, run.fence, "retry", seconds=60.0)]))
+    house.run(house.store.settle([End(run.key, run.fence, "retry", seconds=60.0, redispatch=True)]))
     assert (house.stored(), _hours(house, 3)) == (0, 1)
 
 

@@ -65,15 +65,6 @@ def test_a_key_is_known_for_as_long_as_its_job_lives(house: House, on_conflict: 
     assert [row["id"] for row in house.find("job")] == [first.id if on_conflict == "keep" else second.id]
 
 
-def test_the_key_of_a_living_job_refuses_nothing_after_its_seven_days(house: House) -> None:
-    first, second = (house.job(key="k", when=after("100d"), request=each) for each in "ab")
-    house.submit(first)
-    house.bed.pass_time(9 * _DAY)
-    house.keep_house()
-    house.bed.pass_time(1)
-    assert house.submit(second) == [JobRef(second.id, duplicate=False)]
-
-
 @pytest.mark.parametrize("kind", ["retry", "snooze", "release"])
 def test_a_replaced_job_ends_its_attempt_and_gets_no_other(house: House, kind: EndKind) -> None:
     key = _Key(house)

@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 from rota.sched.base.errors import Conflict
@@ -61,9 +61,27 @@ def test_a_key_outlives_its_job(house: House) -> None:
 def test_an_expired_key_can_be_used_again(house: House) -> None:
     first = house.job(key="k")
     house.submit(first)
+    house.cancel(first.id)
     house.bed.pass_time(KEY_SECONDS + 1)
     second = house.job(key="k", request="other")
     assert house.submit(second) == [JobRef(second.id, duplicate=False)]
+
+
+@pytest.mark.parametrize("scope", ["", "sender/shop"])
+@pytest.mark.parametrize("state", ["scheduled", "schedule", "running", "retry", "dead"])
+def test_a_key_holds_for_as_long_as_its_job_lives(house: House, state: Any, scope: str) -> None:
+    fields = {"key": "k", "scope": scope, "when": Schedule(every=3600) if state == "schedule" else Once()}
+    first = house.job(**fields)
+    house.submit(first)
+    if state not in {"scheduled", "schedule"}:
+        (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
+        if state != "running":
+            house.run(house.store.settle([End(run.key, run.fence, state, seconds=60.0)]))
+    for _ in range(2):
+        house.bed.pass_time(2 * KEY_SECONDS)
+        assert house.submit(house.job(**fields)) == [JobRef(first.id, duplicate=True)]
+        assert isinstance(house.submit(house.job(**fields, request="other"))[0], Conflict)
+        house.keep_house()
 
 
 def test_a_key_repeated_in_a_batch_is_stored_once(house: House) -> None:

@@ -9,6 +9,8 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rota.sched.base.ids import IdRange
     from rota.sched.store.sql.base import Base
 
@@ -24,6 +26,15 @@ def jobs_with_key(store: Base, key: str) -> Steps[list[str]]:
     rows = yield Query(sa.select(k.job_id).where(k.id == t.key_id(key), (k.until > now) | needed))
     rows = rows or (yield Query(sa.select(f.job_id).where(f.id == t.former_id(key), f.until > now)))
     return [job_id for (job_id,) in rows]
+
+
+def living(jobs: Sequence[str]) -> Steps[set[str]]:
+    """The jobs among these that are scheduled, or have a live or dead run. Their idempotency keys do not expire."""
+    if not jobs:
+        return set()
+    stored = sa.select(t.job.c.id).where(t.job.c.id.in_(jobs))
+    claimed = sa.select(t.run.c.job_id).where(t.run.c.job_id.in_(jobs), t.LIVE_OR_DEAD)
+    return {job_id for (job_id,) in (yield Query(sa.union_all(stored, claimed)))}
 
 
 def jobs_between(span: IdRange) -> Steps[list[str]]:

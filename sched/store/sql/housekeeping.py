@@ -14,6 +14,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.sql.clock_changes import follow_clock
 from rota.sched.store.sql.events import drop_excess
+from rota.sched.store.sql.find_job import living
 from rota.sched.store.sql.overdue import check_expected
 from rota.sched.store.sql.tables import LIVE_OR_DEAD
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -128,10 +129,7 @@ def _forget_keys(now: str) -> Steps[None]:
     k, old = t.key.c, shifted(now, -KEY_RECHECK_SECONDS)
     expired = yield Query(sa.select(k.id, k.job_id).where(k.until < old).with_for_update(skip_locked=True))
     for some in portions((key, job_id) for key, job_id in expired):
-        jobs = [job_id for _, job_id in some]
-        stored = sa.select(t.job.c.id).where(t.job.c.id.in_(jobs))
-        claimed = sa.select(t.run.c.job_id).where(t.run.c.job_id.in_(jobs), LIVE_OR_DEAD)
-        there = {job_id for (job_id,) in (yield Query(sa.union_all(stored, claimed)))}
+        there = yield from living([job_id for _, job_id in some])
         if kept := [key for key, job_id in some if job_id in there]:
             yield Query(sa.update(t.key).where(k.id.in_(kept)).values(until=now))
         if gone := [key for key, job_id in some if job_id not in there]:

@@ -94,6 +94,14 @@ def test_a_key_is_shared_with_the_client(client, db):
     assert submit(db, args={"n": 1}, key="other") != job
 
 
+def test_a_key_holds_beyond_its_days_until_its_job_has_ended(client, db, house):
+    job = submit(db, key="k", after="30 days")
+    house.bed.pass_time(8 * 86_400)
+    assert submit(db, key="k", after="30 days") == job
+    client.cancel(job)
+    assert submit(db, key="k", after="30 days") != job
+
+
 def test_concurrent_submits_with_one_key_store_one_job(client, db, house, store_url):
     def go(_):
         with psycopg.connect(store_url) as connection:

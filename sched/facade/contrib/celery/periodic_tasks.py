@@ -129,6 +129,5 @@ def _times(celery: Any, row: Any, now: datetime) -> tuple[Schedule, datetime | N
             return when, first
     if first is None or first <= now:  # an earlier import may have run it, which the table would not show
         raise UsageError(f"it was to run once, at {first}: send the task yourself if it has not run, and disable it")
-    # Use a schedule for the single run. Its name keeps a second import from storing it again, however far off the run
-    # is. The idempotency key of a one-off job would expire after 7 days.
+    # Use a schedule for the single run. Its name keeps a second import from storing it again.
     return every("1d", start=first, max_runs=1), first

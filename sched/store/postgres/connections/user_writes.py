@@ -49,7 +49,7 @@ _KEPT = (
 _ROTAS = (
     "add_(job|run|history|queue)_event|react_to_death|keep_(waiting|runner)|check_redrive|move_ties|tell_end|canonical_json|submit"
     "|send_notice|notify_at_commit|with_few_logs|wake_for_signal|add_signal|signal|start_or_signal"
-    "|leave_line|is_called_off|end_in_line|check_(order|children)"
+    "|key_lives|leave_line|is_called_off|end_in_line|check_(order|children)"
 )
 """A pattern for the names of Rota's functions.
 

@@ -18,9 +18,8 @@ def _ends(table: str, column: str) -> str:
 
 
 WITH_KEY = """
-select job_id::text, 1 as rank from rota.key k where scope = '' and key = %(key)s and (until > clock_timestamp()
-  or (select true from rota.job j where j.id = k.job_id) or (select true from rota.run r where r.job_id = k.job_id limit 1)
-  or (select true from rota.dead d where d.job_id = k.job_id limit 1))
+select job_id::text, 1 as rank from rota.key
+where scope = '' and key = %(key)s and (until > clock_timestamp() or rota.key_lives(job_id, until))
 union all select job_id::text, 2 from rota.former_name where name = %(key)s and until > clock_timestamp()
 order by rank limit 1
 """

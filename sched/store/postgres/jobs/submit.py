@@ -73,7 +73,7 @@ KEYED = f"""keyed as (
   from input where key is not null order by scope, key
   on conflict (scope, key) do update
     set job_id = excluded.job_id, request = excluded.request, until = excluded.until
-    where k.until < clock_timestamp()
+    where k.until < clock_timestamp() and not rota.key_lives(k.job_id, k.until)
   returning scope, key, job_id
 ),
 """
@@ -196,8 +196,8 @@ with input as materialized (
 
 # Finds the stored jobs that have the key, name or id of a new one. The last column says whether the name belongs to a
 # job that the sender may not change.
-# A key that has expired, or that RESERVE_KEYS has only locked, counts as free. Such a row is still there if the insert
-# has stored nothing, because a queue was unknown.
+# An expired key of an ended job, or one that RESERVE_KEYS has only locked, counts as free. Such a row is still there
+# if the insert has stored nothing, because a queue was unknown.
 # The fourth column has the reason if the key's job was cancelled before it began. For a schedule, only a row of history
 # without `claimed_at` counts: the other rows are cancels of single runs.
 KNOWN = f"""
@@ -210,7 +210,7 @@ select i.id::text, coalesce(k.job_id, j.id, (select o.id from rota.job o where o
   j.submitter is distinct from i.submitter and not {may("j", "array['change']", "i.submitter")}
 from unnest(%(id)s::uuid[], %(scope)s::text[], %(key)s::text[], %(name)s::text[], %(recurring)s::boolean[], %(submitter)s::text[])
   i(id, scope, key, name, recurring, submitter)
-left join rota.key k on k.scope = i.scope and k.key = i.key and k.until >= clock_timestamp()
+left join rota.key k on k.scope = i.scope and k.key = i.key and (k.until >= clock_timestamp() or rota.key_lives(k.job_id, k.until))
 left join rota.job j on j.name = i.name
 """
 

@@ -1,4 +1,4 @@
-"""Prepares the schema for 0.7.
+"""Lets an idempotency key hold for as long as its job lives.
 
 Revision ID: 0702
 Revises: 0701
