@@ -350,8 +350,8 @@ class Context(Protocol):
     def checkpoint(self, value: Any) -> None:
         """Stores a JSON value of at most 64 KiB for later attempts, which read it from `last_checkpoint`. For sync handlers.
 
-        The checkpoint survives the death of the worker. Outside a step, a redrive drops it, unless `transaction(checkpoint=...)`
-        has committed it. Raises Superseded if the run was taken from this attempt. Inside `ctx.transaction()`, the checkpoint is
+        The checkpoint survives the death of the worker, and a redrive.
+        Raises Superseded if the run was taken from this attempt. Inside `ctx.transaction()`, the checkpoint is
         rolled back if the block raises. Outside a transaction, raises Refused if `write` or `follow` has recorded something that is
         not yet committed.
         """

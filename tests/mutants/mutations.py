@@ -102,7 +102,7 @@ LOST_GROUP = WRITES + "test_a_group_is_repeated_without_effect_if_the_answer_to_
 JOINING_WRITES = WRITES + "test_pending_writes_join_the_next_transaction_that_commits[False-sqlite]"
 OVERTAKING = WRITES + "test_nothing_is_stored_ahead_of_pending_writes_and_no_write_follows_the_handler"
 LOST_PORTION = WRITE_EDGES + "test_an_attempt_commits_nothing_after_a_portion_without_an_answer"
-REDRIVEN = WRITES + "test_only_a_committed_checkpoint_survives_a_redrive_and_none_survives_its_run"
+REDRIVEN = WRITES + "test_the_latest_checkpoint_survives_a_redrive_but_not_its_run"
 COPIED = WRITES + "test_values_are_bound_and_copied[sqlite]"
 
 MUTATIONS = (
@@ -676,8 +676,8 @@ MUTATIONS = (
         (
             Edit(
                 WORKING,
-                "{SAME_RUN} and r.fence = x.xfence and r.state = 'running' and {DURABLE} returning x.n",
-                "{SAME_RUN} and r.state = 'running' returning x.n",
+                "{SAME_RUN} and r.fence = x.xfence and r.state = 'running' and {DURABLE} returning x.*",
+                "{SAME_RUN} and r.state = 'running' returning x.*",
             ),
         ),
         (CONFORMANCE + "test_a_checkpoint_outlives_its_worker",),
@@ -1214,24 +1214,6 @@ MUTATIONS = (
     ),
     # Committed checkpoints, and the values of writes.
     Mutation(
-        "portion-without-fence",
-        1,
-        (Edit(WORKING, "end.result))\n    return refused\n", "end.result))\n    return {}\n"),),
-        (WRITES + "test_a_portion_commits_with_its_checkpoint_under_the_fence[False-postgres]",),
-    ),
-    Mutation(
-        "sql-portion-without-fence",
-        1,
-        (
-            Edit(
-                "sched/store/sql/begin_and_end.py",
-                "if run.losses)\n    return refused",
-                "if run.losses)\n    return {}",
-            ),
-        ),
-        (WRITES + "test_a_portion_commits_with_its_checkpoint_under_the_fence[False-sqlite]",),
-    ),
-    Mutation(
         "redrive-forgets-checkpoint",
         0,
         (Edit(WORKING, "case when r.lineage is not null or", "case when"),),
@@ -1240,7 +1222,7 @@ MUTATIONS = (
     Mutation(
         "redrive-finds-first-checkpoint",
         0,
-        (Edit(WORKING, "set value = excluded.value where", "set value = c.value where"),),
+        (Edit(WORKING, "do update set value = excluded.value", "do nothing"),),
         (REDRIVEN + "[postgres]",),
     ),
     Mutation(

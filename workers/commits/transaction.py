@@ -263,14 +263,14 @@ class HandlerTransaction:
             settle = attempt.keep_checkpoint(self._checkpoint)
         elif self._checkpoint is None and attempt.provisional is not None:
             end = attempt.end("succeeded")  # so its jobs are stored
-            settle = store.commit_checkpoint(attempt.end("checkpoint", result=attempt.provisional(), waits=True))
+            settle = store.settle([attempt.end("checkpoint", result=attempt.provisional(), waits=True)])
         elif self._checkpoint is None:
             attempt.result_stored, end = attempt.result is not None, success(attempt)
             settle = store.settle([end := end._replace(goes_on=True, waits=True)])
         else:
             self._warn_of_portion()
             attempt.checkpoint = self._checkpoint
-            settle = store.commit_checkpoint(end := attempt.end("checkpoint", result=self._checkpoint, waits=True))
+            settle = store.settle([end := attempt.end("checkpoint", result=self._checkpoint, waits=True)])
         runs = [(end, attempt.pending)]
         if (yield from hand_over(store, runs, lambda _: self.drive(settle), self._execute, self.drive)):
             raise superseded(attempt)
