@@ -373,8 +373,8 @@ class WriteMethods(Base):
         return (yield from plans.single(self.store.change(queue, Resume(self._by(by), reason, queue=True))))
 
     @request
-    def apply(self, app: AnyApp, *, prune: bool = False, dry_run: bool = False) -> Plan[list[Applied]]:
-        """Stores the schedules that an app declares with `app.schedule`, as `rota apply` does.
+    def apply(self, app: AnyApp, *, prune: bool | None = None, dry_run: bool = False) -> Plan[list[Applied]]:
+        """Stores the schedules that an app declares with `app.schedule`, and removes its other ones, as `rota apply` does.
 
         Returns what has changed: for each schedule its `name`, `what` was done, and the differing fields `before` and `after`. It
         changes all schedules or none, never undoes a pause, and does not restart a schedule that has reached its `end` or
@@ -382,11 +382,12 @@ class WriteMethods(Base):
 
         Args:
             app: the app.
-            prune: also cancel its schedules that are no longer in the code.
+            prune: True removes schedules even if the app declares none at all. False removes no schedule.
             dry_run: change nothing, and return what would be done.
 
         Raises:
             Conflict: the name of a schedule belongs to another app or to a submitted schedule. Then nothing has changed.
+            Refused: the app has stored schedules but declares none, and `prune` is not given.
         """
         from rota.sched.client.apply import applying
 
