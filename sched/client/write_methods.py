@@ -61,7 +61,8 @@ class WriteMethods(Base):
             connection: stores the job in a transaction of yours. Pass an SQLAlchemy connection or session, or a connection of
                 psycopg, psycopg2 or sqlite3. The job exists once you commit. `AsyncClient` takes the asyncio versions of
                 SQLAlchemy and psycopg, and asyncpg.
-            key: an idempotency key. For 7 days, the same request with this key returns the same job, even a cancelled one, unless
+            key: an idempotency key. While the job lives, and for at least 7 days, the same request with this key returns
+                the same job, even a cancelled one, unless
                 `on_conflict` is "keep" or "replace". The key of a cancelled schedule raises Conflict.
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
                 same, apart from its `meta`. "keep" returns the other job while it waits or runs, even if its request differs.
