@@ -45,6 +45,7 @@ from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, tolerant, until_first
 from rota.sched.member.stats import Stats, average
 from rota.sched.model.attempts import AFTER_COMMIT, Begins, End, entry
+from rota.sched.model.limits.held import AHEAD_SECONDS
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.states import is_idle, of_later_release
 from rota.sched.store.optional import SuspectRuns, lacks
@@ -149,6 +150,7 @@ class Pipeline:
         """
         self._outbox: list[tuple[Attempt, End]] = []
         self._filled = asyncio.Event()
+        self._ahead: asyncio.TimerHandle | None = None
         self._taken: deque[Begun] = deque(maxlen=BATCH)
         """The latest runs that the store has taken from this worker."""
 
@@ -296,6 +298,20 @@ class Pipeline:
             self.begun.update(queues)
             self.stats.begun(begun, queues)
             self.executor.submit(attempts)
+            self._watch_ahead()
+
+    def _watch_ahead(self) -> None:
+        if self._ahead is None and len(self.running) > self.slots.concurrency:
+            self._ahead = asyncio.get_running_loop().call_later(AHEAD_SECONDS / 8, self._return_stale)
+
+    def _return_stale(self) -> None:
+        """Hands back runs that began ahead of a free slot and found none in time, because someone may have paused them since."""
+        self._ahead = None
+        if self.slots.open:
+            stale = self.executor.waiting_since(time.monotonic() - 0.75 * AHEAD_SECONDS)
+            self._refund(attempt.delivered for attempt in stale)
+            self.release(stale)
+            self._watch_ahead()
 
     def _judge(self, ended: list[Ended]) -> None:
         """Turns the results and exceptions of handlers into ends of attempts."""

@@ -8,7 +8,6 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 import typer
-from rota.cli.commands.limits import advise_limit_of_queue
 from rota.cli.common import command, still_paused
 from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
 from rota.cli.render import output
@@ -171,8 +170,7 @@ def _cancelled(done: Cancelled) -> Iterator[str]:
 def pause(client: Client, **which: Any) -> None:
     """Pause jobs or a queue.
 
-    Nothing new starts until you resume them. That includes retries, and runs that a limit holds. Attempts that have begun continue,
-    and so does a first attempt that the broker already has. In a paused queue, so does a retry that the broker already has. A
+    No attempt starts until you resume them, even if its message is already in the broker. Running attempts continue. A
     later trigger ignores the pause of a job. So does a later redrive, unless the run was backfilled.
     """
     _pause_or_resume("pause", client, **which)
@@ -201,8 +199,6 @@ def _pause_or_resume(
     job, whole = (client.pause, client.pause_queue) if pausing else (client.resume, client.resume_queue)
     if queue is not None:
         _each([f"queue {queue}"], lambda _: _pause_result(whole(queue, reason=reason)))
-        if not pausing:
-            advise_limit_of_queue(client, queue)
         return
 
     def one(target: str) -> tuple[dict[str, Any], str]:

@@ -12,8 +12,10 @@ from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Unreachable
 from rota.sched.client.explain.reasons import why_paused
+from rota.sched.client.members import outlasting_begun
 from rota.sched.model.limits import NEVER, EnforceLimits, PauseLimit, SetLimit, UnsetLimit, check_limit_name, key_text
 from rota.sched.model.policy import positive
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from rota.sched.client.client import Client
@@ -94,10 +96,12 @@ def unset(name: Name, client: Client, key: str | None) -> None:
 def pause(name: Name, client: Client, span: str | None, key: str | None, reason: str | None) -> None:
     """Pause a limit, or one of its keys.
 
-    No run with this limit or key starts. Those that have started continue.
+    No run with this limit or key starts. Those that have started continue. `rota pause --queue NAME` pauses the limit queue:NAME.
     """
     check_limit_name(name)
     _change(client, PauseLimit(name, positive(span, "--for"), client.name, reason, key=key), EnforceLimits())
+    queue = name.removeprefix("queue:") if name.startswith("queue:") else None
+    client._do(outlasting_begun(client.store, Filter(queue=queue)))  # noqa: SLF001 - a plan without a method
 
 
 @command("rota limits resume stripe", "rota limits resume stripe --key acme", options=KEY, group=group)
@@ -125,34 +129,10 @@ def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
     text_ = f"{name}: {row['rules'] or 'no rules'}, {_state(row)}" if row else f"{name}: no limit"
     output.report(row or {"name": name}, text_)
     kind, _, queue = name.partition(":")
-    if kind == "queue" and queue:
-        _advise_queue_of_limit(client, queue, has_limit=bool(row))
-
-
-def _advise_queue_of_limit(client: Client, queue: str, *, has_limit: bool) -> None:
-    """Warns on stderr if a queue is paused, or does not exist. Call it after a change of the queue's limit."""
     with suppress(Unreachable):  # the change itself has succeeded
-        paused = {each["name"]: each["paused"] for each in client.status().queues}
-        if paused.get(queue):
-            output.complain(f"queue {queue} itself is paused: `rota resume --queue {queue}` ends that pause")
-        elif has_limit and queue not in paused:
+        if kind == "queue" and row and queue not in {each["name"] for each in client.status().queues}:
             output.complain(
                 f"there is no queue {queue!r} so far, so this limit holds no run: `rota status` lists the queues"
-            )
-
-
-def advise_limit_of_queue(client: Client, queue: str) -> None:
-    """Warns on stderr if a queue's limit is paused, or has paused keys. Call it after a resume of the queue."""
-    with suppress(Unreachable):  # the resume itself has succeeded
-        row = _row(client, f"queue:{queue}")
-        paused = sum(bool(key["paused_until"]) for key in row.get("paused_keys", ()))
-        keys, hint = count_text(paused, "paused key"), f"rota limits resume queue:{queue}"
-        if row.get("paused_until"):
-            also = f", and also resumes {keys}" if paused else ""
-            output.complain(f"the queue's limit is still paused: `{hint}` ends that pause{also}")
-        elif paused:
-            output.complain(
-                f"the queue's limit still has {keys}: see `rota limits list`. `{hint} --key KEY` resumes one"
             )
 
 

@@ -13,6 +13,7 @@ from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.arguments import check_flags
+from rota.sched.base.durations import seconds_between
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import check_target, split_run
 from rota.sched.client.cancel_order import Dependents, dependents_of
@@ -20,6 +21,8 @@ from rota.sched.client.lists import Listing, check_state
 from rota.sched.client.plans import Plan, named
 from rota.sched.model.dead import PORTION
 from rota.sched.model.edits import Pause, PauseResult, Resume
+from rota.sched.model.limits import EnforceLimits
+from rota.sched.model.limits.held import AHEAD_SECONDS
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
@@ -145,12 +148,31 @@ def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResu
         # The job has ended, for example by a cancel, but its members may still be live.
         ended, done = error, PauseResult((yield _find(keeping_needs(store), target, change.sender)), False, False)
     if not change.members and done.members is None:
+        if pauses and done.changed:
+            yield from outlasting_begun(store, Filter(job=done.id), done.at)
         return done
     states = {*OPEN} if pauses else {*OPEN} - {"scheduled"}
     below = yield from _changing_below(store, done.id, states, partial(_pause_member, store, change), waits=pauses)
     if ended and not below:
         raise ended
+    if pauses:
+        yield from outlasting_begun(store, Filter())
     return replace(done, paused=pauses, members=sum(each.changed for each in below.values()))
+
+
+def pausing_queue(store: Store, queue: str, change: Pause) -> Plan[PauseResult]:
+    done: PauseResult = yield store.change(queue, change)
+    yield store.limits(EnforceLimits())  # for the runs that were locked
+    yield from outlasting_begun(store, Filter(queue=queue))
+    return done
+
+
+def outlasting_begun(store: Store, which: Filter, paused_at: str | None = None) -> Plan[None]:
+    """After a pause, waits until workers have started or handed back the runs that they had begun ahead of a free thread."""
+    runs = (yield store.find("run", replace(which, state="running", limit=None if paused_at else 1))).rows
+    ages = [seconds_between(run["begun_at"], paused_at) if paused_at else 0.0 for run in runs]
+    if (left := AHEAD_SECONDS - min(ages, default=AHEAD_SECONDS)) > 0:
+        yield min(left, AHEAD_SECONDS)
 
 
 @transaction()

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass, field, fields, replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
 from rota.sched.base.arguments import check_count, check_flags, check_text
 from rota.sched.base.errors import Conflict, UsageError
@@ -65,6 +65,18 @@ class Edited:
     dropped: tuple[str, ...] = ()
 
 
+class Paused(NamedTuple):
+    """Whether a queue or job is paused, by whom, when and why.
+
+    `by` is None if a scheduler has paused the job, because it could not compute the job's schedule.
+    """
+
+    paused: bool
+    by: str | None = None
+    at: str | None = None
+    reason: str | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class PauseResult:
     """The result of pausing or resuming a job or queue. `Held` is another name for this class.
@@ -75,7 +87,7 @@ class PauseResult:
         schedule.
     waits: whether the job waits for other jobs, its members.
     members: the number of members that were paused or resumed with the job. None if the request did not include them.
-    continues: the job runs once, and its attempt has begun or is on its way to a worker. The pause stops only later attempts.
+    continues: the job runs once, and its attempt has begun. The pause stops only later attempts.
     """
 
     id: str

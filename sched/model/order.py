@@ -91,7 +91,7 @@ class Head(NamedTuple):
         Code after a `ctx.transaction()` is `running`. None if the job has ended.
     since: the time of its death, or else of its latest begin. For a job without a run, the time of its submit.
         For a sleeping run, its scheduled time, because a loop of short sleeps would otherwise never look stuck.
-    paused_at: when the job or its queue was paused. None if neither is, or if the pause does not stop its next attempt.
+    paused_at: when the job or its queue was paused. None if neither is.
     queue: its queue. None if the job itself is paused.
     """
 

@@ -38,9 +38,5 @@ WAYS = {
 }
 
 
-def checked_again(*rules: Rule) -> list[str]:
-    """Returns the columns that mark the runs for which `begin` has to check any of these rules.
-
-    Other runs need no lookup.
-    """
-    return sorted({way.column for way in WAYS.values() if way.column and not way.skips.keys() >= {*rules}})
+CHECKED_AGAIN = sorted({way.column for way in WAYS.values() if way.column})
+"""The columns that mark the runs for which `begin` checks pauses, cancels and keys. A change finds all other runs itself."""

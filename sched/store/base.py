@@ -94,15 +94,15 @@ class BaseStore(Capabilities):
     def limits(self: Statements, change: LimitChange | None = None) -> Steps[list[Row]]:
         from rota.sched.model.limits import PauseLimit, ReportOutcomes
         from rota.sched.store.common.limits import change_limits
-        from rota.sched.store.common.limits.pauses import change_circuit, resume_keys
+        from rota.sched.store.common.limits.pauses import change_circuit, pause_limit
 
         if isinstance(change, ReportOutcomes) or (isinstance(change, PauseLimit) and change.key is not None):
             yield from change_circuit(self, change)
             return []
-        rows = yield from change_limits(self, change)
-        if isinstance(change, PauseLimit) and change.seconds == 0:
-            yield from resume_keys(self, change.name)
-        return rows
+        if isinstance(change, PauseLimit):
+            yield from pause_limit(self, change)
+            return []
+        return (yield from change_limits(self, change))
 
     def holds(self: Statements, key: RunKey, fence: int) -> Steps[bool]:
         from rota.sched.store.views import Filter

@@ -112,11 +112,10 @@ class OldDataNeverWins(Promise):
 
 
 class NothingPausedRuns(Promise):
-    """A published first attempt begins under the pause of its job, and any message under that of its queue. None does under a limit's."""
+    """No attempt begins under the pause of its job, queue or limit."""
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
-        self._begun: set[Run] = set()
         self._redriven: set[Run] = set()
 
     def published(self, run: Run) -> None:
@@ -130,9 +129,8 @@ class NothingPausedRuns(Promise):
 
     def began(self, run: Run, attempt: Attempt) -> None:
         asked = run in self._redriven or (run.extra and not run.backfilled)
-        again = run in self._begun or run.backfilled
-        expect(asked or not (again and run.job.paused), f"{run} began again, although it is paused")
-        self._begun.add(run)
+        expect(asked or not run.job.paused, f"{run} began, although it is paused")
+        expect(run.job.queue not in self.model.paused_queues, f"{run} began, although its queue is paused")
         for rule in self.model.rules(run.job):
             expect(not self.model.paused(rule, self.world.now), f"{run} began, although {rule} is paused")
 

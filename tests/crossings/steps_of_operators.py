@@ -185,6 +185,7 @@ def pause_queue(world: World, dice: Dice) -> None:
     world.say(f"pause queue {queue}")
     world.client.pause_queue(queue)
     world.model.paused_queues.add(queue)
+    world.model.pauses[f"queue:{queue}", None] = NEVER
 
 
 @step(1.5, always=True)
@@ -192,7 +193,7 @@ def resume_queue(world: World, dice: Dice) -> None:
     queue = dice.one(sorted(world.model.paused_queues))
     world.say(f"resume queue {queue}")
     world.client.resume_queue(queue)
-    world.model.paused_queues.remove(queue)
+    forget_pauses(world, (f"queue:{queue}", None))
 
 
 # Limits, as `rota limits` changes them.
@@ -233,6 +234,10 @@ def pause_limit(world: World, dice: Dice) -> None:
     (name, customer), seconds = some_scope(world, dice), dice.choice((None, 300))
     change_limit(world, PauseLimit(name, seconds, "ann", key=customer))
     world.model.pauses[name, customer] = NEVER if seconds is None else world.now + timedelta(seconds=seconds)
+    for queue in (
+        each["name"] for each in world.client.status().queues if (name, customer) == (f"queue:{each['name']}", None)
+    ):
+        (world.model.paused_queues.discard if seconds else world.model.paused_queues.add)(queue)
 
 
 @step(1, always=True)
@@ -242,5 +247,10 @@ def resume_limit(world: World, dice: Dice) -> None:
 
 def end_pause(world: World, scope: Scope) -> None:
     change_limit(world, PauseLimit(scope[0], 0, "ann", key=scope[1]))
+    forget_pauses(world, scope)
+
+
+def forget_pauses(world: World, scope: Scope) -> None:
+    world.model.paused_queues -= {queue for queue in world.model.paused_queues if scope == (f"queue:{queue}", None)}
     for other in [other for other in world.model.pauses if scope in {other, (other[0], None)}]:
         del world.model.pauses[other]

@@ -58,7 +58,7 @@ def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] =
         case "sleeping":
             found = [*_in_store(run, status, due=False), *_sleeping(run, status, steps)]
         case "held":
-            found = [*_in_store(run, status, due=True), *_refused(run), *_held(run)]
+            found = [*_in_store(run, status, due=True), *_refused(run), *_held(run, status)]
         case "retrying":
             found = _retrying(run, status, stopped=stopped)
         case "running":
@@ -121,12 +121,17 @@ def _paused(run: Row, job: Row | None) -> Iterator[Finding]:
         yield Finding("paused", facts, do("resume", target=short(run["job_id"])))
 
 
-def _held(run: Row) -> Iterator[Finding]:
+def _held(run: Row, status: StatusView) -> Iterator[Finding]:
     """A finding for each limit that holds a run back. If none does, the finding says that the run is about to start."""
     waits = run["waits"]
     if "all" in waits and not waits["all"] and is_paused(run):
         return
-    first, *others = (_limit(run, cause) for cause in waits.get("all") or [waits])
+    causes = waits.get("all") or [waits]
+    if queue_of(run["queue"], status).get("paused"):  # `_in_store` names that pause
+        causes = [each for each in causes if (each["limit"], each.get("kind")) != (f"queue:{run['queue']}", "paused")]
+    if not causes:
+        return
+    first, *others = (_limit(run, cause) for cause in causes)
     yield first.plus(say("runs_ahead", number=waits["ahead"])) if waits["ahead"] else first
     yield from others
 

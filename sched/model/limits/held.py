@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.sched.model.limits.gates import JOB
 from rota.sched.model.waits import NO_QUEUE as NO_QUEUE  # noqa: PLC0414
 
 if TYPE_CHECKING:
@@ -17,6 +18,10 @@ if TYPE_CHECKING:
 
 PAUSED_PREFIX = f'["{NO_QUEUE}",'
 """The limits of a paused run begin with this text."""
+
+
+AHEAD_SECONDS = 1.0
+"""A worker starts a run within this time after the store has begun it, or hands it back. A pause waits for that."""
 
 
 class HeldRun(NamedTuple):
@@ -52,22 +57,26 @@ def is_paused(run: Mapping[str, Any]) -> bool:
 
 def waits_for_resume(run: Mapping[str, Any]) -> bool:
     """Whether a live run is paused, or will be paused when its next attempt is due."""
-    return is_paused(run) or bool(run.get("paused_by") and run["state"] != "running" and not is_first_attempt(run))
+    return is_paused(run) or bool(run.get("paused_by") and run["state"] != "running")
 
 
-def is_first_attempt(run: Mapping[str, Any]) -> bool:
-    """Whether the first attempt of a run is on its way to a worker, or runs. A pause does not stop that attempt."""
-    if run["state"] == "running":
-        return not run["errors"] and run["attempt"] <= 1
-    return run["state"] == "waiting" and not (run["begun_at"] or run["lineage"])
+def pauses_at_once(run: Mapping[str, Any]) -> bool:
+    """Whether the pause of its job has to hold a run.
+
+    A store's `begin` looks for a pause only if the run has begun before, or was backfilled or redriven (`ways.py`).
+    """
+    if run["state"] == "held":
+        return not is_paused(run)
+    return run["state"] == "waiting" and not (run["begun_at"] or run["backfill"] or run["lineage"])
 
 
 def paused(run: Mapping[str, Any], by: str | None = None, at: str | None = None, reason: str | None = None) -> HeldRun:
-    """Returns the columns that pause a held run.
+    """Returns the columns that pause a run. A held run needs a gate, so one without limits gets that of its own job.
 
     Pass `by`, `at` and `reason` only if its job has no row to record them.
     """
-    return HeldRun(run["scheduled_for"], with_queue(run["limits"], NO_QUEUE), by, at, reason)
+    limits = run["limits"] or [run["queue"], [JOB + run["job_id"], ""]]
+    return HeldRun(run["scheduled_for"], with_queue(limits, NO_QUEUE), by, at, reason)
 
 
 def resumed(run: Mapping[str, Any]) -> HeldRun:

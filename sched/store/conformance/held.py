@@ -187,3 +187,41 @@ def test_the_pause_of_a_running_job_stops_its_retry(house: House) -> None:
     assert gate.claim() == []
     house.change(first.key.job_id, Resume(_ME))
     assert [retry.key for retry in gate.begin()] == [first.key]
+
+
+@pytest.mark.parametrize(
+    "fields", [{}, {"when": every(60)}, {"when": every(60, max_runs=1)}], ids=["once", "tick", "last"]
+)
+@pytest.mark.parametrize("queue", [False, True], ids=["job", "queue"])
+def test_a_pause_stops_a_first_attempt_whose_message_is_in_the_broker(
+    house: House, fields: dict[str, Any], *, queue: bool
+) -> None:
+    scheduler, worker, job = house.join(), house.join("worker"), house.job(**fields)
+    house.submit(job)
+    house.bed.pass_time(61)
+    (old,) = house.claim(scheduler)
+    target = job.queue if queue else job.id
+    assert not house.change(target, Pause(_ME, queue=queue)).continues
+    assert (house.begin(worker, old), house.claim(scheduler)) == ([], [])
+    assert house.change(target, Resume(_ME, queue=queue)).changed
+    (new,) = house.claim(scheduler) + house.claim(scheduler)
+    assert house.begin(worker, old) == []
+    assert [run.key for run in house.begin(worker, new)] == [(job.id, old.scheduled_for)]
+
+
+def test_the_pause_of_a_queue_is_the_pause_of_its_limit(house: House) -> None:
+    def paused() -> tuple[list[str], list[str]]:
+        queues, limits = house.run(house.store.status()).queues, house.run(house.store.limits())
+        return [q["paused_by"] for q in queues if q["paused"]], [q["paused_by"] for q in limits if q["paused_until"]]
+
+    house.submit(house.job())
+    house.change("mail", Pause(_ME, queue=True))
+    assert paused() == ([_ME], [_ME])
+    house.run(house.store.limits(PauseLimit("queue:mail", 0, "")))
+    assert paused() == ([], [])
+    house.run(house.store.limits(PauseLimit("queue:mail", None, "you")))
+    assert paused() == (["you"], ["you"])
+    house.run(house.store.limits(PauseLimit("queue:mail", 600, _ME)))
+    assert paused() == ([], [_ME])
+    assert house.change("mail", Resume(_ME, queue=True)).changed
+    assert paused() == ([], [])

@@ -26,8 +26,8 @@ _j, _r = t.job.c, t.run.c
 _PAUSED = sa.select(_j.id, _j.paused_at).where(_j.id.in_(KEYS), _j.paused_by.is_not(None))
 
 
-def lock_unpublished(store: Base, job_id: str) -> Steps[list[str]]:
-    runs = yield from store.lock_runs(sa.or_(_r.state == "held", _r.ready_at.is_not(None)), job=job_id)
+def lock_pending(store: Base, job_id: str) -> Steps[list[str]]:
+    runs = yield from store.lock_runs(_r.ended_at.is_(None), _r.state != "running", job=job_id)
     return [run.scheduled_for for run in runs]
 
 

@@ -79,8 +79,7 @@ def _heads() -> sa.Executable:
         else_=sa.func.coalesce(_j.created_at, _r.begun_at, _r.due_at),
     )
     stored = _r.ready_at.is_not(None) | (_r.state == "held")
-    stops = stored | (_r.state != "waiting") | _r.begun_at.is_not(None) | _r.lineage.is_not(None)
-    own = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), sa.case((stops, _r.paused_at)))
+    own = sa.func.coalesce(sa.case((_j.paused, _j.paused_at)), _r.paused_at)
     queue = sa.case((own.is_(None), sa.func.coalesce(_j.queue, sa.case((stored, _r.queue)))))
     paused = sa.func.coalesce(own, sa.select(q.paused_at).where(q.name == queue, q.paused).scalar_subquery())
     rows = keys.join(t.order_place, _p.job_id == first).outerjoin(t.job, _j.id == _p.job_id)

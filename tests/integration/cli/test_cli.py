@@ -632,23 +632,6 @@ def test_a_resume_of_a_limit_has_no_warning_if_it_ends_only_a_keys_pause_or_a_br
     assert ["was not paused" in rota("limits", "resume", "api").stderr for _ in range(2)] == [False, True]
 
 
-@pytest.mark.parametrize(
-    ("paused", "hint"),
-    [
-        ([""], "`rota limits resume queue:mail` ends that pause\n"),
-        (["--key=acme"], "`rota limits resume queue:mail --key KEY` resumes one"),
-        (["", "--key=acme"], "`rota limits resume queue:mail` ends that pause, and also resumes 1 paused key"),
-    ],
-)
-def test_a_resume_of_a_queue_or_of_its_limit_says_that_the_other_is_still_paused(rota, paused, hint):
-    for key in paused:
-        rota("limits", "pause", "queue:mail", *key.split())
-    assert hint in rota("resume", "--queue", "mail").stderr
-    rota("pause", "--queue", "mail")
-    assert "`rota resume --queue mail`" in rota("limits", "resume", "queue:mail").stderr
-    assert not rota("resume", "--queue", "mail").stderr
-
-
 def test_one_key_of_a_limit_can_be_paused_on_the_command_line(rota):
     rota("limits", "set", "queue:mail", "--running", "5")
     assert "1 key paused" in rota("limits", "pause", "queue:mail", "--key", "acme", "--reason", "unpaid").output

@@ -54,10 +54,8 @@ def test_the_warning_of_an_unknown_queue_needs_no_more_rights_than_the_list(rota
     assert rota("client", "dead", "--queue", "mial") == 0
 
 
-@pytest.mark.parametrize(
-    ("table", "command"), [("limits", "resume --queue mail"), ("expected", "limits resume queue:mail")]
-)
-def test_a_resume_succeeds_although_the_role_cannot_read_what_its_warning_needs(rota, store_url, table, command):
+def test_a_resume_succeeds_although_the_role_cannot_read_what_its_warning_needs(rota, store_url):
+    table, command = "expected", "limits resume queue:mail"
     with Client.open(store_url) as client, psycopg.connect(store_url, autocommit=True) as db:
         client.submit(send.call(n=1), queue="mail")
         assert rota("owner", *command.replace("resume", "pause").split()) == 0

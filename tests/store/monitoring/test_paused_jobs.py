@@ -43,7 +43,7 @@ def test_a_paused_job_is_listed_and_counted_in_each_state_of_its_run(place, clie
     client.pause(flow.id, by="ops", reason="audit")
     if state == "held":
         assert not flow.begins(after=601)
-    assert [run["state"] for run in client.runs()] == [state]
+    assert [run["state"] for run in client.runs()] == ["held" if state == "waiting" else state]
     (job,) = client.jobs(state="paused")
     assert (job["paused"], job["paused_by"], job["paused_reason"], job["schedule"]) == (True, "ops", "audit", None)
     assert job["next_run_at"] < "9999"

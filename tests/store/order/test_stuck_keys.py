@@ -165,16 +165,18 @@ def test_a_store_that_knows_only_blocked_keys_shows_those():
 
 
 @on_every_store
-def test_a_pause_is_not_blamed_for_a_run_that_is_on_its_way_to_a_worker(line, monkeypatch):
+def test_a_pause_is_blamed_for_a_run_that_was_on_its_way_to_a_worker(line, monkeypatch):
     monkeypatch.setattr(order, "SLOW_SECONDS", 0)
     for n in (1, 2):
         line.submit(n, order_key="k", queue="closed")
     assert line.house.claim(line.scheduler)
     line.client.pause_queue("closed")
-    assert stuck(line) == {"k": "queued"}
-    assert line.client.pause(line.jobs[1]).continues
-    assert stuck(line) == {"k": "queued"}
+    assert stuck(line) == {"k": "paused"}
+    assert not line.client.pause(line.jobs[1]).continues
     line.client.resume_queue("closed")
+    assert stuck(line) == {"k": "paused"}
+    line.client.resume(line.jobs[1])
+    assert line.house.claim(line.scheduler)
     assert [each.remedy.split()[1] for each in line.client.explain(line.jobs[2])] == ["worker"]
 
 

@@ -46,21 +46,21 @@ def test_a_held_run_on_postgres_is_listed_with_a_ready_at_as_in_released_version
     assert run["ready_at"] is not None
 
 
-def test_a_pause_that_races_with_admission_either_wins_or_says_that_the_attempt_continues(house):
+def test_a_pause_that_races_with_admission_stops_the_run_either_way(house):
     gate, jobs = held_jobs(house, 40)
     gate.change(PauseLimit("bank", 0, ""))
 
     def pause_all():
         with closing(house.store.link("pauses")) as link:
             for job in jobs:
-                if not (paused := link.run(house.store.change(job, Pause("ops")))).continues:
-                    yield paused.id
+                yield link.run(house.store.change(job, Pause("ops"))).continues
 
     with ThreadPoolExecutor(1) as pool:
         pausing, started = pool.submit(list, pause_all()), []
         while not pausing.done():
             started += house.claim(gate.scheduler, limit=1)
-    assert sorted([*pausing.result(), *(run.job_id for run in started)]) == sorted(jobs)
+    assert pausing.result() == [False] * len(jobs)
+    assert house.begin(house.join("worker"), *started) == []
     assert gate.claim() == []
 
 

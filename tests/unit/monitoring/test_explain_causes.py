@@ -84,7 +84,7 @@ def test_a_limit_is_not_blamed_for_the_backoff_before_a_retry(box, held):
     job = box.client.submit(fails_once.call(), queue="other").id
     box.advance("1m")
     change_limit(box, SetLimit("queue:other", running=1))
-    change_limit(box, PauseLimit("queue:other", None, ""))
+    change_limit(box, PauseLimit("queue:other", 86_400, ""))
     box.advance("2h")
     (first,), (retried,) = box.client.explain(held), box.client.explain(job)
     assert [(each.code, "since 2030-01-01 00:00" in each.text) for each in (first, retried)] == [

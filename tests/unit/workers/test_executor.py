@@ -249,3 +249,17 @@ def test_a_thread_that_outlives_the_event_loop_ends_quietly(monkeypatch):
     gate.set()
     thread.join(BOUND)
     assert (thread.is_alive(), errors) == (False, [])
+
+
+async def test_only_attempts_that_have_waited_too_long_for_a_thread_are_taken_back():
+    async with Bench() as bench:
+        bench.executor.isolated, gate = SimpleNamespace(waiting=set()), threading.Event()
+        attempts = [Attempt(lambda: gate.wait(BOUND)) for _ in range(THREADS + 2)]
+        for attempt in attempts:
+            attempt.began = 2.0 if attempt is attempts[-1] else 0.0
+        bench.executor.submit(attempts)
+        await until_async(lambda: all(each.started for each in attempts[:THREADS]))
+        assert bench.executor.waiting_since(1.0) == [attempts[-2]]
+        gate.set()
+        await bench.ended(THREADS + 1)
+        assert not attempts[-2].started

@@ -46,6 +46,7 @@ class Bench:
             submit=self.submitted.extend,
             abandon=self.abandoned.append,
             unstarted=list,
+            waiting_since=lambda _: [],
             close=lambda: None,
             works=self.working.__contains__,
         )
@@ -528,3 +529,12 @@ async def test_an_error_without_a_text_does_not_stop_the_ends_of_its_batch():
     bench.attempt.handler.retry = Retry()
     bench.pipeline._judge([(bench.attempt, None, MuteError())])
     assert [end.kind for _, end in bench.pipeline._outbox] == ["retry"]
+
+
+async def test_a_run_that_began_ahead_and_finds_no_thread_is_handed_back_because_it_may_be_paused():
+    bench = Bench()
+    bench.pipeline.slots.fill([a_delivered_attempt() for _ in range(4)])
+    bench.pipeline.executor.waiting_since = lambda _: [each for each in bench.submitted if each.ownership == "owned"]
+    bench.pipeline._execute({bench.delivered.key: bench.delivered}, [bench.attempt.run])
+    await until_async(lambda: bench.pipeline._outbox)
+    assert [(end.key, end.kind) for _, end in bench.pipeline._outbox] == [(bench.delivered.key, "release")]

@@ -10,11 +10,13 @@ from rota.sched.base.errors import Conflict, NotFound
 from rota.sched.base.ids import RunKey, check_name, key_or_run
 from rota.sched.model import edits
 from rota.sched.model.dead import DeadFilter
-from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, PauseResult, Resume, Trigger, Update
-from rota.sched.store.common.changes.locked_job import LockedJob, note_declared, set_pause
-from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
+from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, Paused, PauseResult, Resume, Trigger, Update
+from rota.sched.model.limits import PauseLimit
+from rota.sched.store.common.changes.locked_job import LockedJob, note_declared
+from rota.sched.store.common.changes.statements import Changing, StoredJob
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits.held import pause_runs, take_back
+from rota.sched.store.common.limits.pauses import pause_limit
 from rota.sched.store.common.needs.graph import Edges, pass_on_end
 from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.views import Filter
@@ -28,10 +30,11 @@ __all__ = ["Changing", "Paused", "StoredJob", "carry_out", "discard_if_blocking"
 def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
     """Applies a change to the job, run or queue `target`."""
     if isinstance(change, Pause | Resume) and change.queue:
-        result = yield from set_pause(store, check_name(target, "queue"), change)
-        if result is None:
+        yield from store.lock_turns()
+        if not (yield from store.lock_pause(check_name(target, "queue"), queue=True)):
             raise (yield from store.no_such_queue(target))
-        return result
+        seconds = None if isinstance(change, Pause) else 0
+        return (yield from pause_limit(store, PauseLimit(f"queue:{target}", seconds, change.by, change.reason)))
     is_key = change.sender is None and key_or_run(target) and (yield from _has_key(store, target))
     name, tick_of_run = (target, None) if is_key else edits.split_target(target, change)
     job_id = yield from find_job(store, name, change.sender)

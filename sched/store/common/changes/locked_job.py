@@ -22,6 +22,7 @@ from rota.sched.model.edits import (
     Definition,
     Edited,
     Pause,
+    Paused,
     PauseResult,
     Resume,
     Trigger,
@@ -32,7 +33,6 @@ from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import stored_text
 from rota.sched.model.waits import due_waits_for
-from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.older_members import refuse_new_features
 from rota.sched.store.common.receipts import lock_receipt, write_receipt
@@ -42,6 +42,7 @@ from rota.sched.timing.recompute import zone_mark
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
+    from rota.sched.store.common.changes.statements import Changing, StoredJob
     from rota.sched.store.common.needs.graph import Edges
     from rota.sched.store.transaction import Steps
     from rota.sched.timing.schedule import When
@@ -67,18 +68,17 @@ def note_declared(store: Changing, job_id: str, row: StoredJob, *, cancelled: bo
     return memory
 
 
-def set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[PauseResult | None]:
-    """Pauses or resumes a queue or job. None if it does not exist. A second pause changes nothing."""
-    found = yield from store.lock_pause(name, queue=change.queue)
-    if found is None:
-        return None
+def _set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[PauseResult]:
+    """Pauses or resumes a locked job. A second pause changes nothing."""
+    found = yield from store.lock_pause(name, queue=False)
+    assert found is not None
     now, old = found
     if isinstance(change, Pause):
         state = old if old.paused and old.by else Paused(True, change.by, rfc3339(now), change.reason or None)
     else:
         state = Paused(False) if old.paused else old
     if state is not old:
-        yield from store.write_pause(name, state, queue=change.queue)
+        yield from store.write_pause(name, state, queue=False)
     return PauseResult(name, state.paused, state is not old, state.by, state.at, state.reason)
 
 
@@ -153,8 +153,7 @@ class LockedJob:
     def _pause(self, change: Pause | Resume) -> Steps[PauseResult]:
         graph, waits = cast("Edges", self.store), bool(self.old.policy.needs)
         whole = waits and isinstance(change, Resume) and (yield from graph.paused_with_members([self.id]))
-        state = yield from set_pause(self.store, self.id, change)
-        assert state is not None
+        state = yield from _set_pause(self.store, self.id, change)
         if waits and state.paused and change.members:
             yield from graph.note_members_paused(self.id)
         if state.changed:

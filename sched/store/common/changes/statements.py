@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from rota.sched.model.edits import (
         Cancel,
         Cancelled,
+        Paused,
     )
     from rota.sched.model.names import HandlerRow
     from rota.sched.model.planning import TickPlan
@@ -51,18 +52,6 @@ class StoredJob(NamedTuple):
     missed: int | None
     paused_reason: str | None = None
     ahead: list[datetime] | None = None
-
-
-class Paused(NamedTuple):
-    """Whether a queue or job is paused, by whom, when and why.
-
-    `by` is None if a scheduler has paused the job, because it could not compute the job's schedule.
-    """
-
-    paused: bool
-    by: str | None = None
-    at: str | None = None
-    reason: str | None = None
 
 
 class Changing(Finding, Holding, Declarations, Needs, MemberFigures, Protocol):
@@ -102,6 +91,9 @@ class Changing(Finding, Holding, Declarations, Needs, MemberFigures, Protocol):
 
     def wake(self, job_id: str, *, at_once: bool) -> Steps[None]:
         """Wakes a scheduler for a changed job. Without `at_once`, only if it would sleep past the job's due time."""
+
+    def lock_turns(self) -> Steps[datetime]:
+        """Waits until no other transaction changes limits or starts held runs."""
 
     def lock_pause(self, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
         """Locks a queue or job. Returns the store's time, and whether it is paused. None if it does not exist."""

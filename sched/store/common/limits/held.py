@@ -9,8 +9,8 @@ job is due, a scheduler replaces its row in `job` by a run.
 | belongs to a schedule | it is paused with the schedule | it gets the new definition, unless it has begun before |
 | is any other run, such as a retry | it records the pause itself | refused |
 
-If a job no longer has a row in `job`, the store also records the pause on its live runs that are not held. Such a run
-becomes held when its next attempt would start.
+If a job no longer has a row in `job`, the store also records the pause on its other live runs. A pause holds a run that
+waits for its first attempt at once, which invalidates its message. Any other run becomes held when its next attempt would start.
 
 Each function locks the runs first. So a scheduler either has started a run before the change, or sees the change.
 """
@@ -46,16 +46,16 @@ class Holding(HeldChanges, Protocol):
         """Lists jobs or runs as `find` does. The filter's `job` is a full id."""
 
 
-def _unpublished(store: Holding, job_id: str) -> Steps[list[Row]]:
-    """Locks and reads the runs of a job that are held, or wait for a scheduler to publish them."""
-    ticks = set((yield from store.lock_unpublished(job_id)))
+def _pending(store: Holding, job_id: str) -> Steps[list[Row]]:
+    """Locks and reads the runs of a job that are not running."""
+    ticks = set((yield from store.lock_pending(job_id)))
     runs = (yield from store.rows("run", Filter(job=job_id, limit=None))) if ticks else []
     return [run for run in runs if run["scheduled_for"] in ticks]
 
 
 def take_back(store: Holding, job_id: str) -> Steps[bool]:
     """Turns the run of a one-off job into a job again, if it has never begun. Returns whether it did."""
-    runs = yield from _unpublished(store, job_id)
+    runs = yield from _pending(store, job_id)
     if len(runs) != 1 or not held.is_untouched(runs[0]) or held.is_paused(runs[0]) or runs[0].get("paused_by"):
         return False
     if (yield from _is_tick(store, runs[0])):
@@ -87,37 +87,32 @@ def pause_runs(store: Holding, job_id: str, change: Pause | Resume) -> Steps[Pau
     """
     if not isinstance(change, Pause):
         noted = yield from store.note_pause(job_id, None)  # first, so that no run gets paused after the read below
-        runs = [run for run in (yield from _unpublished(store, job_id)) if run["state"] == "held"]
+        runs = [run for run in (yield from _pending(store, job_id)) if run["state"] == "held"]
         paused = [run for run in runs if held.is_paused(run)]
         yield from store.write_held(job_id, [held.resumed(run) for run in paused])
         return PauseResult(job_id, paused=False, changed=noted or bool(paused)) if noted or runs else None
-    going = [
-        run for run in (yield from _unpublished(store, job_id)) if run["state"] == "held" and not held.is_paused(run)
-    ]
+    going = [run for run in (yield from _pending(store, job_id)) if held.pauses_at_once(run)]
     runs = yield from store.rows("run", Filter(job=job_id, limit=None))
     earlier = [(run["paused_by"], run["paused_at"], run["paused_reason"]) for run in runs if run.get("paused_by")]
     who = earlier[0] if earlier else (change.by, rfc3339((yield from store.clock())), change.reason or None)
     noted = yield from store.note_pause(job_id, who)
     yield from store.write_held(job_id, [held.paused(run, *who) for run in going])
     changed = bool(going) or (noted and not earlier)
-    continues = any(run["state"] == "running" or held.is_first_attempt(run) for run in runs)
+    continues = any(run["state"] == "running" for run in runs)
     if changed or earlier or any(map(held.is_paused, runs)):
         return PauseResult(job_id, True, changed, who[0], who[1], who[2], continues=continues)
     return None
 
 
 def pause_ticks(store: Holding, job_id: str) -> Steps[None]:
-    """Pauses the held runs of a locked schedule.
-
-    A run that becomes held later is paused when a scheduler would start it.
-    """
-    runs = yield from _unpublished(store, job_id)
-    yield from store.write_held(job_id, [held.paused(run) for run in runs if run["state"] == "held"])
+    """Pauses the runs of a locked schedule. A retry is paused when it would start."""
+    runs = yield from _pending(store, job_id)
+    yield from store.write_held(job_id, [held.paused(run) for run in runs if held.pauses_at_once(run)])
 
 
 def resume_ticks(store: Holding, job_id: str) -> Steps[None]:
     """Resumes the held runs of a locked schedule."""
-    runs = yield from _unpublished(store, job_id)
+    runs = yield from _pending(store, job_id)
     yield from store.write_held(job_id, [held.resumed(run) for run in runs if held.is_paused(run)])
 
 
@@ -127,7 +122,7 @@ def revise_ticks(store: Holding, job_id: str, settled: Sequence[datetime]) -> St
     settled: the ticks that the update itself has turned into runs of the old definition.
     """
     old = set(map(rfc3339, settled))
-    runs = [run for run in (yield from _unpublished(store, job_id)) if run["limits"]]
+    runs = [run for run in (yield from _pending(store, job_id)) if run["limits"]]
     runs = [run for run in runs if held.is_untouched(run) and run["scheduled_for"] not in old]
     if runs:
         yield from store.inherit(job_id, [run["scheduled_for"] for run in runs])

@@ -1,4 +1,4 @@
-"""Stores the pauses of single keys of a limit, and the outcomes that workers report for circuit breakers.
+"""Stores the pauses of limits, of queues and of single keys, and the outcomes that workers report for circuit breakers.
 
 A *key* is a value such as a customer id. A key that has failed or is paused has a row of its own among the limits.
 `rota.sched.model.limits.circuit` has the rules.
@@ -8,14 +8,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.durations import rfc3339
+from rota.sched.model.edits import Paused, PauseResult
 from rota.sched.model.limits import PauseLimit, ReportOutcomes, StoredLimit, changed, without_keys
 from rota.sched.model.limits.circuit import KEY_ROW, circuit_of, key_row
 from rota.sched.model.limits.gates import SWEPT
 from rota.sched.model.limits.groups import gates_in
-from rota.sched.store.common.limits import Limiting
+from rota.sched.store.common.limits import Limiting, change_limits
 from rota.sched.store.common.limits.renew_gates import store_limits
 
 if TYPE_CHECKING:
@@ -98,6 +99,27 @@ def _key_rows(store: Pausing, name: str) -> Steps[list[StoredLimit]]:
     return [row for row in known.values() if row.name.startswith(KEY_ROW) and row.own["limit"] == name]
 
 
-def resume_keys(store: Pausing, name: str) -> Steps[None]:
-    """Deletes the rows of all keys of a limit."""
-    yield from store.write_limits({row.name: StoredLimit(row.name) for row in (yield from _key_rows(store, name))})
+def pause_limit(store: Any, change: PauseLimit) -> Steps[PauseResult]:
+    """Pauses or resumes a whole limit. A resume also deletes the rows of its keys.
+
+    The pause of a queue is the pause of its limit `queue:NAME`. If that pause has no end, the queue's row repeats it. Schedulers then
+    leave the queue's jobs unclaimed, and lists and events read the pause there.
+    """
+    now, name = (yield from store.lock_turns()), change.name
+    limit = (yield from store.named_limits([name])).get(name, StoredLimit(name))
+    queue = name.removeprefix("queue:")
+    found = (yield from store.lock_pause(queue, queue=True)) if queue != name else None
+    old = new = found[1] if found else Paused(False)
+    if change.seconds is None and old.paused:
+        change = replace(change, by=str(old.by), reason=old.reason)
+    elif change.seconds is None:
+        new = Paused(True, change.by, rfc3339(now), change.reason or None)
+    elif not change.extend:
+        new = Paused(False)
+    if found and new != old:
+        yield from store.write_pause(queue, new, queue=True)
+    yield from change_limits(store, change)
+    if change.seconds == 0:
+        yield from store.write_limits({row.name: StoredLimit(row.name) for row in (yield from _key_rows(store, name))})
+    ended = change.seconds == 0 and circuit_of(limit, None, dict(limit.state), now).paused
+    return PauseResult(queue, new.paused, new != old or ended, new.by, new.at, new.reason)

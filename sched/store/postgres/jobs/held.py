@@ -19,10 +19,9 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import Dispatch
     from rota.sched.model.limits.held import HeldRun
 
-# This waits for a scheduler that is starting a held run, and then leaves that run out. Later admissions skip the locked
-# runs.
-LOCK_UNPUBLISHED = f"""
-select {tick("scheduled_for")} from rota.run where job_id = %(id)s and ready_at is not null order by scheduled_for for update
+# This waits for a worker that is beginning a run, and then leaves that run out. Schedulers and workers skip the locked runs.
+LOCK_PENDING = f"""
+select {tick("scheduled_for")} from rota.run where job_id = %(id)s and state <> 'running' order by scheduled_for for update
 """
 
 # Turns a run back into a job. The trigger of the event `job.submitted` skips rows whose `changes` is not null, so this
@@ -36,7 +35,7 @@ select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_
 # Pauses or resumes held runs. With `again`, a run is no longer held, and a scheduler checks its limits again. Such a run
 # gets `claimed_at` set to now, because the search for stuck runs skips old claims (ALIVE in fragments.py).
 WRITE_HELD = f"""
-update rota.run r set limits = x.limits, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
+update rota.run r set limits = x.limits, dispatch = 0, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
   state = case when x.again then 'waiting' else 'held' end,
   ready_at = case when x.again then clock_timestamp() else {HELD} end,
   claimed_at = case when x.again then clock_timestamp() else r.claimed_at end
@@ -96,8 +95,8 @@ from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for
 """
 
 
-def lock_unpublished(job_id: str) -> Steps[list[str]]:
-    return [at for (at,) in (yield Query(LOCK_UNPUBLISHED, {"id": job_id}))]
+def lock_pending(job_id: str) -> Steps[list[str]]:
+    return [at for (at,) in (yield Query(LOCK_PENDING, {"id": job_id}))]
 
 
 def unclaim(job_id: str, tick: str) -> Steps[None]:

@@ -154,8 +154,7 @@ cross join lateral ({_FIRST}) p cross join lateral (
   from rota.job where id = p.job_id
   union all select case when {run_waits_for("turn")} then 'behind' else {SHOWN_STATE} end, due_at,
     case when {SHOWN_STATE} = '{SLEEPING}' then scheduled_for else coalesce(begun_at, due_at) end,
-    case when state = 'waiting' and ready_at is null and begun_at is null and lineage is null then null
-      else coalesce(paused_at, {NOTED.format("r", "paused_at")}) end,
+    coalesce(paused_at, {NOTED.format("r", "paused_at")}),
     case when ready_at is not null then queue end from rota.run r where job_id = p.job_id
   union all select 'dead', due_at, died_at, null, queue from rota.dead where job_id = p.job_id
   union all select 'running', due_at, begun_at, null, queue from rota.history where job_id = p.job_id and goes_on and {RESULT_MAY_COME}
