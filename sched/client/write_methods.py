@@ -242,7 +242,7 @@ class WriteMethods(Base):
     def pause(
         self, target: str | JobRef, *, members: bool = False, by: str | None = None, reason: str | None = None
     ) -> Plan[PauseResult]:
-        """Pauses a job, with its retries and its runs that a limit holds. A first attempt that the broker already has continues.
+        """Pauses a job. No attempt of it starts after this call has returned. A running attempt continues.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
@@ -352,18 +352,19 @@ class WriteMethods(Base):
 
     @request
     def pause_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
-        """Pauses a queue, including jobs that are submitted later. Runs that the broker already has continue.
+        """Pauses a queue, including jobs that are submitted later. No attempt starts after this call has returned.
 
-        The pause takes effect within seconds.
+        This pauses the limit `queue:NAME`, as `rota limits pause` does. Running attempts continue.
 
         Args:
             queue: the name of the queue.
             by: the name of the user who pauses it. Default: the name of this client.
             reason: the reason, as `rota status` shows it.
         """
+        from rota.sched.client.members import pausing_queue
         from rota.sched.model.edits import Pause
 
-        return (yield from plans.single(self.store.change(queue, Pause(self._by(by), reason, queue=True))))
+        return (yield from pausing_queue(self.store, queue, Pause(self._by(by), reason, queue=True)))
 
     @request
     def resume_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:

@@ -69,10 +69,10 @@ class HeldChanges(Protocol):
     Such a run is *held*. If a store lacks these statements, users can only cancel a held run.
     """
 
-    def lock_unpublished(self, job_id: str) -> Steps[list[str]]:
-        """Locks the runs of a job that are held or wait to be published (`ready_at` is set), and returns their ticks.
+    def lock_pending(self, job_id: str) -> Steps[list[str]]:
+        """Locks the live runs of a job that are not running, and returns their ticks.
 
-        Waits for a scheduler that is starting them.
+        Waits for a scheduler or worker that is starting them.
         """
         yield from ()
         return []

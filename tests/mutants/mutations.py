@@ -907,7 +907,7 @@ MUTATIONS = (
     Mutation(
         "a-replaced-job-begins-again",
         0,
-        (Edit(WORKING, "or not ({IS_STOPPED} or {IS_NOTED}))", "or not ({IS_NOTED}))"),),
+        (Edit(WORKING, "or not ({IS_STOPPED} or {IS_NOTED} or ", "or not ({IS_NOTED} or "),),
         (
             "tests/store/limits/test_start_rules_table.py::test_a_replacement_that_commits_after_a_hand_back_stops_the_run",
         ),
@@ -1025,8 +1025,8 @@ MUTATIONS = (
         (
             Edit(
                 "sched/client/explain/live.py",
-                "*_in_store(run, status, due=True), *_refused(run), *_held(run)]",
-                "*_held(run)]",
+                "*_in_store(run, status, due=True), *_refused(run), *_held(run, status)]",
+                "*_held(run, status)]",
             ),
         ),
         (f"{CROSSINGS}[118]",),

@@ -108,6 +108,18 @@ class Executor:
         """Removes and returns the attempts that no thread has started yet."""
         return list(iter(self._next, None))
 
+    def waiting_since(self, before: float) -> list[Attempt]:
+        """Removes and returns the attempts that began before this time, and still wait for a thread or a process."""
+        found = [attempt for attempt in self.isolated.waiting if attempt.began < before]
+        for attempt in found:
+            self.abandon(attempt)
+        for attempt in self._todo.copy():
+            if attempt.began < before:
+                with suppress(ValueError):  # a thread has just taken it
+                    self._todo.remove(attempt)
+                    found.append(attempt)
+        return found
+
     def works(self, attempt: Attempt) -> bool:
         """Whether any code of an attempt is running: its thread, its task, its process, or a thread that it has used."""
         task = self._tasks.get(attempt)

@@ -93,6 +93,8 @@ class Isolated:
     metrics: ProcessMetrics | None = None
 
     def __post_init__(self) -> None:
+        self.waiting: set[Attempt] = set()
+        """The attempts that wait because all processes are busy."""
         self._room = asyncio.Semaphore(self.settings.concurrency)
         self._idle: list[_Child] = []
         self._waiting: dict[asyncio.Future[_Child | BaseException], float] = {}
@@ -116,9 +118,14 @@ class Isolated:
         Raises TimeoutError, ProcessDied and CannotStart. If this raises or is cancelled while the handler is running, the process
         is already dead at that point, so the handler cannot continue unnoticed.
         """
-        async with self._room:
-            while (end := await self._run_in(await self._take(), attempt)) is None:
-                pass
+        self.waiting.add(attempt)
+        try:
+            async with self._room:
+                self.waiting.remove(attempt)
+                while (end := await self._run_in(await self._take(), attempt)) is None:
+                    pass
+        finally:
+            self.waiting.discard(attempt)
         if "failed" in end:
             raise CannotStart(end["failed"])
         sentry_scopes.adopt(end["sentry"])

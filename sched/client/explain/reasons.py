@@ -102,7 +102,7 @@ FACTS = {
     "starts_again": "It starts again, because {message}.",
     # Held runs.
     "job_is_paused": "{run:The} waits, because its job is paused.",
-    "attempt_continues": "The attempt that a worker or the broker already has continues, but no retry starts until the job is resumed.",
+    "attempt_continues": "The running attempt continues, but no retry starts until the job is resumed.",
     "run_overlaps": "{run:The} waits until another run of this job has ended.",
     "replaced_has_ended": "{run:The} waits for its turn. The job that it replaces has ended.",
     "replaces": "{run:The} waits for the job that it replaces to finish its current attempt.",

@@ -159,7 +159,7 @@ class PostgresStore(Base):
     write_pause = staticmethod(changes.write_pause)
 
     note_pause = staticmethod(held.note_pause)
-    lock_unpublished = staticmethod(held.lock_unpublished)
+    lock_pending = staticmethod(held.lock_pending)
     unclaim = staticmethod(held.unclaim)
     write_held = staticmethod(held.write_held)
     inherit = staticmethod(held.inherit)

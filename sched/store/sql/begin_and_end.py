@@ -14,7 +14,7 @@ from rota.sched.model.limits.groups import gates_in
 from rota.sched.model.limits.pace import MOMENT, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.model.states import SUSPECT_LOSSES
-from rota.sched.model.ways import checked_again
+from rota.sched.model.ways import CHECKED_AGAIN
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.held import hold_paused
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
     from rota.sched.store.sql.base import Base
-
-_MAY_BE_PAUSED = checked_again("pause")
 
 
 @transaction()
@@ -59,7 +57,7 @@ def begin(  # noqa: PLR0913 - as the protocol says
             unknown.append((run, dispatch))
         elif run.may_begin(dispatch, now):
             ready.append((yield from _with_checkpoint(run)))
-    paused = yield from hold_paused([run for run in ready if _may_be_paused(run)])
+    paused = yield from hold_paused([run for run in ready if any(getattr(run, name) for name in CHECKED_AGAIN)])
     runs |= paused
     apart = {run.key for run in ready if run.losses >= SUSPECT_LOSSES and not suspects and run.key not in paused}
     ready = [run for run in ready if run.key not in apart]
@@ -91,15 +89,6 @@ def _with_steps(ids: Sequence[str]) -> Steps[set[RunKey]]:
     """The runs of these jobs that have stored steps."""
     keys = sa.select(t.step.c.job_id, t.step.c.scheduled_for).where(t.step.c.job_id.in_(ids)).distinct()
     return set(map(RunKey._make, (yield Query(keys)))) if ids else set()
-
-
-def _may_be_paused(run: Run) -> bool:
-    """Whether `begin` has to check the run for a pause.
-
-    A pause is recorded on the job, or on the run itself (`paused_by`) if the job has no row any more. A redrive clears
-    `paused_by`. So if a redriven run (one with a `lineage`) has a `paused_by`, it was paused after the redrive.
-    """
-    return any(getattr(run, name) for name in _MAY_BE_PAUSED) or bool(run.lineage and run.paused_by)
 
 
 def _count_starts(store: Base, runs: Iterable[Run]) -> Steps[tuple[Collection[RunKey], dict[RunKey, float]]]:

@@ -135,7 +135,7 @@ class SqlStore(Base):
     write_pause = changes.write_pause
 
     note_pause = held.note_pause
-    lock_unpublished = held.lock_unpublished
+    lock_pending = held.lock_pending
     unclaim = held.unclaim
     write_held = held.write_held
     inherit = held.inherit

@@ -22,7 +22,7 @@ from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.policy import to_columns
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle
-from rota.sched.model.ways import checked_again
+from rota.sched.model.ways import CHECKED_AGAIN
 from rota.sched.store.postgres.create_history_days import TODAY_TABLE
 from rota.sched.store.postgres.fragments import (
     DEAD,
@@ -84,8 +84,7 @@ _MAY_BEGIN = f"""{SAME_RUN} and r.dispatch = x.dispatch
     and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
     and (r.expires_at is null or r.expires_at > clock_timestamp())
     and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
-    and (num_nonnulls({columns(checked_again("cancel", "key"), "r")}) = 0 or not ({IS_STOPPED} or {IS_NOTED}))
-    and (num_nonnulls({columns(checked_again("pause"), "r")}) = 0 or not ({IS_PAUSED}))
+    and (num_nonnulls({columns(CHECKED_AGAIN, "r")}) = 0 or not ({IS_STOPPED} or {IS_NOTED} or {IS_PAUSED}))
     and {FREE}"""
 _PACED = "(r.paced and r.limits is not null)"
 _SUSPECT = f"(r.losses >= {SUSPECT_LOSSES} and not %(suspects)s)"
