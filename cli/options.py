@@ -192,7 +192,7 @@ DEFINITION = {
     "at": text("Run once, at this time: RFC 3339 with an offset, or without one and with --tz.", "T"),
     "after": text("Run once, after this delay: 90s, 5m, 26h.", "D", "--in"),
     "cron": text("Run on this cron expression.", "EXPR"),
-    "tz": text("IANA time zone of --cron (default: UTC) or of --at.", "ZONE"),
+    "tz": text("IANA time zone of --cron (default: UTC), of --at, or of --every with whole days.", "ZONE"),
     "every": text("Run at this interval: 30s, 5m, 26h.", "D"),
     "misfire": text(f"Which missed ticks run after an outage: {misfires()}.", "POLICY"),
     "overlap": text("Action if an earlier run of the job has not ended: allow, skip, wait or cancel_other.", "POLICY"),

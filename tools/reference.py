@@ -215,10 +215,7 @@ Rota reads its settings from environment variables. Many have an option of the s
 `rota scheduler --lease 30s` overrides `ROTA_LEASE`. `rota config` prints the effective settings, without passwords.
 Durations have [several forms](../explanation/time.md#durations-and-times-as-text).
 
-An empty variable counts as not set, except where its default would delete something:
-
-- A scheduler refuses an empty `ROTA_HISTORY_KEEP`.
-- `rota parked drop` with `--all` or `--reason` refuses an empty `ROTA_NAMESPACE`.
+An empty variable counts as not set. But `rota parked drop` with `--all` or `--reason` refuses an empty `ROTA_NAMESPACE`.
 
 In URLs, escape special characters of user names and passwords: `@` is `%40`, `/` is `%2F`, `#` is `%23`, `%` is `%25`. Prefer
 variables to `--store` and `--broker`, because other users of a host can usually read the arguments of a running command.
@@ -236,7 +233,7 @@ def settings_page() -> Iterator[str]:
             duration_text(each.default)
             if isinstance(each.default, float)
             else str(each.default)
-            if each.default != ()
+            if each.default not in ((), None)
             else ""
         )
         found.append((f"`ROTA_{each.name.upper()}`", f"`{default}`" if default else "", meanings[each.name]))

@@ -30,11 +30,13 @@ from rota.sched.timing.zones import instant_in, zone, zone_source
     "rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris --count 3",
     "rota preview '30 2 * * *' --tz Europe/Paris --around-dst",
     "rota preview '*/10 * * * *' --outage 1d --catchup-limit 20",
+    "rota preview --every 2w --start '2030-01-07 09:00 Europe/Paris'",
     "rota preview --batch crons.jsonl",
     options={
         "after": text("Start after this time (RFC 3339, or a date). Default: now.", "T"),
         "batch": text("Read expressions from a file of JSON lines with expr, tz and after. - is stdin.", "FILE"),
         **ENCODING,
+        "every": text("Preview this interval instead of a cron expression.", "D"),
         **{name: DEFINITION[name] for name in ("tz", "dst_gap", "dst_overlap", "start", "end", "exclude", "max_runs")},
         "jitter": text("Also print the due times with this jitter. Needs --job.", "D"),
         "job": text("The full id of the job for --jitter.", "ID"),
@@ -50,21 +52,24 @@ def preview(
     count: Annotated[int, typer.Option(metavar="N", min=1, max=1000, help="The number of fire times to print.")] = 5,
     **how: Any,
 ) -> None:
-    """Print the next times at which a cron expression fires.
+    """Print the next times at which a cron expression or an interval fires.
 
     The times are local and in UTC, with a note if a clock change affects them. This command needs no store.
 
     With --batch, options such as --tz and --after apply to each line that does not set the same key itself.
     """
-    if (expr is None) == (batch is None):
-        raise UsageError("give an expression, or --batch FILE: rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris")
+    if sum(each is not None for each in (expr, batch, how.get("every"))) != 1:
+        raise UsageError(
+            "give an expression, --every or --batch FILE: rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris"
+        )
+    every = how.pop("every")  # `given` takes `after` for a submit's delay, which excludes an interval
     options = {name: value for name, value in given(how).items() if value is not None}
     if batch is not None:
         answer_batch(batch, count, encoding, **options)
     elif encoding is not None:
         raise UsageError("--encoding works only with --batch: leave it out")
     else:
-        show_schedule(count, cron=expr, **options)
+        show_schedule(count, cron=expr, every=every, **options)
 
 
 def show_schedule(
@@ -81,7 +86,7 @@ def show_schedule(
         raise UsageError("--jitter and --job belong together, because jitter depends on the job's id: give both")
     if "jitter" in policies and (outage is not None or around_dst):
         raise UsageError("--outage and --around-dst show ticks without jitter: leave out --jitter and --job")
-    schedule = Schedule(**policies)
+    schedule = Schedule(**policies).in_local_time(None if "tz" in policies else policies.get("start"))
     begin = datetime.now(UTC) if after is None else instant_in(after, "after", schedule.tz)
     if outage is not None:
         _show_outage(schedule, begin, seconds(outage, "--outage"))

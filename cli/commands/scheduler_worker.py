@@ -79,7 +79,9 @@ def migrate(store: str | None, *, sql: bool) -> None:
         "reconcile_after": text(
             "Check for a lost message if a run has not started after this time. Default: 120s.", "D"
         ),
-        "history_keep": text("Time to keep ended runs after the end of their day (UTC). Default: 14d.", "D"),
+        "history_keep": text(
+            "Time to keep ended runs after the end of their day (UTC). Default: the stored value, at first 14d.", "D"
+        ),
         "history_days": text("Deprecated: use --history-keep.", "N"),
     },
 )

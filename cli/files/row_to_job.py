@@ -121,7 +121,8 @@ class RowJobs:
         # The command's time, zone and policy are left out of the content. So a second try with `--at "$(date ...)"` or
         # another `--tz` derives the same keys.
         time = {"tz": "UTC"} | {each: own[each] for each in own if each in {*KINDS, "tz", "start", "end"}}
-        own_time = self._defined(json.dumps(time))[0].to_json() if timed else None
+        own_when = self._defined(json.dumps(time))[0] if timed else None
+        own_time = own_when and (own_when.as_given() if isinstance(own_when, Schedule) else own_when).to_json()
         content = [handler.name, self._values(name, args), rest.get("tenant"), own_time]
         content += [own["order_key"]] if "order_key" in own else []
         return Call(handler.name, args, handler.queue), when, rest | policy, content

@@ -39,6 +39,8 @@ def schedule(job: Row) -> str:
     if not stored:
         return ""
     try:
+        if stored.get("local"):
+            return f"every {stored['every'] / 86_400:g}d {stored['tz']}"
         return f"{stored['cron']} {stored.get('tz', 'UTC')}" if stored.get("cron") else f"every {stored['every']:g} s"
     except (AttributeError, LookupError, TypeError, ValueError):  # the row was edited by hand
         return f"{stored!s:.100}"
@@ -47,7 +49,9 @@ def schedule(job: Row) -> str:
 def policies(job: Row) -> str:
     """Describes the policies of a schedule that differ from the defaults."""
     stored = job["schedule"] if isinstance(job["schedule"], dict) else {}
-    return ", ".join(_policy(name, value) for name, value in stored.items() if name not in {"cron", "every", "tz"})
+    return ", ".join(
+        _policy(name, value) for name, value in stored.items() if name not in {"cron", "every", "tz", "local"}
+    )
 
 
 def _policy(name: str, value: object) -> str:

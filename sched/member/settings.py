@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from rota.sched.base import deprecation
-from rota.sched.base.arguments import check_filled, quoted
+from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
@@ -94,8 +94,8 @@ class Settings:
     """Runs that a scheduler puts into one message, at most. 0 adapts the number to the backlog, and 1 turns bundles off."""
     confirm_window: int = 2000
     """A scheduler stops claiming jobs while this many of its runs await the broker's confirm."""
-    history_keep: float = 14 * 86_400.0
-    """Ended runs are deleted this long after the end of their day (UTC). Dead runs stay."""
+    history_keep: float | None = None
+    """Ended runs are deleted this long after the end of their day (UTC). Dead runs stay. Default: the stored value, at first `2w`."""
     log_level: str = "info"
     """`debug`, `info`, `warning` or `error`, in any letter case. In `rota dev`, Rota's own loggers default to `warning`."""
     attempt_log: int = 16_000
@@ -121,10 +121,10 @@ class Settings:
 
     def __post_init__(self) -> None:
         for each in fields(self):
-            if isinstance(each.default, float):
+            if isinstance(each.default, float) or (each.name in _SHORTEST and getattr(self, each.name) is not None):
                 object.__setattr__(self, each.name, seconds(getattr(self, each.name), _variable(each.name)))
         for name, (shortest, why) in _SHORTEST.items():
-            if getattr(self, name) < shortest:
+            if getattr(self, name) is not None and getattr(self, name) < shortest:
                 raise UsageError(
                     f"{_variable(name)} is {getattr(self, name):g} s: give {duration_text(shortest)} or more, because {why}"
                 )
@@ -167,10 +167,6 @@ class Settings:
         """
         found = {f.name: environ[_variable(f.name)] for f in fields(cls) if environ.get(_variable(f.name))}
         given = {name: value for name, value in overrides.items() if value is not None}
-        if "history_keep" in overrides and not given.keys() & {"history_keep", "history_days"}:
-            # Only the scheduler's command passes `history_keep`. If an empty variable counted as unset, the scheduler
-            # would delete all history that is older than the default.
-            check_filled(environ.get("ROTA_HISTORY_KEEP"), "ROTA_HISTORY_KEEP")
         if days := environ.get("ROTA_HISTORY_DAYS"):
             found["history_days"] = days
         return cls(**_with_history_keep(found, given))

@@ -105,6 +105,17 @@ def stored_schedule(value: Any) -> Schedule | None:
         return None
 
 
+def with_stored_ticks(job: NewJob, row: Mapping[str, Any]) -> NewJob:
+    """Lets a declared interval go on counting elapsed time if it is stored so, and the code has not changed its times."""
+    stored, given = stored_schedule(row["schedule"]), job.when.as_given() if isinstance(job.when, Schedule) else None
+    same = (
+        stored
+        and given
+        and all(getattr(stored, name) == getattr(given, name) for name in ("every", "tz", "start", "local"))
+    )
+    return job._replace(when=given) if given and same else job
+
+
 def difference(row: Mapping[str, Any] | None, job: NewJob) -> Applied | None:
     """The difference between a declared schedule and the stored one. None if there is none."""
     name, new = str(job.name), Definition(job.handler, job.queue, job.tenant, job.args, job.when, job.policy)

@@ -31,6 +31,8 @@ REPLACED = "replaced jobs"
 
 Only a store that has no table for these records uses it, with its general-purpose method `mark`.
 """
+HISTORY_SECONDS = 14 * 86_400.0
+"""A store keeps its history for this many seconds, until a scheduler stores another `history_keep`."""
 FORMER_SECONDS = 14 * 86_400
 """Users can still find a schedule by its name for this many seconds after it has ended."""
 

@@ -94,7 +94,7 @@ class SimulatedScheduler:
         self.beat()
         self._run(self._store.sweep(DEFAULTS.lease, (), 0.0))
 
-    def keep_house(self, keep: float = DEFAULTS.history_keep) -> None:
+    def keep_house(self, keep: float | None = None) -> None:
         """Finds overdue schedules, and drops expired keys and the history that is older than `keep` seconds."""
         self.beat()
         _finish(self._store.keep_house(self._link, keep, _drop_no_queue))

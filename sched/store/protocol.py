@@ -257,9 +257,10 @@ class Duties(Protocol):
         Skips runs that have ended, are running, or have a newer dispatch number.
         """
 
-    async def keep_house(self, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
+    async def keep_house(self, link: AsyncLink, keep: float | None, drop: DropQueues) -> list[str]:
         """Does periodic maintenance, such as dropping history that ended more than `keep` seconds ago. Returns log lines.
 
+        It stores `keep`. None stands for the stored value, or else `HISTORY_SECONDS`, and never overrides another scheduler's value.
         Before that, it finds the schedules that are overdue (`rota.sched.store.common.overdue`).
         Runs several transactions on `link` and may take minutes. Concurrent calls are safe.
         """

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import Schedule
 
 COUNTED = 200
-"""The largest number of ticks that are counted for a cron expression. The ticks of an interval are counted by division."""
+"""The largest number of ticks that are counted one by one. Ticks at a constant distance are counted by division."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,9 +28,9 @@ class Backlog:
     until: datetime
 
     def count(self) -> int | None:
-        """Returns the number of ticks. None if a cron expression has more than `COUNTED`."""
-        if self.schedule.every is not None:
-            return (self.until - self.cursor) // timedelta(seconds=self.schedule.every) + 1
+        """Returns the number of ticks. None if they follow a local clock, and are more than `COUNTED`."""
+        if step := self.schedule.step:
+            return (self.until - self.cursor) // step + 1
         later = takewhile(lambda tick: tick <= self.until, ticks_after(self.schedule, self.cursor, self.cursor))
         found = 1 + sum(1 for _ in islice(later, COUNTED))
         return found if found <= COUNTED else None

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from rota.sched.timing.schedule import Schedule
 
-RULES = ("cron", "every", "tz", "dst_gap", "dst_overlap", "start", "end", "exclude")
+RULES = ("cron", "every", "tz", "local", "dst_gap", "dst_overlap", "start", "end", "exclude")
 """The fields of a schedule that determine its ticks. The other fields determine how the ticks are handled."""
 
 

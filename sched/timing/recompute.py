@@ -1,6 +1,6 @@
 """Recomputes stored ticks after the rules of a time zone have changed, or after the store's clock was set back. Pure.
 
-Each stored tick (scheduled time) of a cron expression has a *mark*: the release of the IANA time zone database that
+Each stored tick (scheduled time) that follows a local clock has a *mark*: the release of the IANA time zone database that
 computed it, and the zone's UTC offset at the tick in seconds, such as `2026b 7200`. The mark lets processes with
 different releases share a store. The newest release wins: a process with an older release does not change ticks that a
 newer one computed.
@@ -26,8 +26,8 @@ MOST_RAN = 2000
 
 
 def zone_mark(schedule: Schedule, tick: datetime) -> str | None:
-    """Returns the mark for a tick that this process has computed. None for intervals and for UTC, where no zone rule applies."""
-    if schedule.cron is None or schedule.tz == "UTC":
+    """Returns the mark for a tick that this process has computed. None if no zone rule applies."""
+    if schedule.tz == "UTC" or schedule.step:
         return None
     return f"{zone_source().iana} {period(schedule.tz, tick).offset.total_seconds():.0f}"
 
@@ -35,7 +35,7 @@ def zone_mark(schedule: Schedule, tick: datetime) -> str | None:
 def by_current_rules(schedule: Schedule, tick: datetime, mark: str | None, now: datetime) -> datetime:
     """Recomputes a stored tick with this process's zone rules, unless its mark names the same or a newer release."""
     release, _, offset = (mark or "").partition(" ")
-    if schedule.cron is None or schedule.tz == "UTC" or release >= zone_source().iana:
+    if schedule.tz == "UTC" or schedule.step or release >= zone_source().iana:
         return tick
     return recomputed(schedule, tick, timedelta(seconds=int(offset)) if offset else None, now)
 
@@ -49,8 +49,7 @@ def after_set_back(schedule: Schedule, tick: datetime, now: datetime, ran: Colle
     No tick runs twice, so the schedule steps over those. An interval without a start continues within one interval
     instead. Its ticks move by a microsecond, so that they differ from the ticks that have already run.
     """
-    if schedule.every is not None and schedule.start is None:
-        step = timedelta(seconds=schedule.every)
+    if schedule.start is None and (step := schedule.step):
         steps = (tick - now) // step
         return tick - steps * step + timedelta.resolution if steps > 0 else tick
     first, done = next_tick(schedule, now, tick), set(ran)

@@ -7,18 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from datetime import date, datetime, timedelta
 from typing import Any, Literal, TypedDict, Unpack, get_args
 
 from rota.sched.base.arguments import check_count, check_text, quoted
 from rota.sched.base.deprecation import warn_user
-from rota.sched.base.durations import delay_seconds, rfc3339, seconds, utc, wall_time
+from rota.sched.base.durations import delay_seconds, rfc3339, seconds, utc, wall_time, written_time
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.cron import parse
 from rota.sched.timing.fields import short_names
 from rota.sched.timing.policies import BUFFERS, MISFIRE, DstGap, DstOverlap, Overlap, misfires, warn_about
-from rota.sched.timing.zones import instant_in, instant_of, zone
+from rota.sched.timing.zones import instant_in, instant_of, zone, zone_names
 
 _LONGEST = 1_000
 """The longest expression or zone name, in characters."""
@@ -65,6 +65,11 @@ class Schedule:
     end: datetime | None = None
     exclude: tuple[str, ...] = ()
     max_runs: int | None = None
+    local: Literal["tz", "start"] | None = None
+    """Set if an interval counts days in the zone `tz`. It names the argument that gave the zone.
+
+    Without it, an interval counts elapsed time, as do all that Rota 0.6 has stored.
+    """
 
     def __post_init__(self) -> None:
         if (self.cron is None) == (self.every is None):
@@ -86,6 +91,30 @@ class Schedule:
             parse(self.cron)
         elif self.exclude:
             raise UsageError("exclude works only with cron expressions: leave it out for an interval")
+        if self.local not in (None, *(("tz", "start") if self.whole_days and self.tz != "UTC" else ())):
+            raise UsageError(f"local is {quoted(self.local)}: leave it out, because Rota sets it from tz or start")
+
+    @property
+    def whole_days(self) -> bool:
+        return self.every is not None and self.every % 86_400 == 0
+
+    @property
+    def step(self) -> timedelta | None:
+        """The time between any two ticks. None if the ticks follow a local clock."""
+        return None if self.every is None or self.local else timedelta(seconds=self.every)
+
+    def in_local_time(self, start: object = None) -> Schedule:
+        """Lets an interval of whole days keep its local time in `tz`, or else in the zone that `start` names."""
+        if not self.whole_days:
+            return self
+        if self.tz != "UTC":
+            return replace(self, local="tz")
+        name = _zone_of(start)
+        return self if name == "UTC" else replace(self, tz=name, local="start")
+
+    def as_given(self) -> Schedule:
+        """Undoes `in_local_time`. Requests are compared in this form, so that an unchanged one keeps its stored ticks."""
+        return replace(self, local=None, tz="UTC" if self.local == "start" else self.tz) if self.local else self
 
     def _check_policies(self) -> None:
         if self.misfire not in [*MISFIRE]:
@@ -133,7 +162,16 @@ def _requested(value: dict[str, Any]) -> Schedule:
     given_empty = isinstance(value, dict) and value.get("exclude") == ()  # `Schedule` takes that for its default
     schedule = Schedule.from_json({**value, "exclude": []} if given_empty else value)
     warn_about(schedule.overlap, schedule.catchup_limit)
-    return schedule
+    return schedule if schedule.local else schedule.in_local_time(None if "tz" in value else value.get("start"))
+
+
+def _zone_of(start: object) -> str:
+    """The IANA zone that a datetime or a time as text names. UTC if it has only an offset."""
+    if isinstance(start, str):
+        return zone(written_time(start, "start").zone or "UTC").key
+    rules = getattr(start, "tzinfo", None)
+    name = getattr(rules, "key", None) or getattr(rules, "zone", None)  # of zoneinfo, or of pytz
+    return str(name) if name in zone_names() else "UTC"
 
 
 def _plain(value: Any) -> Any:
@@ -266,7 +304,8 @@ def every(interval: float | str | timedelta, **policies: Unpack[IntervalPolicies
 
     Args:
         interval: at least 0.1 seconds, as a number, a timedelta, or text such as "30s".
-        policies: those of `cron`, except `exclude`. Clock changes do not affect an interval.
+        policies: those of `cron`, except `exclude`. An interval of whole days keeps its local time in `tz`, or else in the zone
+            that `start` names. Clock changes do not affect any other interval.
 
     Raises:
         UsageError: the interval or a policy is invalid.

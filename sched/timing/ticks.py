@@ -12,15 +12,15 @@ Results are cached, because many jobs share an expression.
 from __future__ import annotations
 
 import hashlib
+import itertools
 from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache, partial
-from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.cron import YEARS, Cron, next_match, parse
-from rota.sched.timing.zones import both_folds, changes, period, zone
+from rota.sched.timing.zones import both_folds, changes, instant_of, period, zone
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -53,8 +53,17 @@ def next_tick(schedule: Schedule, after: datetime, anchor: datetime) -> datetime
 def _next(schedule: Schedule, after: datetime, anchor: datetime) -> datetime | None:
     if schedule.every is not None:
         step = timedelta(seconds=schedule.every)
+        if schedule.local:
+            return _next_local(schedule, step, after, anchor)
         return anchor + ((after - anchor) // step + 1) * step
     return _next_of_cron(_rule(schedule), after.astimezone(UTC).replace(microsecond=0))
+
+
+def _next_local(schedule: Schedule, step: timedelta, after: datetime, anchor: datetime) -> datetime:
+    """Returns the first tick of an interval that counts local days. It treats a clock change as a cron expression does."""
+    origin, wall = (at.astimezone(zone(schedule.tz)).replace(tzinfo=None) for at in (anchor, after))
+    first = (wall - origin) // step - 1  # a gap may have moved an earlier tick past `after`
+    return next(tick for n in itertools.count(first) for tick in _resolve(origin + n * step, schedule) if tick > after)
 
 
 def ticks_after(schedule: Schedule, after: datetime, anchor: datetime) -> Iterator[datetime]:
@@ -92,7 +101,7 @@ def previous(
 
 
 def recomputed(schedule: Schedule, cursor: datetime, offset: timedelta | None, now: datetime) -> datetime:
-    """Recomputes the stored tick `cursor` of a cron expression, which older zone rules gave, with the rules of this process.
+    """Recomputes the stored tick `cursor`, which older zone rules gave, with the rules of this process.
 
     offset: the UTC offset that the old rules had at the tick. None if it is unknown.
 
@@ -100,8 +109,13 @@ def recomputed(schedule: Schedule, cursor: datetime, offset: timedelta | None, n
     by the new rules, the result lies in the past, and the tick is late. A schedule with a wildcard minute or hour continues with
     its first tick after now, and so does any schedule whose old offset is unknown.
     """
+    same_offset = offset == period(schedule.tz, cursor).offset
+    if schedule.local:
+        if same_offset or offset is None:
+            return cursor
+        moved = instant_of(_wall(cursor, offset), schedule.tz)
+        return next_tick(schedule, moved - _NEAR / 2, moved) or cursor
     rule = _rule(schedule)
-    same_offset = offset == period(rule.tz, cursor).offset
     if same_offset and next_tick(schedule, cursor - timedelta.resolution, cursor) == cursor:
         return cursor
     if offset is None or not rule.cron.fixed:
@@ -192,7 +206,7 @@ class Fire(NamedTuple):
 def fires(schedule: Schedule, after: datetime, count: int) -> list[Fire]:
     """Returns the next `count` fires of a new schedule after an instant, but at most its `max_runs`."""
     most = count if schedule.max_runs is None else min(count, schedule.max_runs)
-    return [_fire(schedule, at) for at in islice(ticks_after(schedule, after, after), most)]
+    return [_fire(schedule, at) for at in itertools.islice(ticks_after(schedule, after, after), most)]
 
 
 def _fire(schedule: Schedule, at: datetime) -> Fire:
@@ -282,7 +296,7 @@ def _wall(instant: datetime, offset: timedelta) -> datetime:
     return (instant + offset).replace(tzinfo=None)
 
 
-def _resolve(local: datetime, rule: _Rule) -> list[datetime]:
+def _resolve(local: datetime, rule: _Rule | Schedule) -> list[datetime]:
     """Returns the instants at which a local time runs under the schedule's policies: none, one or two."""
     first, last = both_folds(local, rule.tz)
     if first == last:
@@ -292,12 +306,12 @@ def _resolve(local: datetime, rule: _Rule) -> list[datetime]:
     return {"first": [first], "last": [last], "both": [first, last], "skip": []}[rule.dst_overlap]
 
 
-def _in_gap(shifted: datetime, before: datetime, rule: _Rule) -> list[datetime]:
+def _in_gap(shifted: datetime, before: datetime, rule: _Rule | Schedule) -> list[datetime]:
     if rule.dst_gap == "skip":
         return []
     if rule.dst_gap == "shift":
         return [shifted]
     end = period(rule.tz, before).end
     # Some historic offsets include seconds, and cron wakes at whole minutes of local time.
-    odd = 0 if rule.cron.with_seconds else end.astimezone(zone(rule.tz)).second
+    odd = end.astimezone(zone(rule.tz)).second if isinstance(rule, _Rule) and not rule.cron.with_seconds else 0
     return [end + timedelta(seconds=-odd % 60)]

@@ -25,6 +25,7 @@ from rota.sched.model.declared_schedules import (
     next_run,
     owner,
     stored_schedule,
+    with_stored_ticks,
 )
 from rota.sched.model.edits import Cancel, Pause, Update
 from rota.sched.model.policy import NUMBERS, OWN
@@ -121,6 +122,7 @@ class _Apply:
         """
         if row is None or owner(row["policy"]) != self.app:
             return (yield from self._without_row(job, row))
+        job = with_stored_ticks(job, row)
         step, memory = difference(row, job), self._memory(job) or Memory()
         if step is not None:
             return (yield from self._change(job, row["id"], step))

@@ -33,6 +33,7 @@ FEATURES = [
     Feature("order_key", (0, 5), lambda job: isinstance(job, NewJob) and job.order_key is not None),
     Feature("a submit with a signal", (0, 6), lambda job: isinstance(job, NewJob) and job.signal is not None),
     Feature("max_delay", (0, 6), lambda job: isinstance(job, NewJob) and job.max_delay is not None),
+    Feature("an interval of whole days with a time zone", (0, 7), lambda job: bool(getattr(job.when, "local", None))),
 ]
 """The features that an older scheduler or worker, which can still join this store, does not know.
 

@@ -10,7 +10,7 @@ import pytest
 from rota.sched.base.errors import Conflict
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause, Update
-from rota.sched.model.job import Call
+from rota.sched.model.job import Call, JobRef
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import new_job
 from rota.sched.store.common.apply import Applying, apply_schedules
@@ -150,6 +150,19 @@ def test_an_apply_never_undoes_a_pause(house: House, code: dict[str, Any]) -> No
         assert _hours(house, 1) == 0
     (row,) = house.find("schedule")
     assert (row["paused_by"], row["paused_reason"]) == ("ops", "wrong amount")
+
+
+@pytest.mark.parametrize("policies", [{"tz": "Europe/Paris"}, {"start": "2020-01-06 09:00 Europe/Paris"}], ids=str)
+def test_an_interval_that_was_stored_without_local_time_keeps_its_ticks(house: House, policies: Any) -> None:
+    when = every("2w", **policies)
+    _apply(house, _declared(when.as_given()))
+    assert _apply(house, _declared(when)) == []
+    assert _apply(house, _declared(when, n=2)) == ["changed"]
+    assert house.submit(_declared(when, n=2))[0] == JobRef(house.future("bonus")["id"], duplicate=True)
+    assert house.future("bonus")["schedule"] == when.as_given().to_json()
+    house.change("bonus", Update("me", parts={"tz": "Europe/Paris"}))
+    _apply(house, _declared(when))
+    assert house.future("bonus")["schedule"] == when.to_json()
 
 
 def test_an_apply_that_fails_changes_nothing(house: House) -> None:

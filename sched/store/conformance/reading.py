@@ -302,3 +302,17 @@ def test_causes_and_discards_select_by_job_and_by_argument(house: House) -> None
         assert [row["runs"] for row in house.find("cause", **which)] == [1]
         assert [key.job_id for key in house.run(house.store.discard(DeadFilter(**which), "no")).runs] == [job_id]
     assert len(house.find("dead")) == 2
+
+
+def test_a_scheduler_without_a_history_keep_uses_the_stored_one(house: House) -> None:
+    def keep_s(*rounds: float | None) -> object:
+        for keep in rounds:
+            house.bed.pass_time(60)
+            house.keep_house(keep)
+        return house.run(house.store.status()).history["keep_s"]
+
+    year = 365 * 86_400.0
+    assert keep_s(None) == 14 * 86_400
+    assert keep_s(None, year) == year, "the default does not count as a shorter setting"
+    assert keep_s(None, None, None, None) == year
+    assert keep_s(2 * year, None) == 2 * year

@@ -63,7 +63,7 @@ class SqlTestbed:
             for table in t.metadata.sorted_tables:
                 if table not in {t.store, t.number, t.migration}:
                     connection.execute(sa.delete(table))
-            connection.execute(sa.update(t.store).values(swept_at=None, scanned_at=None))
+            connection.execute(sa.update(t.store).values(swept_at=None, scanned_at=None, keep_s=None, keep_set_at=None))
 
 
 @pytest.fixture

@@ -166,7 +166,7 @@ class House:
     def has_events(self) -> bool:
         return not lacks(self.store, Events)
 
-    def keep_house(self, keep: float = 14 * 86_400.0, *empty: str) -> list[str]:
+    def keep_house(self, keep: float | None = 14 * 86_400.0, *empty: str) -> list[str]:
         """Runs a round of maintenance. `empty` lists queues that the broker can delete."""
 
         async def drop(names: Sequence[str]) -> list[str]:

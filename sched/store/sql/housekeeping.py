@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text, shifted
-from rota.sched.model.job import KEY_RECHECK_SECONDS
+from rota.sched.model.job import HISTORY_SECONDS, KEY_RECHECK_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.sql import mailboxes, steps
 from rota.sched.store.sql import tables as t
@@ -36,7 +36,8 @@ MEMBER_SECONDS = 2 * 86_400.0
 """The rows of schedulers and workers are kept this long after their processes have ended."""
 
 
-async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
+async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: DropQueues) -> list[str]:
+    keep = await link.run(_note_keep(store, keep))
     lines = [
         *await link.run(follow_clock(store)),
         *await link.run(check_expected(store)),
@@ -49,12 +50,26 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
     ended, before = 0, await link.run(_old_before(store, keep))
     if before and (await settle_all(store, link)).locked:  # a job with `needs` still lacks an old outcome
         before = ""
-    while gone_now := await link.run(_forget(store, keep, before)):
+    while gone_now := await link.run(_forget(store, before)):
         ended += gone_now
     await forget_edges(store, link)
     while await link.run(mailboxes.forget(store)) or await link.run(steps.forget(store, keep)):
         pass
     return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
+
+
+@transaction()
+def _note_keep(store: Base, keep: float | None) -> Steps[float]:
+    """Stores a scheduler's `history_keep`, unless a shorter one applies. Returns it, or the stored one if it is None."""
+    now, s = (yield from store.now()), t.store.c
+    ((stored, since),) = yield Query(sa.select(s.keep_s, s.keep_set_at).with_for_update())
+    if keep is None:
+        if stored is None:
+            yield Query(sa.update(t.store).values(keep_s=HISTORY_SECONDS))
+        return float(stored or HISTORY_SECONDS)
+    if since is None or stored >= keep * 0.999 or not shifted(now, -SHORTER_SECONDS) <= since <= now:
+        yield Query(sa.update(t.store).values(keep_s=keep, keep_set_at=now))
+    return keep
 
 
 @transaction(reads=True)
@@ -65,7 +80,7 @@ def _old_before(store: Base, keep: float) -> Steps[str]:
 
 
 @transaction()
-def _forget(store: Base, keep: float, before: str) -> Steps[int]:
+def _forget(store: Base, before: str) -> Steps[int]:
     """Deletes up to PORTION runs that ended before the day `before`, and returns their number.
 
     It also deletes expired keys, old members, and other rows that no job needs any more.
@@ -80,11 +95,7 @@ def _forget(store: Base, keep: float, before: str) -> Steps[int]:
         yield from _forget_with_jobs(table)
     yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)
     yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
-    s = t.store.c
-    replaces = sa.or_(
-        s.keep_s.is_(None), s.keep_s >= keep * 0.999, ~s.kept_at.between(shifted(now, -SHORTER_SECONDS), now)
-    )
-    yield Query(sa.update(t.store).where(replaces).values(kept_at=now, keep_s=keep))
+    yield Query(sa.update(t.store).values(kept_at=now))
     return len(gone)
 
 

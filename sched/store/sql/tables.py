@@ -295,7 +295,7 @@ member = _numbered(
     ),
     sqlite_autoincrement=True,
 )
-store = _table("store", "id", "version", "swept_at scanned_at kept_at keep_s")
+store = _table("store", "id", "version", "swept_at scanned_at kept_at keep_s keep_set_at")
 """One row: the store's permanent id, the version of its schema, and the times of the last sweep and housekeeping."""
 migration = _table("migration", "version_num", "")
 """One row: the latest migration that has run. Members do not read it, and they work without this table."""

@@ -301,6 +301,16 @@ def test_the_shortest_history_keep_applies_whichever_scheduler_comes_first(house
     assert results(house)["keep_s"] == 36_500 * DAY
 
 
+def test_a_scheduler_without_a_history_keep_drops_only_what_the_stored_one_allows(house):
+    old_day(house)
+    again(house, 36_500 * DAY)
+    assert [again(house, None) for _ in range(4)] == [[]] * 4
+    again(house, 2 * KEEP)
+    old_day(house)
+    house.bed.pass_time(120)
+    assert again(house, None) == ["history: day 20200101 ended more than 4w ago: dropped"]
+
+
 @on_every_store
 def test_the_status_has_the_shortest_history_keep(place):
     for keep in (KEEP, 10 * KEEP):

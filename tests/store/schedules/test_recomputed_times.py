@@ -93,6 +93,16 @@ async def test_new_zone_rules_neither_lose_nor_repeat_a_tick(year, withdrawn, la
     assert year.skips(job) == []
 
 
+@pytest.mark.parametrize("start", [None, "2020-01-01 09:00 Africa/Cairo"])
+async def test_new_zone_rules_do_not_repeat_the_tick_of_an_interval_in_local_time(year, withdrawn, start):
+    await year.begin()
+    job = year.submit(every("1d", tz=CAIRO, start=start))
+    first = datetime.fromisoformat(year.house.future(job)["scheduled_for"])
+    withdrawn()
+    await year.until(first + DAY + 2 * HOUR)
+    assert year.ran(job) == [first + HOUR, first + HOUR + DAY]
+
+
 async def test_the_newest_zone_rules_win_during_a_rolling_update(year, withdrawn):
     """A scheduler with the older rules claims 9:00 at its new time, but computes the next tick by its own rules."""
     await year.begin()

@@ -49,3 +49,13 @@ def test_a_feature_is_refused_until_all_live_members_know_it(feature, kind, way,
         client.run(client.store.leave(old))
         WAYS[way](client)
         assert 7 in [(job["policy"] or {}).get("timeout") for job in client.jobs()]
+
+
+def test_an_interval_in_local_time_waits_for_schedulers_that_know_it(store_url):
+    with Client.open(store_url) as client:
+        client.run(client.store.join(NewMember("scheduler", "old-host", 1, "0.6.0")))
+        client.submit(work.call(), every("1d"), name="plain")
+        with pytest.raises(Refused, match=r"whole days with a time zone needs Rota 0\.7"):
+            client.submit(work.call(), every("1d", tz="Europe/Paris"))
+        with pytest.raises(Refused, match=r"needs Rota 0\.7"):
+            client.update("plain", tz="Europe/Paris")

@@ -230,3 +230,25 @@ def test_the_view_of_a_long_backfill_needs_no_query_for_each_held_run(box, monke
     places = sorted(run["waits"]["ahead"] for run in box.client.get("hourly").runs if run["state"] == "held")
     assert (len(places) > 200, places, ahead.call_count) == (True, list(range(len(places))), 100)
     assert box.client.explain("hourly")[0].code == "waits_for_worker"
+
+
+def test_an_interval_in_local_time_is_updated_and_backfilled_across_a_clock_change():
+    own, seen = App("payroll"), []
+
+    @own.handler
+    def pay(ctx: Context) -> None:
+        seen.append(f"{ctx.scheduled_for:%d %H:%M}")
+
+    with Sandbox(own, datetime(2030, 3, 29, tzinfo=UTC)) as box:
+        box.client.submit(pay.call(), every("1h"), name="pay")
+        box.client.update("pay", every="2d", start="2030-03-29 09:00 Europe/London")
+        box.client.update("pay", start="2030-03-29 09:00 Europe/Paris")
+        box.client.update("pay", every="1d")
+        box.client.pause("pay")
+        box.advance("3d")
+        box.client.resume("pay")
+        box.advance("1d")
+        assert seen == ["31 07:00", "01 07:00"]
+        box.client.backfill("pay", "2030-03-29", "2030-04-01")
+        box.advance("1h")
+    assert seen[2:] == ["29 08:00", "30 08:00"]

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import pytest
 from hypothesis import given, settings
@@ -12,8 +14,9 @@ from hypothesis import strategies as st
 from rota.cli.main import app
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import new_job_id
+from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.policies import MISFIRE
-from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.schedule import Schedule, cron, every, when_from_json
 from rota.sched.timing.ticks import fires, first_tick, jitter_of, next_tick
 from typer.testing import CliRunner
 
@@ -105,3 +108,55 @@ def test_jitter_is_reproducible_and_at_most_the_gap_between_ticks(jitter, gap):
 
 def test_the_first_tick_of_an_interval_is_one_interval_away():
     assert first_tick(Schedule(every=30.0), START) == START + timedelta(seconds=30)
+
+
+PARIS = ZoneInfo("Europe/Paris")
+
+
+@pytest.mark.parametrize(
+    "policies",
+    [
+        {"start": datetime(2030, 1, 7, 9, tzinfo=PARIS)},
+        {"start": "2030-01-07 09:00 Europe/Paris"},
+        {"start": "2030-01-07T08:00:00Z", "tz": "Europe/Paris"},
+        {"tz": "Europe/Paris"},
+    ],
+)
+def test_an_interval_of_whole_days_keeps_its_local_time(policies):
+    schedule = every("2w", **policies)
+    assert Schedule.from_json(schedule.to_json()) == when_from_json(schedule.to_json()) == schedule
+    found = fires(schedule, datetime(2030, 1, 7, 8, tzinfo=UTC), 30)
+    assert [each.utc for each in found] == [
+        datetime(2030, 1, 7, 9, tzinfo=PARIS) + timedelta(weeks=2 * n) for n in range(1, 31)
+    ]
+    assert Backlog(schedule, found[0].utc, found[10].utc).count() == 11
+
+
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        every("36h", tz="Europe/Paris"),
+        every("1d", start="2030-01-07T09:00:00+01:00"),
+        every("1d", start="2030-01-07 09:00 Europe/Paris", tz="UTC"),
+        Schedule.from_json({"every": 86_400.0, "tz": "Europe/Paris"}),  # as Rota 0.6 has stored it
+    ],
+)
+def test_any_other_interval_counts_elapsed_time(schedule):
+    found = fires(schedule, datetime(2030, 3, 25, tzinfo=UTC), 10)
+    assert {(later.utc - each.utc).total_seconds() for each, later in pairwise(found)} == {schedule.every}
+
+
+@pytest.mark.parametrize("tz", ["Europe/Paris", "Australia/Lord_Howe", "America/Santiago"])
+@pytest.mark.parametrize(("gap", "overlap"), [("run_after", "first"), ("shift", "both"), ("skip", "last")])
+@pytest.mark.parametrize(("hour", "minute"), [(0, 0), (1, 45), (2, 15), (23, 30)])
+def test_a_daily_interval_meets_clock_changes_as_cron_does(tz, gap, overlap, hour, minute):
+    how = {"start": datetime(2030, 1, 1, hour, minute, tzinfo=ZoneInfo(tz)), "dst_gap": gap, "dst_overlap": overlap}
+    both = every("1d", **how), cron(f"{minute} {hour} * * *", tz=tz, **how)
+    daily, expected = ([each.utc for each in fires(one, datetime(2029, 1, 1, tzinfo=UTC), 366)] for one in both)
+    assert daily == expected
+
+
+def test_preview_shows_an_interval():
+    words = ["preview", "--every", "2w", "--start", "2030-03-18 09:00 Europe/Paris", "--after", "2030-01-01"]
+    local = json.loads(CliRunner().invoke(app, [*words, "--count", "2", "--json"]).output)["local"]
+    assert local == ["2030-03-18T09:00:00+01:00", "2030-04-01T09:00:00+02:00"]

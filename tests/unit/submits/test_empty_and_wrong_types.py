@@ -253,9 +253,7 @@ def test_each_option_and_argument_refuses_an_empty_value(words, tmp_path, monkey
 def test_a_setting_that_names_nothing_is_refused_where_its_default_would_do_harm():
     with pytest.raises(UsageError, match="ROTA_QUEUES is ' ,': name a queue"):
         Settings.from_env({"ROTA_QUEUES": " ,"})
-    with pytest.raises(UsageError, match="ROTA_HISTORY_KEEP is empty"):
-        Settings.from_env({"ROTA_HISTORY_KEEP": ""}, history_keep=None)
-    assert Settings.from_env({"ROTA_HISTORY_KEEP": ""}, history_keep="1d").history_keep == 86_400
+    assert Settings.from_env({"ROTA_HISTORY_KEEP": ""}).history_keep is None, "the stored value applies"
 
 
 @pytest.mark.parametrize("selection", [["--all"], ["--reason", "schema"]])

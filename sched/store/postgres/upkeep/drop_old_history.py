@@ -77,14 +77,18 @@ where l.granted and l.relation = any(array['rota.history'::regclass::oid, to_reg
 order by a.xact_start limit 1
 """
 
+# A scheduler without a `history_keep` does not overwrite one that another scheduler has stored during its round.
 NOTE = """
-update rota.duty set ran_at = clock_timestamp(), told = jsonb_build_object('keep_s', %s::float8, 'why', %s::jsonb)
-where name = 'retention'
+update rota.duty set ran_at = clock_timestamp(), told = %(told)s::jsonb
+where name = 'retention' and not (%(unset)s and coalesce((told ->> 'keep_s')::float8 <> %(keep)s, false))
 """
 
 
-async def drop_history(store: Waiting, link: AsyncLink, keep: float) -> list[str]:
-    """Creates tables for the next days, and drops days that ended more than `keep` seconds ago, expired keys and old members."""
+async def drop_history(store: Waiting, link: AsyncLink, keep: float, *, unset: bool = False) -> list[str]:
+    """Creates tables for the next days, and drops days that ended more than `keep` seconds ago, expired keys and old members.
+
+    unset: the scheduler has no `history_keep`, so `keep` is the stored one.
+    """
     while await link.run(_forget()) == KEYS_AT_ONCE:
         pass
     await forget_edges(store, link)
@@ -98,7 +102,7 @@ async def drop_history(store: Waiting, link: AsyncLink, keep: float) -> list[str
         else:
             lines.append(f"history: day {day} should be dropped, but is still there: {reason}")
             why[day] = reason
-    await link.run(_note(keep, why))
+    await link.run(_note(keep, why, unset=unset))
     return lines
 
 
@@ -142,6 +146,7 @@ def old_days(keep: float) -> Steps[list[str]]:
 
 
 @transaction()
-def _note(keep: float, why: Mapping[str, str]) -> Steps[None]:
+def _note(keep: float, why: Mapping[str, str], *, unset: bool) -> Steps[None]:
     """Stores how long history is kept, and why some days could not be dropped, for `rota status`."""
-    yield Query(NOTE, [keep, json.dumps(why)])
+    told = {"keep_s": keep, "why": why, **({"unset": True} if unset else {})}
+    yield Query(NOTE, {"told": json.dumps(told), "unset": unset, "keep": keep})

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import PARTITIONS
+from rota.sched.model.job import HISTORY_SECONDS
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.overdue import find_overdue
 from rota.sched.store.postgres.jobs import mailboxes, rates, steps
@@ -96,50 +97,57 @@ def _forget(names: Sequence[str]) -> Steps[list[str]]:
 RECENT_SECONDS = 30
 """Skip dropping old data if a scheduler with the same `history_keep` did it within this time."""
 SHORTER_SECONDS = 150
-"""The same for a scheduler with a shorter one, which applies as long as that scheduler does a round each minute."""
+"""The same for a scheduler with a shorter one, which applies as long as that scheduler does a round each minute.
+
+A scheduler without a `history_keep` waits as long for any scheduler that has one.
+"""
 
 # Schedulers lock these rows to coordinate their work. An operator or a restored backup may have removed them.
 ROWS = "insert into rota.duty (name) values ('recovery'), ('retention'), ('turns') on conflict do nothing"
 ROUND = f"""
 select exists (select from rota.job j where {OLD_RULES}),
   exists (select from rota.job where policy ? 'expect') or exists (select from rota.expected),
-  extract(epoch from clock_timestamp() - max(ran_at))::float8, max((told ->> 'keep_s')::float8)
+  extract(epoch from clock_timestamp() - max(ran_at))::float8, max((told ->> 'keep_s')::float8), bool_or(told ? 'unset')
 from rota.duty where name = 'retention' or name = 'recovery' and ran_at > clock_timestamp()
 """
 
 
-async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
+async def keep_house(store: Base, link: AsyncLink, keep: float | None, drop: DropQueues) -> list[str]:
     """Does one round of housekeeping, and returns lines for the log.
 
     Every scheduler corrects stored times, because only a host with the newest zone rules can apply them. The rest is
     skipped if another scheduler has just done it. If a scheduler dies halfway, the next round of any scheduler does the
     rest.
     """
-    old_rules, expecting, since, last_keep = await link.run(_last_round())
+    old_rules, expecting, since, last_keep, unset = await link.run(_last_round())
     lines = await apply_zone_rules(link) if old_rules else []
     if since < -STEP_SECONDS:
         lines += await follow_clock(link, -since)
-    recent = 0 if last_keep is None or keep < last_keep else RECENT_SECONDS if keep == last_keep else SHORTER_SECONDS
+    if last_keep is None or (keep is not None and (unset or keep < last_keep)):
+        recent = 0
+    else:
+        recent = RECENT_SECONDS if unset or keep == last_keep else SHORTER_SECONDS
     if not 0 <= since < recent:
         if expecting:  # before old successes are dropped
             lines += await link.run(transaction()(find_overdue)(store))
         lines += await drop_queues(link, drop)
-        lines += await drop_history(store, link, keep)
+        used = keep or last_keep or HISTORY_SECONDS
+        lines += await drop_history(store, link, used, unset=keep is None)
         lines += await link.run(drop_excess())
-        while await link.run(mailboxes.forget()) or await link.run(steps.forget(keep)):
+        while await link.run(mailboxes.forget()) or await link.run(steps.forget(used)):
             pass
     return lines
 
 
 @transaction()
-def _last_round() -> Steps[tuple[bool, bool, float, float | None]]:
-    """Returns four facts that decide what this round has to do.
+def _last_round() -> Steps[tuple[bool, bool, float, float | None, bool | None]]:
+    """Returns five facts that decide what this round has to do.
 
     They are whether older zone rules computed the next time of any schedule, whether any schedule has an `expect` and
-    so can be overdue, the seconds since the last round, and that round's `history_keep`. The seconds are below 0 if the
-    clock was set back.
+    so can be overdue, the seconds since the last round, that round's `history_keep`, and whether its scheduler had
+    none and used the stored one. The seconds are below 0 if the clock was set back.
     """
     yield Query(ROWS)
     yield Query(rates.FORGET)
-    ((old_rules, expecting, since, keep),) = yield Query(ROUND, {"release": zone_source().iana})
-    return old_rules, expecting, since, keep
+    ((old_rules, expecting, since, keep, unset),) = yield Query(ROUND, {"release": zone_source().iana})
+    return old_rules, expecting, since, keep, unset
