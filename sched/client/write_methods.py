@@ -61,7 +61,8 @@ class WriteMethods(Base):
             connection: stores the job in a transaction of yours. Pass an SQLAlchemy connection or session, or a connection of
                 psycopg, psycopg2 or sqlite3. The job exists once you commit. `AsyncClient` takes the asyncio versions of
                 SQLAlchemy and psycopg, and asyncpg.
-            key: an idempotency key. For 7 days, the same request with this key returns the same job, even a cancelled one, unless
+            key: an idempotency key. While the job lives, and for at least 7 days, the same request with this key returns
+                the same job, even a cancelled one, unless
                 `on_conflict` is "keep" or "replace". The key of a cancelled schedule raises Conflict.
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
                 same, apart from its `meta`. "keep" returns the other job while it waits or runs, even if its request differs.
@@ -373,8 +374,8 @@ class WriteMethods(Base):
         return (yield from plans.single(self.store.change(queue, Resume(self._by(by), reason, queue=True))))
 
     @request
-    def apply(self, app: AnyApp, *, prune: bool = False, dry_run: bool = False) -> Plan[list[Applied]]:
-        """Stores the schedules that an app declares with `app.schedule`, as `rota apply` does.
+    def apply(self, app: AnyApp, *, prune: bool | None = None, dry_run: bool = False) -> Plan[list[Applied]]:
+        """Stores the schedules that an app declares with `app.schedule`, and removes its other ones, as `rota apply` does.
 
         Returns what has changed: for each schedule its `name`, `what` was done, and the differing fields `before` and `after`. It
         changes all schedules or none, never undoes a pause, and does not restart a schedule that has reached its `end` or
@@ -382,11 +383,12 @@ class WriteMethods(Base):
 
         Args:
             app: the app.
-            prune: also cancel its schedules that are no longer in the code.
+            prune: True removes schedules even if the app declares none at all. False removes no schedule.
             dry_run: change nothing, and return what would be done.
 
         Raises:
             Conflict: the name of a schedule belongs to another app or to a submitted schedule. Then nothing has changed.
+            Refused: the app has stored schedules but declares none, and `prune` is not given.
         """
         from rota.sched.client.apply import applying
 
