@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _POLICY = frozenset(OWN)
-_SCHEDULE = frozenset(f.name for f in fields(Schedule))
+_SCHEDULE = frozenset(f.name for f in fields(Schedule)) - {"local"}
 
 
 # Results.
@@ -379,12 +379,21 @@ def _rescheduled(old: When | None, parts: Mapping[str, Any]) -> Schedule | None:
     if old is None and parts.get("cron") is None and parts.get("every") is None:
         return None
     kept = {} if old is None else old.to_json()
+    if not parts.keys() & {"cron", "every", "tz", "start"}:
+        return Schedule.from_json(given({**kept, **parts}))
+    local = kept.pop("local", None)
     if parts.get("every") is not None:
-        of_cron = {"cron", "tz", "exclude", "dst_gap", "dst_overlap"}  # an interval has none of these
-        kept = {name: value for name, value in kept.items() if name not in of_cron}
+        in_zone = () if Schedule(every=parts["every"]).whole_days else ("tz", "dst_gap", "dst_overlap")
+        kept = {name: value for name, value in kept.items() if name not in {"cron", "exclude", *in_zone}}
     elif parts.get("cron") is not None:
         kept.pop("every", None)
-    return Schedule.from_json(given({**kept, **parts}))
+    new = Schedule.from_json(given({**kept, **parts}))
+    if "tz" in parts:
+        return new.in_local_time()
+    if local == "start" and new.whole_days:  # a new start may name another zone
+        moved = replace(new, tz="UTC").in_local_time(parts.get("start"))
+        return moved if moved.local else replace(new, local="start")
+    return new.in_local_time(parts.get("start"))
 
 
 # The record of changes.
