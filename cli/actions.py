@@ -30,6 +30,7 @@ class Input(NamedTuple):
 
 REASON = Input("reason", "Reason", hint="saved with the change")
 RATE = Input("rate", "Rate", "10/s", "runs per second; leave empty to start all at once")
+STILL_WANTED = Input("still-wanted", "Also if that may do work twice, or work that was undone", kind="checkbox")
 
 
 class Action(NamedTuple):
@@ -113,14 +114,14 @@ ACTIONS: dict[str, Action] = {
         "redrive",
         "Redrive",
         "These dead runs and their dead children run again, with a fresh set of attempts.",
-        [RATE],
+        [RATE, STILL_WANTED],
         _DEAD,
     ),
     "redrive-from": Action(
         "redrive",
         "Redrive from here",
         "This dead run repeats this step and those that began after its end, including their writes. Their waits need new signals, and new children replace theirs. Nothing is undone.",
-        (),
+        [STILL_WANTED],
         ["from-step"],
     ),
     "signal": Action(

@@ -80,7 +80,7 @@ FEW_JOBS = 100
         ),
         "still_wanted": flag(
             "--still-wanted",
-            "Also redrive the runs that Rota refuses only because their work may have been undone or given up.",
+            "Also redrive the runs that Rota refuses because they may do work twice, or work that was undone.",
         ),
     },
 )

@@ -137,7 +137,8 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
     fields["states"] = by_state(dict(Counter(states.values()).most_common()))
     if more:
         fields["states"] += f". More than {MOST:,} match: repeat this for the others"
-    return _page(action, fields | {each.name: each.value for each in action.inputs if each.name != "members"})
+    asked = (each for each in action.inputs if each.name not in {"members", "still-wanted"})
+    return _page(action, fields | {each.name: each.value for each in asked})
 
 
 async def _redrivable(desk: Desk, targets: list[str]) -> list[str]:

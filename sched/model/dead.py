@@ -137,6 +137,7 @@ class DeadRow(NamedTuple):
     args: str = "{}"
     order_key: str | None = None
     acted_outside: bool = False
+    has_checkpoint: bool = False
 
     @property
     def key(self) -> RunKey:
@@ -221,7 +222,7 @@ class Redrive:
     first: datetime | None = None
     """When the first copy began. The store sets it for the later ones, and for their redrives of children."""
     still_wanted: bool = False
-    """The user wants the runs although their work may have been undone or given up."""
+    """The user wants the runs although they may do work twice, or work that was undone."""
 
     @property
     def changes_runs(self) -> bool:

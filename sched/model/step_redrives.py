@@ -1,10 +1,9 @@
-"""Says which rows a redrive from a step deletes, when it would split a race, and what has passed a call (`steps.py`). Pure."""
+"""Says which rows a redrive from a step deletes, which rows stand for work, and what has passed a call (`steps.py`). Pure."""
 
 from __future__ import annotations
 
 import json
 import math
-from bisect import bisect
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.steps import in_turns
@@ -28,9 +27,9 @@ def repeated(steps: Collection[Step], name: str) -> list[str]:
     return sorted({step.step_name for step in (*rows, *causes)})
 
 
-def resumed(rows: Collection[Step]) -> Step | None:
+def resumed(steps: Collection[Step], name: str | None) -> Step | None:
     """The row that replaces those of a repeated step, if that has a checkpoint and no result. A crash would have left the same."""
-    rows = sorted(rows, key=lambda row: row.number)
+    rows = sorted((step for step in steps if step.name == name and not step.is_note), key=lambda row: row.number)
     checkpoints = [row.checkpoint for row in rows if row.checkpoint]
     if not checkpoints or not all(row.call_of for row in rows):
         return None
@@ -38,36 +37,26 @@ def resumed(rows: Collection[Step]) -> Step | None:
     return rows[0]._replace(checkpoint=checkpoints[-1], **failure)
 
 
-def winners_over(steps: Collection[Step], name: str) -> list[str]:
-    """The outcomes that a redrive from a step keeps, although one of them has probably cancelled that step's task."""
-    if not (first := _first_outcome(steps, name)):
-        return []
-    deleted = set(repeated(steps, name))
-    kept = [step for step in in_turns(steps) if not (step.is_timer or step.step_name in deleted)]
-    turns = [step.seen_at for step in kept]
-    timeouts = {step.turn for step in steps if step.step_name in deleted and "deadline" in _timer(step)}
-    for lost in (step for step in steps if step.is_cancelled and step.step_name in deleted):
-        began = lost.after_turn or 0
-        if (lost is first or began >= first.seen_at) and lost.turn not in timeouts:
-            rivals = [step.name for step in kept[bisect(turns, began) : bisect(turns, lost.seen_at)]]
-            timers = (step for step in _timers_before(steps, lost) if step.step_name not in deleted)
-            timed_out = [each for step in timers for each in _timer(step).get("running", ())] if lost is first else []
-            if timed_out or rivals:
-                return timed_out or rivals
-    return [str(step.call_of) for step in _cancelled_with(steps, first) if step.step_name not in deleted]
+def has_work(row: Step) -> bool:
+    """Whether a row has a result, a signal, a checkpoint or children, or was cancelled midway. Errors and timeouts are no work."""
+    if row.is_timer or row.is_note:
+        return False
+    finished = row.ended_at and not row.call_of and (row.until is None or row.signal_name)
+    return bool(finished or row.call_id or row.checkpoint or row.is_cancelled)
 
 
 def steps_past(call: Step, steps: Collection[Step], errors: Sequence[Any] | None) -> list[Step]:
-    """The steps with which a handler may have gone on without an open call, in their order. `errors` are those of its run.
+    """The steps with which a handler may have gone on without an open call. `errors` are those of its run.
 
     These are all that began after the call. Only those that other tasks began together with it, as in one `gather`, do not count,
     unless the run has last failed of anything but an open call. They may then be an undoing after an error outside the steps.
+    An open wait always counts, because it may win a race against the call as soon as the run resumes.
     """
     began, open_calls = call.after_turn or 0, [step.name for step in steps if step.call_id and not step.ended_at]
     later = [step for step in steps if not step.is_timer and (step.after_turn or 0, step.number) > (began, call.number)]
     if all(isinstance(last, dict) and last.get("step") in open_calls for last in (errors or [])[-1:]):
         later = [step for step in later if (step.after_turn or 0) > began or {*step.paths[:1]} & {*call.paths}]
-    return sorted(later, key=lambda step: step.number)
+    return later + [step for step in steps if step.until and not (step.ended_at or step.call_of or step.call_id)]
 
 
 def _first_outcome(steps: Collection[Step], name: str) -> Step | None:

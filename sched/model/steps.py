@@ -63,7 +63,7 @@ class Step(NamedTuple):
         has its data in `result`. A call that has ended without an error was cancelled.
     checkpoint: the checkpoint of a call.
     call_id, fingerprints: for `ctx.call`, its id on the edges to its children, and their checksums (`children.py`).
-    tied: one of these children has a `key` or `needs`, so a repeated call may not start afresh.
+    tied: one of these children has a `key` or `needs`, so a repeated call may not start afresh. Only 0.6.0 reads it.
     timed_out: the call's timeout has cancelled children. `until` cannot say that, because a redrive restarts it.
     tasks: a JSON list that names the asyncio task which called the step, then that task's creator, and so on.
     """

@@ -305,4 +305,5 @@ class JobsWaitForTheirMembers(Promise):
         counts = reason and re.search(r"waits for (\d+) of (\d+) job", reason.text)
         expect(counts and len(least) <= int(counts[2]) <= len(most), said)
         expect(sum(m.alive for m in least) <= int(counts[1]) - len(dead) <= sum(m.alive for m in most), said)
-        expect(len(dead) != 1 or reason.remedy == f"rota redrive {dead[0].id}", said)
+        asks = len(dead) == 1 and dead[0].may_be_undone and reason.remedy.startswith("rota show ")
+        expect(len(dead) != 1 or asks or reason.remedy == f"rota redrive {dead[0].id}", said)

@@ -115,6 +115,11 @@ class Job:
         return {"order_key": self.order_key, "release_on_dead": self.release_on_dead} if self.order_key else {}
 
     @property
+    def may_be_undone(self) -> bool:
+        """Some version of its handler has its own `on_dead`, so a redrive may need `still_wanted`."""
+        return self.handler in {"poll", "charge"}
+
+    @property
     def blocks(self) -> bool:
         return bool(self.order_key) and not self.release_on_dead and self.run().state == "dead"
 

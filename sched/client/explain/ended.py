@@ -60,8 +60,6 @@ def dead(run: Row) -> Finding:
     if not run.get("refusal"):
         if is_in_group(run):
             facts += say("in_chord")
-        if run.get("on_dead"):
-            facts += say("cleaned_up", handler=run["on_dead"])
         if run.get("old_steps"):
             facts += say("old_steps")
         if run.get("redrive", PLAIN) is None:
@@ -73,9 +71,11 @@ def dead(run: Row) -> Finding:
         facts += say("dead_and_replaced", job=run["replaced_by"])
     elif run["refusal_kind"] == "took_effect":
         facts += say("took_effect")
+    elif step := run.get("redrive"):
+        facts += say("refused_from", step=step, refusal=run["refusal"])
     else:
         facts += say("refused", refusal=run["refusal"])
-    unsure = run["refusal_kind"] in {"being_handled", "passed_over", "acted_outside", "left_half_done"}
+    unsure = run["refusal_kind"] in {"being_handled", "risky", "left_half_done"}
     return Finding("dead", facts, do("show", target=target) if unsure else do("discard", run=run))
 
 

@@ -7,9 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import RunKey
-from rota.sched.base.shell import word
 from rota.sched.model.attempts import has_failed_after_commit
-from rota.sched.model.needs import OPEN
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.waits import deadline_of, is_just_redriven, wait_end
 from rota.sched.store.common.children import rows_of
@@ -20,26 +18,22 @@ from rota.sched.store.views import Filter
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 
 
-def unfit_for_redrive(store: Any, runs: Collection[RunKey], *, new_args: bool = False) -> Steps[dict[RunKey, Refusal]]:
-    """Says why dead runs must stay dead because of their parents, or because of their own calls."""
+def unfit_for_redrive(store: Any, runs: Collection[RunKey]) -> Steps[dict[RunKey, Refusal]]:
+    """Says why dead runs must stay dead because of their parents."""
     if not runs or lacks(store, Children):
         return {}
-    found, ids = {}, sorted({key.job_id for key in runs})
-    for call in (yield from store.calls_of(ids)) if new_args else ():
-        if call.open and call.run in runs:
-            found[call.run] = refusal("old_children", step=word(call.name))
+    ids = sorted({key.job_id for key in runs})
     gone = yield from _given_up(store, ids)
     for key in (key for key in runs if key.job_id in gone and gone[key.job_id].kind == "given_up"):
         if (yield from has_finished_work(store, (yield from store.steps_of(key)))):
             gone[key.job_id] = refusal("left_half_done", parent=gone[key.job_id].data["parent"], job=key.job_id)
     for call_id, why in (yield from _blocked_calls(store, ids)).items():
         gone |= dict.fromkeys((yield from left_of(store, call_id)), why)
-    return found | {key: gone[key.job_id] for key in runs if key.job_id in gone}
+    return {key: gone[key.job_id] for key in runs if key.job_id in gone}
 
 
 def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKey]]]:
@@ -62,32 +56,6 @@ def callers_above(store: Any, ids: Collection[str]) -> Steps[dict[str, set[RunKe
                     found[job_id] |= {call.run} if call else set()
                     below[call.run.job_id if call else edge.waiter].add(job_id)
     return found
-
-
-def call_with_work(store: Any, rows: Sequence[Step]) -> Steps[Step | None]:
-    """The first open call among these rows that has a live or dead child."""
-    for row in (row for row in rows if row.call_id and not row.ended_at):
-        if (yield from store.member_states(row.call_id, 1)).keys() & {"dead", *OPEN}:
-            return row
-    return None
-
-
-def unfit_to_repeat(store: Any, calls: Sequence[Step]) -> Steps[Refusal | None]:
-    """Says why a redrive must not repeat these calls, which would cancel or discard the jobs that exist only for them."""
-    ids, half_done, tied = list[str](), [], {call.call_id for call in calls if call.tied}
-    for call in calls:
-        ids += yield from left_of(store, str(call.call_id))
-    for run in (*(yield from rows_of(store, "dead", ids)), *(yield from rows_of(store, "run", ids))):
-        rows = yield from store.steps_of(RunKey(run["job_id"], run["scheduled_for"]))
-        tied |= {row.call_id for row in rows if row.tied}
-        half_done += (
-            [run["job_id"]] if run.get("state") == "running" or (yield from has_finished_work(store, rows)) else []
-        )
-    if half_done:
-        return refusal("half_done_below", number=len(half_done), jobs=" ".join(half_done[:20]))
-    edges = (yield from store.edges_to(sorted(ids))) if tied and ids else ()
-    keyed = [edge.member for edge in edges if edge.waiter in tied]  # a store cannot find the key of a job
-    return refusal("key_below", number=len(keyed), jobs=" ".join(keyed[:20])) if keyed else None
 
 
 def cancel_given_up(store: Any, redriven: Sequence[str]) -> Steps[list[RunKey]]:

@@ -114,7 +114,7 @@ def _take(
     ids = sorted({key.job_id for key in written})
     batch.keys_back = {job_id: batch.keys_back[job_id] for job_id in ids if job_id in batch.keys_back}
     for key in written.keys() & repeats.keys():
-        batch.discarded += yield from _forget(keeping_steps(store), key, repeats[key], how and how.from_step)
+        batch.discarded += yield from _forget(keeping_steps(store), key, repeats[key], how.from_step if how else None)
     for key in written if how and how.still_wanted and not lacks(store, KeptSteps) else ():
         yield from keeping_steps(store).forget_steps(key, [ANSWER], give_back=False)
     for job_id in batch.keys_back:
@@ -148,7 +148,7 @@ def _forget(store: Any, key: RunKey, names: Sequence[str], step: str | None) -> 
         if row.call_id and row.step_name in names:
             discarded += yield from drop_children(store, row.call_id, key.job_id, cancel=True)
     yield from store.forget_steps(key, names, give_back=False)
-    if unfinished := resumed([row for row in rows if row.name == step]):
+    if unfinished := resumed(rows, step):
         yield from store.write_wait(key, unfinished, renews=False)
     return discarded
 

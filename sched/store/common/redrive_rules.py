@@ -15,11 +15,11 @@ from rota.sched.model.attempts import has_acted_outside, has_failed_after_commit
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, DeadRow, FormerKeys, Redrive
 from rota.sched.model.refusals import Refusal, refusal
 from rota.sched.model.states import LISTED_STATES
-from rota.sched.model.step_redrives import repeated, winners_over
-from rota.sched.store.common.dead_children import call_with_work, callers_above, unfit_for_redrive, unfit_to_repeat
+from rota.sched.model.step_redrives import repeated
+from rota.sched.store.common.dead_children import callers_above, unfit_for_redrive
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.order import is_ahead
-from rota.sched.store.common.passed_over import passed_over
+from rota.sched.store.common.redrive_risks import risky
 from rota.sched.store.common.steps import keeping_steps
 from rota.sched.store.views import Filter
 
@@ -48,15 +48,15 @@ def choose(
         if how:
             yield from _leave_unfit(store, batch, how, named=bool(which.keys or which.job) and not which.members)
             repeats |= (yield from _steps_to_repeat(store, batch, how)) if how.from_step else {}
-            yield from _leave_passed_over(store, batch, how, repeats)
+            yield from _leave_risky(store, rows, batch, how)
         batch.runs = fit = fit + batch.runs  # a later run can take the key from an earlier one
         if how and (ids := sorted({key.job_id for key in fit})):
             yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)), which.earlier)
     return repeats, others
 
 
-def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
-    """Adds `refusal` and `refusal_kind` to each dead run: why a redrive would fail now, or None.
+def with_refusals(store: Keys, runs: Sequence[Row], from_step: str | None = None) -> Steps[list[Row]]:
+    """Adds `refusal` and `refusal_kind` to each dead run: why a redrive, plain or `from_step`, would fail now, or None.
 
     Code that offers users a redrive calls this first.
 
@@ -69,9 +69,10 @@ def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
         key, died_at = _key(run), datetime.fromisoformat(run["died_at"])
         took_effect, acted = has_failed_after_commit(run["errors"]), has_acted_outside(run["errors"])
         rows.append(DeadRow(*key, died_at, run["handler"], True, 0, key in live, took_effect, acted_outside=acted))
-    yield from _judge(store, rows, which, Redrive(""), batch)
-    yield from _leave_unfit(store, batch, Redrive(""))
-    yield from _leave_passed_over(store, batch, Redrive(""), {})
+    how = Redrive("", from_step=from_step)
+    yield from _judge(store, rows, which, how, batch)
+    yield from _leave_unfit(store, batch, how)
+    yield from _leave_risky(store, rows, batch, how)
     lost = yield from store.key_holders(ids)
     for key in batch.runs:
         yield from _one_of_each_key(store, replace(batch, runs=[key]), lost, which.earlier)
@@ -114,8 +115,6 @@ def _judge(
             batch.misfits.add(misfits[row].text)
         elif how and (row.revived or row.failed_after_commit):
             leave(batch, [row.key], refusal("alive" if row.revived else "took_effect"))
-        elif how and row.acted_outside and not how.still_wanted:
-            leave(batch, [row.key], refusal("acted_outside"))
     batch.runs = [row.key for row in rows if row.key not in batch.left]
 
 
@@ -166,37 +165,23 @@ def comes_later(store: Any, run: RunKey, which: DeadFilter) -> Steps[bool]:
 
 def _leave_unfit(store: Any, batch: DeadResult, how: Redrive, *, named: bool = False) -> Steps[None]:
     """Only a user who names a run can want it after its parent has gone on. A filter would take all such runs."""
-    new_args = bool((how.args or how.arg) and not how.from_step)
-    for key, why in (yield from unfit_for_redrive(store, set(batch.runs), new_args=new_args)).items():
+    for key, why in (yield from unfit_for_redrive(store, set(batch.runs))).items():
         if not (named and how.still_wanted and why.kind == "left_half_done"):
             leave(batch, [key], why)
 
 
-def _leave_passed_over(store: Any, batch: DeadResult, how: Redrive, repeats: dict[RunKey, list[str]]) -> Steps[None]:
-    runs = {} if how.still_wanted else {key: repeats.get(key, []) for key in batch.runs}
-    for key, why in (yield from passed_over(store, runs)).items():
-        leave(batch, [key], why)
+def _leave_risky(store: Any, rows: Sequence[DeadRow], batch: DeadResult, how: Redrive) -> Steps[None]:
+    if (chosen := {*batch.runs}) and not how.still_wanted:
+        for key, why in (yield from risky(store, [row for row in rows if row.key in chosen], how)).items():
+            leave(batch, [key], why)
 
 
 def _steps_to_repeat(store: Any, batch: DeadResult, how: Redrive) -> Steps[dict[RunKey, list[str]]]:
-    """The steps that a redrive from a step repeats in each run. Moves the runs that have to stay dead to `batch.left`."""
+    """The steps that a redrive from a step repeats in each run. Moves the runs without that step to `batch.left`."""
     found, name = {}, str(how.from_step)
     for key in batch.runs:
-        steps = yield from keeping_steps(store).steps_of(key)
-        names = repeated(steps, name)
-        kept = [row for row in steps if row.step_name not in names] if how.args or how.arg else []
-        if winners := " or ".join(map(repr, winners_over(steps, name)[-3:])):
-            leave(batch, [key], refusal("lost_race", step=name, winners=winners))
-        elif not names:
-            leave(batch, [key], refusal("no_step", step=name))
-        elif call := (yield from call_with_work(store, kept)):
-            leave(batch, [key], refusal("children_beside", step=call.name))
-        elif why := (
-            yield from unfit_to_repeat(store, [row for row in steps if row.call_id and row.step_name in names])
-        ):
-            leave(batch, [key], why)
-        else:
-            found[key] = names
+        found[key] = repeated((yield from keeping_steps(store).steps_of(key)), name)
+    leave(batch, [key for key, names in found.items() if not names], refusal("no_step", step=name))
     return found
 
 

@@ -75,7 +75,7 @@ def test_each_death_stores_one_job_with_the_run_its_arguments_and_its_error(hous
         "traceback": "line 1",
     }
 
-    house.run(house.store.redrive(DeadFilter(keys=[begun.key]), Redrive("ann@here")))
+    house.run(house.store.redrive(DeadFilter(keys=[begun.key]), Redrive("ann@here", still_wanted=True)))
     (again,) = (each for each in house.claim(scheduler) if each.handler == "send")
     _kill(house, house.begin(worker, again)[0])
     assert [row["args"]["dead"]["redrives"] for row in _reports(house)] == [1]

@@ -91,7 +91,7 @@ class _Flow:
         return sorted(name for name, _ in self.house.run(_common.first_signals(self.store, self.run.key)))
 
     def redrive(self, from_step: str | None = None) -> DeadResult:
-        how = Redrive("ann@here", from_step=from_step)
+        how = Redrive("ann@here", from_step=from_step, still_wanted=from_step is not None)
         return self.house.run(self.house.store.redrive(DeadFilter(keys=[self.run.key]), how))
 
 
@@ -344,6 +344,14 @@ def test_a_redrive_forgets_only_its_step_and_those_that_began_after_it(
     assert (list(flow.redrive("unknown").left), flow.begins()) == ([flow.run.key], False)
     assert (flow.redrive(from_step).runs, flow.begins()) == ([flow.run.key], True)
     assert [each.step_name for each in flow.steps()] == list(kept)
+
+
+def test_a_redrive_forgets_a_finished_step_only_if_that_is_still_wanted(house: House) -> None:
+    flow = _Flow(house)
+    flow.step("a")
+    assert flow.end("dead")
+    done = house.run(house.store.redrive(DeadFilter(keys=[flow.run.key]), Redrive("ann@here", from_step="a")))
+    assert (done.kinds, [each.step_name for each in flow.steps()]) == ({flow.run.key: "risky"}, ["a"])
 
 
 def test_a_redrive_from_a_step_forgets_the_signals_that_the_repeated_waits_have_taken(house: House) -> None:

@@ -22,6 +22,7 @@ from rota.sched.model.states import SLEEPING
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
+from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.sql.handlers import served
 from rota.sched.store.sql.large_args import args_of, brief, check_packet
 from rota.sched.store.sql.steps import awaiting, may_await, steps_of
@@ -182,7 +183,10 @@ def passes(row: Any, which: Selection, args: str) -> bool:
 
 def _dead_rows(runs: Sequence[Run], which: DeadFilter) -> Steps[list[DeadRow]]:
     matching = {run.key for run in (yield from passing(runs, which))}
-    return [_dead_row(run, matches=run.key in matching) for run in runs]
+    c = t.run_checkpoint.c
+    keys = sa.select(c.job_id, c.scheduled_for).where(c.job_id.in_(KEYS))
+    saved = {tuple(row) for row in (yield from in_portions(keys, {run.job_id for run in runs}))}
+    return [_dead_row(run, matches=run.key in matching)._replace(has_checkpoint=run.key in saved) for run in runs]
 
 
 def _dead_row(run: Run, *, matches: bool) -> DeadRow:

@@ -290,8 +290,8 @@ def test_a_cancelled_child_needs_a_redrive_from_its_step(shop, day):
     shop.client.cancel(children(shop, job)[0], reason="no truck")
     assert settle(shop) == ["dead"]
     assert "no truck" in death(shop, job)
-    assert shop.client.explain(job)[0].remedy.endswith(" --from-step=ship")
-    shop.client.redrive(job, from_step="ship")
+    assert shop.client.explain(job)[0].remedy.startswith("rota show ")
+    shop.client.redrive(job, from_step="ship", still_wanted=True)
     settle(shop)
     settle(shop, 61)
     assert shop.client.wait(job, 0) == 1
@@ -511,7 +511,7 @@ def test_a_redrive_from_an_earlier_step_cancels_the_children_that_it_calls_again
     job = shop.submit(flow)
     settle(shop)
     shop.failing.clear()
-    shop.client.redrive(job, from_step="first")
+    shop.client.redrive(job, from_step="first", still_wanted=True)
     settle(shop)
     settle(shop, 61)
     assert (shop.client.get(job).state, sorted(shop.calls), list(shop.client.dead())) == ("succeeded", [1, 2, 2], [])
@@ -574,8 +574,8 @@ def test_a_redrive_with_new_arguments_does_not_run_a_child_with_the_old_ones(sho
     shop.failing = {1}
     job = shop.submit(flow)
     settle(shop)
-    assert "--from-step=day" in str(*shop.client.redrive(job, args={"n": 2}).left.values())
-    shop.client.redrive(job, args={"n": 2}, from_step="day")
+    assert "the old ones have led to in 'day'" in str(*shop.client.redrive(job, args={"n": 2}).left.values())
+    shop.client.redrive(job, args={"n": 2}, from_step="day", still_wanted=True)
     settle(shop)
     assert (shop.client.wait(job, 0), shop.calls) == (2, [1, 2])
 
@@ -592,7 +592,7 @@ def test_new_arguments_are_refused_if_the_redrive_would_make_the_parent_want_an_
     shop.failing = {1}
     job = shop.submit(flow)
     settle(shop)
-    assert [*shop.client.redrive(job, args={"n": 2}, from_step="a").kinds.values()] == ["children_beside"]
+    assert [*shop.client.redrive(job, args={"n": 2}, from_step="a").kinds.values()] == ["risky"]
 
 
 @on_two
@@ -604,17 +604,18 @@ def test_new_arguments_are_refused_if_a_child_beside_the_repeated_step_would_kee
     shop.failing = {1, 11}
     job = shop.submit(flow)
     settle(shop)
-    for step in ("a", "b"):
+    for step, other in ("ab", "ba"):
         done = shop.client.redrive(job, args={"n": 2}, from_step=step)
-        assert (done.runs, [*done.kinds.values()]) == ([], ["children_beside"])
-    shop.client.redrive(job, args={"n": 2}, from_step="begin")
+        assert (done.runs, f"led to in 'begin', '{other}'" in str(*done.left.values())) == ([], True)
+    shop.client.redrive(job, args={"n": 2}, from_step="begin", still_wanted=True)
     settle(shop)
     assert (shop.client.get(job).state, sorted(shop.calls)) == ("succeeded", [1, 2, 11, 12])
 
 
 def in_batches(shop, portion, *runs, args=None, rate=None, from_step=None, dry_run=False, **which):
     """Redrives all dead runs, or the named ones, in batches of this size."""
-    which, how = DeadFilter(runs, portion=portion, **which), how_to_redrive("ann", None, rate, args, from_step)
+    how = how_to_redrive("ann", None, rate, args, from_step, still_wanted=which.pop("still_wanted", False))
+    which = DeadFilter(runs, portion=portion, **which)
     return shop.client._do(redriving(shop.client.store, which, how, dry_run=dry_run))
 
 
@@ -636,7 +637,7 @@ def test_a_redrive_reports_no_child_as_dead_that_it_has_taken_with_its_parent(sh
     shop.failing = {1}
     settle(shop)
     assert len([*shop.client.dead()]) == 2
-    which = {"max_redrives": {"max_redrives": 1}, "from_step": {"from_step": "day"}}
+    which = {"max_redrives": {"max_redrives": 1}, "from_step": {"from_step": "day", "still_wanted": True}}
     keys = dead_runs(shop, handler="flow") + dead_runs(shop, handler="day") if way == "named" else []
     done = in_batches(shop, portion, *keys, **which.get(way, {"limit": 1}))
     assert ([key.job_id for key in done.runs], done.left, done.more, [*shop.client.dead()]) == ([job.id], {}, False, [])
@@ -653,7 +654,7 @@ def test_a_run_does_not_count_as_redriven_if_its_parent_repeats_its_call_in_the_
     inner, shop.failing = child(shop, middle), {1}
     job = shop.submit(flow)
     settle(shop)
-    done = shop.client.redrive(everything=True, from_step="kids", limit=1)
+    done = shop.client.redrive(everything=True, from_step="kids", still_wanted=True, limit=1)
     assert ([key.job_id for key in done.runs], done.left, done.more) == ([job.id], {}, False)
 
 
@@ -735,15 +736,10 @@ def test_with_new_arguments_all_that_is_selected_below_a_parent_shares_its_fate(
     keys = dead_runs(shop, handler="day") + dead_runs(shop, handler="flow") if named else []
     keys = keys[::-1] if named == "down" else keys
     done = in_batches(shop, portion, *keys, args={"n": 5})
-    assert (done.runs, sorted(done.kinds.values())) == ([], ["old_children", *["with_parent"] * (2 if named else 3)])
-    if needs:  # the remedy of the refusal
-        done = in_batches(shop, portion, args={"n": 5}, from_step="middle")
-        assert (done.runs, done.kinds[dead_runs(shop, handler="flow")[0]]) == ([], "key_below")
-        shop.client.discard(handler="day", arg={"n": 1})
-        shop.client.cancel(handler="day")
+    assert (done.runs, sorted(done.kinds.values())) == ([], ["risky", *["with_parent"] * (2 if named else 3)])
     for dry_run in (True, False):
-        done = in_batches(shop, portion, *keys, args={"n": 5}, from_step="middle", dry_run=dry_run)
-        assert ([key.job_id for key in done.runs], len(done.discarded), done.left) == ([job.id], 3 - needs, {})
+        done = in_batches(shop, portion, *keys, args={"n": 5}, from_step="middle", dry_run=dry_run, still_wanted=True)
+        assert ([key.job_id for key in done.runs], len(done.discarded), done.left) == ([job.id], 3, {})
     settle(shop)
     assert (shop.client.get(job).state, sorted(shop.calls)) == ("succeeded", [1, 2, 5, 6, *[9] * needs])
 
@@ -775,7 +771,7 @@ def test_the_children_of_a_parent_beyond_the_limit_are_not_refused(shop, day):
     shop.client.submit(shop.app.handlers["flow"].call(2))
     settle(shop)
     for more in (True, False):
-        done = shop.client.redrive(everything=True, limit=1, from_step="day")
+        done = shop.client.redrive(everything=True, limit=1, from_step="day", still_wanted=True)
         assert (len(done), len(done.discarded), done.left, done.more) == (1, 1, {}, more)
 
 
@@ -795,7 +791,7 @@ def test_a_parent_and_a_job_that_its_child_needs_are_selected_together(shop, day
     shop.failing = set()
     done = shop.client.redrive(everything=True, **({"per_second": 0.01} if way == "rate" else {"from_step": "c"}))
     if way == "from_step":  # the needed job does not repeat its step of the same name by itself
-        assert (done.runs, sorted(done.kinds.values())) == ([], ["half_done_below", "with_parent"])
+        assert (done.runs, sorted(done.kinds.values())) == ([], ["risky", "with_parent"])
         done = shop.client.redrive(everything=True)
     assert (len(done), done.left) == (2, {})
     settle(shop)
@@ -884,49 +880,14 @@ def test_a_redrive_from_a_step_does_not_drop_the_undoing_that_a_child_owes(shop,
     settle(shop)
     shop.failing = set()
     done = shop.client.redrive(job, from_step="order")
-    assert (done.runs, done.discarded, [*done.kinds.values()]) == ([], [], ["half_done_below"])
+    assert (done.runs, done.discarded, [*done.kinds.values()]) == ([], [], ["risky"])
     shop.calls.clear()
     shop.client.redrive(job)
     settle(shop)
     shop.client.discard(handler="saga")
-    shop.client.redrive(job, from_step="order")
+    shop.client.redrive(job, from_step="order", still_wanted=True)
     settle(shop)
     assert (shop.client.get(job).state, shop.calls) == ("succeeded", [2, 1])
-
-
-@on_two
-def test_a_redrive_from_a_step_does_not_drop_a_child_whose_open_call_has_done_work(shop, day):
-    def saga(ctx: Context):
-        ctx.call_all("book", [day.call(1), day.call(2)])
-
-    def flow(ctx: Context):
-        ctx.call("order", inner.call())
-
-    inner, shop.failing = child(shop, saga), {2}
-    job = shop.submit(flow)
-    settle(shop)
-    assert [*shop.client.redrive(job, from_step="order").kinds.values()] == ["half_done_below"]
-
-
-@on_every_store
-@pytest.mark.parametrize("way", ["dead", "live", "needs", "deep"])
-def test_a_redrive_from_a_step_does_not_end_a_child_that_its_key_would_return(shop, day, way):
-    def middle(ctx: Context):
-        return ctx.call("day", day.call(1), key="k", needs=[day.call(2)] if way == "needs" else None).day
-
-    def flow(ctx: Context):
-        return ctx.call("day", inner.call()) if way == "deep" else middle(ctx)
-
-    inner, shop.failing = child(shop, middle), {1, 2}
-    job = shop.submit(flow)
-    settle(shop)
-    shop.failing = set()
-    if way == "live":
-        shop.client.redrive(handler="day")
-    assert [*shop.client.redrive(job, from_step="day").kinds.values()] == ["key_below"]
-    shop.client.redrive(everything=True)
-    settle(shop)
-    assert shop.client.wait(job, 0) == 1
 
 
 @on_every_store

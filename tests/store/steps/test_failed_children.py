@@ -162,11 +162,11 @@ def test_explain_offers_only_a_redrive_that_is_safe_and_works(shop, way, end):  
     elif end == "discarded" and way != "returned":
         shop.client.discard(last)
     settle(shop)
-    _, verb, _, *option = remedy(shop, job).split()
-    helps = (end == "dead" and way != "returned") or (end == "unstarted" and way != "nested")
+    _, verb, _ = remedy(shop, job).split()
+    helps = end == "dead" and way != "returned"
     assert verb == ("redrive" if helps else "show")
     if mended := helps:
-        shop.client.redrive(job, from_step=option[0].removeprefix("--from-step=") if option else None)
+        shop.client.redrive(job)
         assert (finish(shop), shop.client.get(job).state) == (["pack"], "succeeded")
 
 

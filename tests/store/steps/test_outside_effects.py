@@ -25,7 +25,7 @@ from typer.testing import CliRunner
 
 from tests.store.steps import test_children, test_steps
 from tests.store.steps.test_children import on_two, settle
-from tests.store.steps.test_passed_over import HOTEL, outage
+from tests.store.steps.test_risky_redrives import HOTEL, outage
 from tests.store.stores import on_every_store, on_servers
 from tests.waiting import BOUND
 
@@ -74,7 +74,7 @@ def assert_one_path(shop, job, where):
 def assert_refunds_only(shop, job):
     for _ in range(3):
         settle(shop, 60)
-    assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["acted_outside"])
+    assert (shop.calls, [*shop.client.redrive(job).kinds.values()]) == ([9], ["risky"])
 
 
 @on_every_store
@@ -91,7 +91,7 @@ def test_a_redrive_asks_before_it_repeats_an_undoing_outside_the_steps(shop, day
     assert shop.client.explain(job)[0].remedy.split()[1] == "show"
     done = shop.client.redrive(everything=True)
     settle(shop)
-    assert (done.runs, "acted_outside" in done.kinds.values(), shop.calls) == ([], True, [])
+    assert (done.runs, "risky" in done.kinds.values(), shop.calls) == ([], True, [])
     assert len(shop.client.redrive(job, still_wanted=True)) == 1
 
 
@@ -165,7 +165,7 @@ def test_no_retry_or_plain_redrive_repeats_an_undoing_outside_the_steps(shop, da
     for _ in range(4):
         settle(shop, 60)
     shop.failing = set()
-    assert [*shop.client.redrive(job).kinds.values()] == ["acted_outside"]
+    assert [*shop.client.redrive(job).kinds.values()] == ["risky"]
     assert shop.calls.count(9) == 1
 
 
@@ -843,7 +843,7 @@ def test_a_resume_that_leaves_an_undoing_sends_no_new_signal(shop, desk, refund)
 
 
 @on_every_store
-@pytest.mark.parametrize("way", ["redrive", "from a step", "backfill"])
+@pytest.mark.parametrize("way", ["redrive", "backfill"])
 def test_a_run_whose_last_attempt_was_cut_off_after_its_refund_does_not_ship_either(shop, day, way):
     errors = [ConnectionError()]
 
@@ -866,7 +866,7 @@ def test_a_run_whose_last_attempt_was_cut_off_after_its_refund_does_not_ship_eit
         shop.client.discard(job)
         assert len(shop.client.backfill(job, *ticks).runs) == 1
     else:
-        assert len(shop.client.redrive(job, from_step="charge" if way == "from a step" else None)) == 1
+        assert len(shop.client.redrive(job)) == 1
     assert_refunds_only(shop, job)
 
 

@@ -266,7 +266,7 @@ def test_a_redrive_from_a_wait_gives_it_its_start_signal_again(shop, say):
     say("poison")
     assert settle(shop) == ["dead"]
     shop.most = 1
-    shop.client.redrive(job, from_step="message 0")
+    shop.client.redrive(job, from_step="message 0", still_wanted=True)
     settle(shop)
     assert (shop.calls, say("a", signal_key="first").duplicate) == (["a", "a"], True)
 

@@ -305,7 +305,7 @@ def test_each_step_renews_the_attempts_and_a_redrive_continues_or_repeats(shop):
     assert "no stored step 'step 4'" in str(shop.client.redrive(job, from_step="step 4").left)
     shop.client.redrive(job)
     assert ([*shop.run(), *shop.run(5)], shop.calls) == (["retry", "dead"], [1, 2, 3, 3])
-    shop.client.redrive(job, from_step="step 1")
+    shop.client.redrive(job, from_step="step 1", still_wanted=True)
     assert (shop.run(), shop.calls[4:]) == (["retry"], [1, 2, 3])
 
 
@@ -612,7 +612,7 @@ def test_a_redrive_from_a_step_keeps_the_steps_beside_it_and_those_that_a_deploy
     job = shop.submit(pays)
     assert shop.run() == ["dead"]
     for step in (None, "a"):
-        shop.client.redrive(job, from_step=step)
+        shop.client.redrive(job, from_step=step, still_wanted=True)
         assert shop.run() == ["dead"]
     assert shop.calls[3:] == ["above", "a", "below"]
 

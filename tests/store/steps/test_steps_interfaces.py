@@ -137,7 +137,7 @@ def test_the_page_of_a_dead_run_redrives_from_a_step(shop):
     assert [words[1] for words in pressed] == [
         f"--from-step={name}" for name in (f"step {ODD}", "large", "rest", "early", ODD)
     ]
-    rota(*pressed[2])
+    rota(*pressed[2][:2], "--still-wanted", *pressed[2][2:])
     assert [step["step_name"] for step in shop.client.get(job).steps] == [f"step {ODD}", "large"]
 
 

@@ -26,7 +26,8 @@ def test_the_handler_gets_the_run_its_arguments_and_its_error_once_for_each_deat
         assert (repr(sorted(dead.args.items())), tenant, meta) == (repr(sorted(args.items())), "acme", {"request": "r"})
         assert (dead.error_type, dead.error_message) == ("ConnectionError", "no bank")
         assert "in charge" in dead.traceback
-        sandbox.client.redrive(dead.run)
+        assert "follow the on_dead handler refund" in str(*sandbox.client.redrive(dead.run).left.values())
+        sandbox.client.redrive(dead.run, still_wanted=True)
         sandbox.advance("1h")
         sandbox.client.discard(dead.run)
         sandbox.advance("1h")

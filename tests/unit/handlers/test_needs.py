@@ -254,7 +254,7 @@ def test_a_batch_meets_a_limit_a_snooze_on_dead_and_a_pause():
         sandbox.advance("1h")
         assert sorted(seen) == ["snoozed", "step"]
         assert [reason.code for reason in client.explain(job)] == ["paused", "dead_member"]
-        client.redrive(everything=True, args={"n": 100})
+        client.redrive(everything=True, args={"n": 100}, still_wanted=True)
         assert [run.handler for run in sandbox.advance("1h")] == ["step"]
         client.resume(job)
         assert [run.result for run in sandbox.run_due()] == [111]

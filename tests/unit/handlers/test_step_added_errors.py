@@ -111,7 +111,7 @@ def test_a_redrive_from_the_added_step_allows_its_fallback(start, kind):
     box, job = start(saga(added, undone))
     added["hotel"] = fall_back
     box.advance("1h")
-    assert (redrive(box, job, from_step="audit"), undone) == ("succeeded", ["note", "car", "hotel"])
+    assert (redrive(box, job, from_step="audit", still_wanted=True), undone) == ("succeeded", ["note", "car", "hotel"])
 
 
 @pytest.mark.parametrize("kind", ADDED)

@@ -75,7 +75,7 @@ def test_neither_a_resume_nor_a_plain_redrive_ships_an_undone_order(start, undo,
     box.run_due()
     assert "KeyError: 'blip'" in reason(box, job)
     assert reason(box, job).endswith("--from-step=undo")
-    box.client.redrive(job, from_step="undo")
+    box.client.redrive(job, from_step="undo", still_wanted=True)
     box.advance("1h")
     assert outcomes(box)[-1] == "succeeded"
 

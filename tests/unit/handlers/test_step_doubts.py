@@ -78,7 +78,7 @@ def test_a_resume_that_misses_a_timeout_returns_only_after_a_redrive_from_the_ne
 
     box, job = start(flow)
     box.advance("1h")
-    box.client.redrive(job, from_step="refund")
+    box.client.redrive(job, from_step="refund", still_wanted=True)
     box.advance("1h")
     assert outcomes(box) == ["sleep", "dead", "succeeded"]
 

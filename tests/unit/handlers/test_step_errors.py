@@ -79,7 +79,10 @@ def test_a_saga_that_has_refunded_never_ships(start, way):
     assert "@step(retry=...)" in reason(box, job)
     assert reason(box, job).endswith("--from-step=ship`")
     assert box.client.explain(job)[0].remedy.startswith("rota show ")
-    box.client.redrive(job, from_step="ship")
+    (why,) = box.client.redrive(job, from_step="ship").left.values()
+    assert f"forget the work of {'' if way == 'finally' else repr('refund') + ', '}'release' without" in why
+    assert why in box.client.explain(job)[0].text or way == "wrap"
+    box.client.redrive(job, from_step="ship", still_wanted=True)
     box.run_due()
     assert (outcomes(box)[-1], len(ship.calls)) == ("succeeded", 2)
 
@@ -210,7 +213,7 @@ def test_explain_offers_to_wait_again_if_the_handler_turns_the_timeout_into_its_
 
 @pytest.mark.parametrize("way", ["no refund", "refund, then raise", "refund in except", "single call"])
 @pytest.mark.parametrize("begun", [False, True])
-def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_failure(way, begun):
+def test_the_reason_mentions_new_children_only_if_the_handler_has_not_acted_on_their_failure(way, begun):
     app = App("shop")
 
     @app.handler
@@ -239,7 +242,7 @@ def test_explain_offers_new_children_only_if_the_handler_has_not_acted_on_their_
             box.client.cancel(child.job_id)
         box.advance("1h")
         why, acted = box.client.explain(job)[0], way != "no refund"
-    assert why.remedy.startswith("rota show " if acted or begun else "rota redrive ")
+    assert why.remedy.startswith("rota show ")
     assert ("submit a new job" in why.text, "to call new children" in why.text) == (acted, not acted)
 
 
@@ -800,7 +803,7 @@ def test_a_retry_does_not_take_another_path_if_a_sibling_has_noticed_the_error_i
     box.advance("1h")
     assert (outcomes(box), effects, len(deploy.calls)) == (["retry", "dead"], ["rollback"], 1)
     assert "has run step 'rollback' when step 'deploy' had failed" in reason(box, job)
-    box.client.redrive(job, from_step="rollback")
+    box.client.redrive(job, from_step="rollback", still_wanted=True)
     box.advance("1h")
     assert (outcomes(box)[-1], effects) == ("succeeded", ["rollback", "promote"])
 
@@ -933,7 +936,7 @@ def test_a_retry_does_not_replay_a_step_that_got_only_a_part_of_the_results(star
     assert (outcomes(box), saved) == (["retry", "dead"], [None])
     assert "and so without its result" in reason(box, job)
     assert box.client.explain(job)[0].remedy.startswith("rota show ")
-    box.client.redrive(job, from_step="save")
+    box.client.redrive(job, from_step="save", still_wanted=True)
     box.advance("1h")
     assert (outcomes(box)[-1], saved) == ("succeeded", [None, "page"])
 

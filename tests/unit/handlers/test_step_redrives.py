@@ -1,4 +1,4 @@
-"""A redrive from a step repeats a race as a whole, or is refused."""
+"""A redrive from a step repeats a race as a whole, if it is still wanted."""
 
 import asyncio
 
@@ -37,8 +37,8 @@ def test_a_race_is_redriven_from_its_winner(start, notes):
     box, job = start(flow)
     for step in ("ship", "pack"):
         (why,) = box.client.redrive(job, from_step=step).left.values()
-        assert "lost a race to 'stop'" in why
-    box.client.redrive(job, from_step="stop")
+        assert "forget the work of" in why
+    box.client.redrive(job, from_step="stop", still_wanted=True)
     box.advance("1h")
     assert (effects, outcomes(box)) == (["stopped", "shipped"], ["dead", "succeeded"])
 
@@ -54,7 +54,7 @@ def test_a_redrive_repeats_the_steps_of_one_timeout_but_not_those_of_an_earlier_
         raise NoRetry("stopped")
 
     box, job = start(flow)
-    box.client.redrive(job, from_step="b")
+    box.client.redrive(job, from_step="b", still_wanted=True)
     box.advance("1h")
     assert seen == [[False, False], [False, True]]
 
@@ -69,25 +69,6 @@ def test_a_redrive_does_not_repeat_a_step_that_has_timed_out_beside_it(start):
         raise NoRetry("stopped")
 
     box, job = start(flow)
-    box.client.redrive(job, from_step="side")
+    box.client.redrive(job, from_step="side", still_wanted=True)
     box.advance("1h")
     assert seen == [[False, 0]] * 2
-
-
-@pytest.mark.parametrize("own_timeout", [True, False])
-def test_a_redrive_does_not_split_steps_that_were_cancelled_together(start, own_timeout):
-    seen = []
-
-    async def flow(ctx: Context):
-        a, b = (ctx.astep(name, stock, slow=not seen) for name in "ab")
-        task = asyncio.create_task(in_time(b) if own_timeout else b)
-        if not (done := await in_time(a, 10 if seen else 0.3)) and not own_timeout:
-            task.cancel()
-        await asyncio.wait([task])
-        await ctx.astep("tell", seen.append, done and not task.cancelled())
-        raise NoRetry("stopped")
-
-    box, job = start(flow)
-    assert [bool(box.client.redrive(job, from_step=name).left) for name in "ba"] == [True, own_timeout]
-    box.advance("1h")
-    assert seen == [False] + [True] * (not own_timeout)

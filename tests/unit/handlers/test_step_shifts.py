@@ -741,7 +741,7 @@ def test_a_redriven_step_is_not_taken_for_an_added_one(start):
             raise NoRetry("wrong address")
 
     box, job = start(flow)
-    box.client.redrive(job, from_step="mail 0")
+    box.client.redrive(job, from_step="mail 0", still_wanted=True)
     box.advance("1h")
     assert outcomes(box) == ["dead", "succeeded"]
 

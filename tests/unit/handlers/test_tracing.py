@@ -121,7 +121,7 @@ def test_the_state_of_a_trace_reaches_retries_children_reactions_and_redrives():
         with trace.get_tracer("test").start_as_current_span("web request", context=incoming):
             _, job = sandbox.client.submit_many([parent.call(), fails.call()])
         sandbox.advance("1m")
-        sandbox.client.redrive(job.id)
+        sandbox.client.redrive(job.id, still_wanted=True)
         sandbox.advance("1m")
     assert Counter(name for name, *_ in seen) == {"child": 1, "fails": 4, "mourns": 2}
     assert {tuple(rest) for _, *rest in seen} == {("5a" * 16, STATE)}

@@ -49,7 +49,8 @@ select d.job_id::text, {tick("d.scheduled_for")}, d.died_at, d.handler,
     and (%(cause)s::text is null or {HAS_CAUSE}),
   coalesce(jsonb_array_length(d.lineage), 0),
   exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {FAILED_AFTER_COMMIT},
-  {brief("d.args", "text")}, d.order_key, d.errors -> -1 -> '{ACTED_OUTSIDE}' is not null
+  {brief("d.args", "text")}, d.order_key, d.errors -> -1 -> '{ACTED_OUTSIDE}' is not null,
+  (select true from rota.run_checkpoint c where c.job_id = d.job_id and c.scheduled_for = d.scheduled_for) is not null
 from ({rows}) d order by {_ORDER}
 """
 

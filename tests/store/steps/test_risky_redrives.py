@@ -1,10 +1,11 @@
-"""Redrives of a child whose async parent has begun other steps while the call was open."""
+"""Redrives that may do work twice, or work that was undone."""
 
 import asyncio
 from contextlib import nullcontext, suppress
+from functools import partial
 
 import pytest
-from rota import ChildFailed, Context, DeadRun, NoRetry, Retry, Submission, UsageError, after
+from rota import ChildFailed, Context, DeadRun, NoRetry, NoSignal, Retry, Submission, UsageError, after
 from rota.cli import common
 from rota.cli.main import app as cli
 from typer.testing import CliRunner
@@ -138,7 +139,7 @@ def test_no_redrive_runs_a_child_after_its_undoing(shop, day, saga):
     for which in ({"arg": {"n": HOTEL}}, {"handler": "flow"}, {"handler": "flow", "from_step": "undo"}):
         done = shop.client.redrive(**which)
         settle(shop)
-        assert (shop.calls, done.runs, [*done.kinds.values()]) == ([], [], ["passed_over"])
+        assert (shop.calls, done.runs, [*done.kinds.values()]) == ([], [], ["risky"])
     assert shop.client.explain(job)[0].remedy.split()[:2] == ["rota", "show"]
     shop.client.discard(arg={"n": HOTEL})
     assert len(shop.client.redrive(job)) == 1
@@ -158,7 +159,7 @@ def test_a_parent_that_waits_for_a_retry_protects_the_child_that_it_has_undone(s
         ctx.call("saga", saga.call())
 
     outage(shop, flow)
-    assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"]
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["risky"]
 
 
 @on_every_store
@@ -197,7 +198,7 @@ def test_a_shared_job_neither_starts_nor_cancels_a_child_that_its_parent_may_hav
         return (await booking).day
 
     job = outage(shop, flow)
-    assert [*shop.client.redrive("k").kinds.values()] == ["passed_over"]
+    assert [*shop.client.redrive("k").kinds.values()] == ["risky"]
     shop.client.redrive(everything=True, still_wanted=True)
     settle(shop)
     assert shop.client.wait(job, 0) == HOTEL
@@ -228,8 +229,8 @@ def test_a_refusal_names_each_call_that_the_flag_would_release(shop, day):
         await audit
 
     (why,) = shop.client.redrive(outage(shop, flow)).left.values()
-    named = ["(2 in all)", "'audit'", "'hotel'", "'undo'", *(run["job_id"] for run in shop.client.dead(handler="day"))]
-    assert [each in why for each in named] == [True] * 6
+    named = ["'audit'", "'hotel'", *(run["job_id"] for run in shop.client.dead(handler="day"))]
+    assert [each in why for each in named] == [True] * 4
 
 
 @on_two
@@ -266,7 +267,7 @@ def test_no_redrive_runs_a_job_below_a_call_that_its_parent_has_left(shop, day, 
 
     inner = child(shop, middle)
     outage(shop, flow)
-    assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"]
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["risky"]
     assert len(shop.client.redrive(everything=True, still_wanted=True)) == 1
 
 
@@ -298,24 +299,20 @@ def test_a_redrive_from_the_call_keeps_the_undoing_beside_it_and_so_asks(shop, d
         await undoing_in_a_branch_of_a_parent_that_dies_of_the_child(ctx, day)
 
     job = outage(shop, flow)
-    assert [*shop.client.redrive(job, from_step="hotel").kinds.values()] == ["passed_over"]
-    assert len(shop.client.redrive(job, from_step="prepare")) == 1
+    assert [*shop.client.redrive(job, from_step="hotel").kinds.values()] == ["risky"]
+    assert len(shop.client.redrive(job, from_step="prepare", still_wanted=True)) == 1
 
 
 @on_every_store
-@pytest.mark.parametrize("comes", ["nothing", "deadline", "signal"])
-def test_a_redrive_asks_if_the_call_would_lose_its_race_at_once(shop, day, comes):
+def test_a_redrive_asks_if_the_call_may_lose_its_race_at_once(shop, day):
     async def flow(ctx: Context):
         call, cancel = hotel(ctx, day), started(ctx.await_for("cancel", timeout="1h"))
         await asyncio.wait([call, cancel], return_when="FIRST_COMPLETED")
         return call.result() if call.done() else await ctx.astep("undo", int)
 
     job = outage(shop, flow)
-    shop.client.signal(job, "cancel" if comes == "signal" else "other", 1)
-    settle(shop, 3600 * (comes == "deadline"))
-    asks = comes != "nothing"
-    assert shop.client.explain(job)[0].remedy.split()[1] == ("show" if asks else "redrive")
-    assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"] * 2 * asks
+    assert shop.client.explain(job)[0].remedy.split()[1] == "show"
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["risky"] * 2
 
 
 @on_two
@@ -336,8 +333,8 @@ def test_a_redrive_asks_if_the_parents_own_on_dead_may_have_undone_it(shop, day,
     shop.failing = {HOTEL}
     settle(shop)
     assert ["undo" in shop.client.explain(job)[0].text.replace("undon", "") for job in (parent, other)] == [own] * 2
-    assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"] * 2 * own
-    assert len(shop.client.redrive(everything=True, still_wanted=True)) == 2 * own
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["risky"] * 3 * own
+    assert len(shop.client.redrive(everything=True, still_wanted=True)) == 3 * own
 
 
 @on_two
@@ -356,7 +353,7 @@ def test_a_redrive_asks_if_the_childs_own_on_dead_may_have_undone_the_saga(shop,
         shop.client.submit(charge.call(), key="charge")
     job = outage(shop, flow)
     assert "cancel_order" in shop.client.explain(job)[0].text
-    assert [*shop.client.redrive(everything=True).kinds.values()] == ["passed_over"] * 2
+    assert [*shop.client.redrive(everything=True).kinds.values()] == ["risky"] * 2
     done = shop.client.redrive(job, still_wanted=True)
     assert (len(done.runs), len(done.children)) == (1, 1)
 
@@ -396,3 +393,48 @@ def test_a_child_that_has_died_in_its_undoing_stays_dead_until_a_user_finishes_i
     assert len(shop.client.redrive(dead["saga"], still_wanted=True)) == 1
     settle(shop)
     assert (shop.calls, shop.client.wait(dead["saga"]), [*shop.client.dead()]) == ([UNDO], None, [])
+
+
+@on_every_store
+@pytest.mark.parametrize("stored", ["nothing", "sleep", "step", "checkpoint", "checkpoint of a step"])
+def test_new_arguments_meet_stored_results_only_if_that_is_still_wanted(shop, stored):
+    def export(ctx: Context):
+        ctx.checkpoint(1)
+        raise NoRetry
+
+    def flow(ctx: Context, n: int = 1):
+        if stored == "checkpoint":
+            ctx.checkpoint(1)
+        elif stored == "sleep":
+            ctx.sleep("first", 0)
+        elif stored != "nothing":
+            ctx.step("first", int if stored == "step" else partial(export, ctx))
+        raise NoRetry
+
+    job = shop.submit(flow)
+    settle(shop)
+    assert len(shop.client.redrive(job, set_arg={"n": 2})) == (stored in {"nothing", "sleep"})
+    settle(shop)
+    assert len(shop.client.redrive(job, set_arg={"n": 2}, still_wanted=True)) == 1
+    settle(shop)
+    assert len(shop.client.redrive(job, args={"n": 2})) == 1, "these arguments are not new"
+
+
+@on_every_store
+@pytest.mark.parametrize("undoes", [False, True])
+def test_explain_offers_a_redrive_from_a_wait_only_if_that_forgets_no_step(shop, undoes):
+    def flow(ctx: Context):
+        ctx.step("charge", int)
+        try:
+            ctx.wait_for("approved", timeout=5)
+        except NoSignal:
+            if undoes:
+                ctx.step("refund", int)
+            raise
+
+    job = shop.submit(flow)
+    for seconds in (0, 6):
+        settle(shop, seconds)
+    reason, done = shop.client.explain(job)[0], shop.client.redrive(job, from_step="approved")
+    assert (reason.remedy.endswith("--from-step=approved"), len(done)) == (not undoes, not undoes)
+    assert ["'refund'" in why and why in reason.text for why in done.left.values()] == [True] * undoes
