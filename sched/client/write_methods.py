@@ -460,12 +460,11 @@ class WriteMethods(Base):
             runs: the runs to redrive, as `JOB@TIME`. A job stands for all its dead runs, and is refused with more than 500.
             everything: select all dead runs, without a filter.
             members_of: select the dead members of this job at all depths, instead of runs or filters.
-            args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument. A run that has
-                died in `ctx.call` takes new arguments only with `from_step`.
+            args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument.
             set_arg: new values for some arguments, by name. The others stay. (`arg` is a filter here.)
             from_step: repeat this step, and those that began after the handler had got its outcome. Default:
                 continue after the last step.
-            still_wanted: also redrive the runs that Rota refuses only because their work may have been undone or given up.
+            still_wanted: also redrive the runs that Rota refuses because they may do work twice, or work that was undone.
                 Pass this only after you have checked what the refusal names.
             per_second: the rate at which the runs start. Default: all at once.
             dry_run: change nothing, and return what would be done.
