@@ -101,11 +101,13 @@ def submit_under_key(world: World, dice: Dice, key: str, modes: tuple[str, ...])
                 return
             connection.commit()
     except Conflict:
-        taken = other is not None and (other.alive or world.now < other.keyed_at + KEY_LIFE)
+        taken = other is not None and (
+            other.alive or other.run().state == "dead" or world.now < other.keyed_at + KEY_LIFE
+        )
         expect(mode == "refuse" and taken, f"{job} is refused, although its key is free")
         return
     if other is not None and mode == "refuse":
-        expect(world.now > other.keyed_at + KEY_LIFE, f"{job} got the key of {other}")
+        expect(world.now > other.keyed_at + KEY_LIFE and not other.alive, f"{job} got the key of {other}")
     elif other is not None and other.alive and mode == "keep":
         expect(ref.id == other.id, f"{job} was stored next to {other}, which it should have kept")
         return
@@ -180,8 +182,14 @@ def apply(world: World, dice: Dice) -> None:
     changed = [each.name for each in done if each.what in {"added", "changed"}]
     expect(app is not model.applied or not changed, f"the same code has changed {changed}")
     model.applied = app
+    paused = {job.name for job in model.jobs.values() if job.declared and job.alive and job.paused}
     rows = {row["id"]: row for row in client.schedules() if row["policy"] and row["policy"].get("app")}
-    _note_declared(world, app, rows, {each.name for each in done if each.what in {"removed", "changed"}})
+    _note_declared(
+        world,
+        app,
+        rows,
+        {each.name for each in done if each.what == "changed" or (each.what == "removed" and each.name in paused)},
+    )
     expect("report" not in app.schedules or "report" in [row["name"] for row in rows.values()], "report is not stored")
 
 
