@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import asdict
 from itertools import chain
 from typing import TYPE_CHECKING, Any
@@ -12,7 +11,7 @@ from rota.cli.common import command, still_paused
 from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, given_keywords, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import NotFound, Refused, RotaError, UsageError
+from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import RunKey, short
 from rota.sched.client.cancel import total_of
 from rota.sched.client.cancel_order import in_cancel_order
@@ -22,7 +21,6 @@ from rota.sched.model.edits import Cancel, PauseResult
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.names import find_handler
-from rota.sched.model.needs import OPEN
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -76,6 +74,7 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
             "STATE",
         ),
         "everything": flag("--all", "Select all jobs and live runs, instead of ids or filters."),
+        "schedules": flag("--schedules", "Also end the schedules that match the filters or --all."),
         "limit": count("Cancel at most this many jobs and runs. Default: all that match."),
         **DRY_RUN,
     },
@@ -83,8 +82,8 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
 def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
     """Cancel jobs or single runs.
 
-    Name them, or select them with filters. A schedule that matches the filters ends, too. Runs that wait, retry, sleep or are held
-    end at once. A running attempt continues unless you give --running, but no further one begins.
+    Name them, or select them with filters. Filters end no schedule, unless you give --schedules. Runs that wait, retry, sleep or
+    are held end at once, with their own children. A running attempt continues unless you give --running, but no further one begins.
     A cancel undoes nothing: a handler with steps is not resumed, so a saga cannot undo what it has done.
     """
     which = keywords(which)
@@ -101,13 +100,12 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
 
     def one(target: str) -> tuple[dict[str, Any], str]:
         done = total_of(families.pop(target)) if target in families else client.cancel(target, **which)
-        taken.update(done.targets if which["members"] else ())
+        taken.update(done.targets, done.children)
         if done.nothing and taken and client.get(target).id in taken:
             return done.to_json(), "cancelled as a member of another named job"
         if done.nothing:
             raise Refused(f"{target}: nothing to cancel, it has already ended: see `rota show`")
-        row, words = done.to_json(), ", ".join(_cancelled(done))
-        words += _open_children(client, target) if (done.runs or done.running) and not which["members"] else ""
+        row, words = done.to_json(), ", ".join([*_cancelled(done), *_children(done)])
         if which["dry_run"]:
             return row | {"dry_run": True}, f"{words} (dry run: nothing has changed)"
         return row, words
@@ -115,31 +113,24 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
     _each(ids, one)
 
 
-def _open_children(client: Client, target: str) -> str:
-    """Says that the children of a job, or of the job of a run, outlive its cancel."""
-    with suppress(RotaError):  # the store may keep no children
-        for child in (each for each in client.members(client.get(target).id) if each.state in OPEN):
-            return f"; children such as {short(child.job_id)} go on, and nothing is undone"
-    return ""
+def _children(done: Cancelled) -> Iterator[str]:
+    if done.children:
+        names = " ".join(done.children[:10]) + " ..." * (len(done.children) > 10)
+        yield f"{count_text(len(done.children), 'child', 'children')} cancelled: {names}"
 
 
 def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
-    """Cancels what the filters select. Scripts get a line for each job or run, and people get the counts and the schedules."""
+    """Cancels what the filters select. Scripts get a line for each job or run, and people get the counts."""
     verb = "would be cancelled" if which["dry_run"] else "cancelled"
 
     def batch(done: Cancelled) -> None:
         for target in done.targets:
             output.report({"id": target, "done": verb})
 
-    wider: dict[str, Any] = {name: which.get(name) for name in ("queue", "handler", "tenant")}
-    unnamed = output.scripted.get() or which["state"] not in {None, "scheduled", "paused"}
-    schedules = {job["id"]: job["name"] or short(job["id"]) for job in (() if unnamed else client.schedules(**wider))}
     done = client.cancel(progress=batch, **which)
     runs = sum("@" in target for target in done.targets)
     lines = [f"{count_text(len(done.targets) - runs, 'job')} and {count_text(runs, 'single run')} {verb}"]
-    if ended := [schedules[target] for target in done.targets if target in schedules]:
-        names = ", ".join(sorted(ended)[:10]) + ", ..." * (len(ended) > 10)
-        lines.append(f"that includes {count_text(len(ended), 'schedule')}: {names}")
+    lines += _children(done)
     if done.running > done.asked and not which["running"]:
         lines.append(_STILL_RUNNING.format(done.running - done.asked))
     if done.more:

@@ -92,8 +92,8 @@ async def runs(desk: Desk, query: Query) -> Context:
 async def selection(desk: Desk, query: Query) -> tuple[dict[str, str], bool]:
     """The state of each job or run that an action is for, by its id, and whether more than MOST match.
 
-    The field `rows` names the list. With the field `all`, the action is for the rows that match the list's filters now.
-    Otherwise it is for the ticked rows, each of which is a field `row:ID` with its state. Raises UsageError if there
+    The field `rows` names the list. With the field `all`, the action is for the rows that match the list's filters now,
+    except schedules. Otherwise it is for the ticked rows, each of which is a field `row:ID` with its state. Raises UsageError if there
     are no rows.
     """
     of, retry = _list(query["rows"]), query["do"] == "retry"
@@ -101,7 +101,8 @@ async def selection(desk: Desk, query: Query) -> tuple[dict[str, str], bool]:
         raise UsageError(f"the list {query['rows']} has no action {query['do']!r}")
     if "all" in query:
         narrowed = {**query, "state": query.get("state") or "retrying"} if retry else query
-        found = {target(row): kind(row) async for row in _search(desk, of, narrowed, MOST + 1)}
+        rows = _search(desk, of, narrowed, MOST + 1)
+        found = {target(row): kind(row) async for row in rows if row.get("schedule") is None}
     else:
         found = {name.removeprefix("row:"): state for name, state in query.items() if name.startswith("row:")}
     if not found:

@@ -61,6 +61,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     progress: Callable[[Cancelled], object] | None = None,
     borrowed: bool = False,
     members: bool = False,
+    schedules: bool = False,
 ) -> Plan[Cancelled]:
     """Carries out `Client.cancel`. Raises UsageError if the request selects nothing, or has both a target and filters.
 
@@ -70,13 +71,19 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     def cancel(target: str) -> Transaction[Cancelled]:
         return (store.borrowed_change if borrowed else store.change)(target, change)
 
-    check_flags(everything=everything, dry_run=dry_run, members=members)
+    check_flags(everything=everything, dry_run=dry_run, members=members, schedules=schedules)
     check_callback(progress, "progress")
     check_state(state, JOB_STATES + LISTED_STATES)
     if limit is not None:
         check_count(limit, "limit")
     given = checked(which)
-    options = {**which, "state": state, "everything": everything or None, "limit": limit}
+    options = {
+        **which,
+        "state": state,
+        "everything": everything or None,
+        "limit": limit,
+        "schedules": schedules or None,
+    }
     named = [name for name, value in options.items() if value is not None]
     _check_choice(target, named, members=members)
     if target is not None:
@@ -102,7 +109,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     yield from _check_names(store, chosen)
     # Read this first, because the next job stops waiting when the cancel ends the run ahead of it.
     left = in_line and "job" not in kinds and bool((yield store.find("job", replace(chosen, limit=1, page=None))).rows)
-    done = yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run)
+    done = yield from _walk(_Tally(store, chosen, cancel, limit, progress, dry_run, schedules), kinds)
     if in_line and "job" in kinds and not done.more:
         rest = replace(chosen, state=None, limit=len(done.targets) + 1 if dry_run else 1, page=None)
         left = bool({row["id"] for row in (yield store.find("job", rest)).rows} - {*done.targets})
@@ -121,7 +128,7 @@ def _check_choice(target: str | None, named: Sequence[str], *, members: bool) ->
         raise UsageError(f"a job cannot be combined with {', '.join(named)}: give either the job or filters")
     if target is None and members:
         raise UsageError("members cancels the members of one job: name that job, and leave out the filters")
-    if target is None and not set(named) - {"limit"}:
+    if target is None and not set(named) - {"limit", "schedules"}:
         raise UsageError(
             "nothing is selected to cancel: name a job or run, give a filter such as queue or handler, or select all"
         )
@@ -146,18 +153,9 @@ def _check_names(store: Store, which: Filter) -> Plan[None]:
             raise
 
 
-def _walk(  # noqa: PLR0913 - the fields of the request
-    store: Any,
-    kinds: Sequence[RowKind],
-    which: Filter,
-    cancel: Callable[[str], Transaction[Cancelled]],
-    *,
-    limit: int | None,
-    progress: Callable[[Cancelled], object] | None,
-    dry_run: bool,
-) -> Plan[Cancelled]:
+def _walk(tally: _Tally, kinds: Sequence[RowKind]) -> Plan[Cancelled]:
     """Cancels one batch after the other, until the end, the limit, or an exception of `progress`."""
-    tally, dependents, later = _Tally(store, which, cancel, limit, progress, dry_run), Dependents(), dict[str, None]()
+    store, which, dependents, later = tally.store, tally.which, Dependents(), dict[str, None]()
     for kind in kinds:
         rest: Filter | None = which
         while rest is not None and not tally.more:
@@ -182,19 +180,23 @@ def _walk(  # noqa: PLR0913 - the fields of the request
 class _Tally:
     """The cancels of one request so far. `more` is true once the limit has kept one from happening."""
 
-    store: Store
+    store: Any
     which: Filter
     cancel: Callable[[str], Transaction[Cancelled]]
     limit: int | None
     progress: Callable[[Cancelled], object] | None
     dry_run: bool
+    schedules: bool
     more: bool = False
     taken: set[str] = field(default_factory=set)
+    children: set[str] = field(default_factory=set)
     results: list[Cancelled] = field(default_factory=list)
     batches: list[Cancelled] = field(default_factory=list)
 
     def take(self, kind: RowKind, rows: Sequence[Row]) -> Plan[None]:
         for row in (each for each in rows if _job_of(each) not in self.taken):  # a job's cancel includes its runs
+            if _job_of(row) in self.children or (kind == "job" and row["schedule"] is not None and not self.schedules):
+                continue
             target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
             full = len(self.taken) == self.limit
             with suppress(NotFound):  # it has ended, and its history is gone
@@ -207,6 +209,7 @@ class _Tally:
                     return
                 else:
                     self.taken.add(target)
+                    self.children.update(done.children)
                     self.results.append(replace(done, targets=(target,)))
 
     def report(self) -> None:
@@ -247,7 +250,8 @@ def _passes(row: Row, which: Filter) -> bool:
 
 def total_of(done: Mapping[str, Cancelled]) -> Cancelled:
     """Adds up the results of a job and its members, which `done` has by id."""
-    return _total([replace(each, targets=() if each.nothing else (job_id,)) for job_id, each in done.items()])
+    total = _total([replace(each, targets=() if each.nothing else (job_id,)) for job_id, each in done.items()])
+    return replace(total, targets=tuple(dict.fromkeys([*total.targets, *total.children])))
 
 
 def _total(parts: Sequence[Cancelled]) -> Cancelled:
@@ -257,4 +261,5 @@ def _total(parts: Sequence[Cancelled]) -> Cancelled:
         asked=sum(each.asked for each in parts),
         running=sum(each.running for each in parts),
         targets=tuple(target for each in parts for target in each.targets),
+        children=tuple(dict.fromkeys(child for each in parts for child in each.children)),
     )

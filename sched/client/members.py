@@ -239,8 +239,8 @@ def _in_order(
     return done
 
 
-def forbidden_below(store: Any, target: str, sender: Sender | None) -> Plan[int]:
-    """Counts the unfinished members at all depths that an AMQP user may not change, such as the children of its own job."""
+def forbidden_below(store: Any, target: str, sender: Sender | None, without: Collection[str]) -> Plan[int]:
+    """Counts the unfinished members at all depths that an AMQP user may not change."""
 
     @transaction(reads=True)
     def count(jobs: Sequence[str]) -> Steps[int]:
@@ -250,7 +250,7 @@ def forbidden_below(store: Any, target: str, sender: Sender | None) -> Plan[int]
         return found
 
     pairs = yield from _below(store, (yield _find(keeping_needs(store), target, sender)))
-    jobs, total = sorted({member.job_id for _, member in pairs if member.state in OPEN}), 0
+    jobs, total = sorted({member.job_id for _, member in pairs if member.state in OPEN} - {*without}), 0
     for n in range(0, len(jobs), TOGETHER):
         total += yield count(jobs[n : n + TOGETHER])
     return total

@@ -10,7 +10,7 @@ import hashlib
 import json
 import re
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -269,12 +269,12 @@ def _pause(target: str, change: Any, store: Store) -> Plan[dict[str, Any]]:
 
 
 def _cancel_with_members(target: str, change: Cancel, store: Store) -> Plan[dict[str, Any]]:
-    left = yield from _forbidden(target, change, store)
-    return changed((yield from cancelling(store, target, change, {}, members=True))) | left
+    done = yield from cancelling(store, target, change, {}, members=True)
+    return changed(done) | (yield from _forbidden(target, change, store, done.children))
 
 
-def _forbidden(target: str, change: Change[Any], store: Store) -> Plan[dict[str, int]]:
-    count = yield from forbidden_below(store, target, change.sender)
+def _forbidden(target: str, change: Change[Any], store: Store, without: Sequence[str] = ()) -> Plan[dict[str, int]]:
+    count = yield from forbidden_below(store, target, change.sender, without)
     return {"forbidden": count} if count else {}
 
 

@@ -124,6 +124,8 @@ class Cancelled:
     more: whether more of them match beyond the limit.
     left_in_line: whether matching jobs stay in the lines of their order keys, because the state "waiting" did not select them.
     forbidden: with `members`, the number of unfinished members that go on, because the user of a `BrokerClient` may not change them.
+    children: the ids of the jobs that were cancelled along, because they exist only for a `ctx.call` of a cancelled run. The numbers
+        above do not count them.
     """
 
     job: bool
@@ -134,10 +136,12 @@ class Cancelled:
     more: bool = False
     left_in_line: bool = False
     forbidden: int = 0
+    children: tuple[str, ...] = ()
 
     def to_json(self) -> dict[str, Any]:
-        """The keys are job, runs, asked and running."""
-        return {"job": self.job, "runs": self.runs, "asked": self.asked, "running": self.running}
+        """The keys are job, runs, asked and running, and children if there are any."""
+        counts = {"job": self.job, "runs": self.runs, "asked": self.asked, "running": self.running}
+        return counts | ({"children": [*self.children]} if self.children else {})
 
     @property
     def nothing(self) -> bool:

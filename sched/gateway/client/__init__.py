@@ -158,7 +158,12 @@ class BrokerClient:
         """
         answer = await self._send(requests.cancel(target, reason, running=running, members=members))
         return Cancelled(
-            answer["job"], answer["runs"], answer["asked"], answer["running"], forbidden=answer.get("forbidden", 0)
+            answer["job"],
+            answer["runs"],
+            answer["asked"],
+            answer["running"],
+            forbidden=answer.get("forbidden", 0),
+            children=tuple(answer.get("children", ())),
         )
 
     async def signal(self, target: str | JobRef, name: str, value: Any = None, *, key: str | None = None) -> Signalled:

@@ -15,6 +15,7 @@ from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Run, claimed, expiry, never_ran
+from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, admit
 from rota.sched.store.sql.changes import cancel_runs, end_jobs
@@ -79,6 +80,7 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
     for job_id, at in sorted(ticks.replaced):
         for own, *_ in (yield Query(_OWN, {"job": job_id})):
             cancelled += (yield from cancel_runs(store, job_id, replaced_by(at), now, own, running=True))[0]
+    yield from cancel_children(store, {job_id for job_id, _ in ticks.replaced}, running=True)
     ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
     rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
     jobs, limits = {row.id: row for row in rows}, (yield from limits_of(store, rows))

@@ -129,7 +129,7 @@ def wake_callers(store: Base, ids: Sequence[str] | None) -> Steps[None]:
 def mark_outcomes(key: RunKey) -> Steps[None]:
     ((policy,),) = yield Query(sa.select(t.run.c.policy).where(t.of_run(t.run, key)))
     marked = t.json_text(json.loads(policy or "{}") | {"outcomes": True})
-    yield Query(sa.update(t.run).where(t.of_run(t.run, key)).values(policy=marked))
+    yield Query(sa.update(t.run).where(t.of_run(t.run, key)).values(policy=marked, expires_at=None))
 
 
 def first_signals(key: RunKey, most: int = 1, *, taken: bool = False) -> Steps[list[tuple[str, str]]]:

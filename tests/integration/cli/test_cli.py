@@ -322,13 +322,16 @@ def test_json_preserves_text_of_other_users_without_raw_control_characters(rota)
     assert not RAW.search(output)
 
 
-def test_a_cancel_by_filters_names_the_schedules_that_it_ends(rota):
+def test_a_cancel_by_filters_ends_schedules_only_on_request(rota):
     rota("submit", "send", "--args", '{"n": 1}', "--every", "1h", "--name", "hourly")
     rota("submit", "send", "--args", '{"n": 2}', "--every", "1h", "--name", "other")
     rota("submit", "send", "--args", '{"n": 1}')
-    for dry_run in (["--dry-run"], []):
-        lines = rota("cancel", "--handler", "send", "--arg", "n=1", *dry_run).output.splitlines()
-        assert (lines[0][:6], lines[1:]) == ("2 jobs", ["that includes 1 schedule: hourly"])
+    for more, jobs in ((["--all", "--dry-run"], "1 job "), (["--all", "--schedules", "--dry-run"], "3 jobs")):
+        assert rota("cancel", *more).output.startswith(jobs)
+    for more in ([], ["--schedules"]):
+        assert "hourly" in rota("jobs").output
+        assert rota("cancel", "--handler", "send", "--arg", "n=1", *more).output.startswith("1 job ")
+    assert ["hourly" in (left := rota("jobs").output), "other" in left] == [False, True]
 
 
 def test_a_schedule_with_max_runs_shows_how_many_are_left(rota):

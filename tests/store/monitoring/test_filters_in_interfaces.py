@@ -50,7 +50,7 @@ METHODS = {
     "dead": [("dead", {}), ("dead", {"recent": True}), ("runs", {"state": "dead"})],
 }
 LINES = {
-    "job": ["jobs", "jobs --schedules", "cancel --state scheduled --dry-run"],
+    "job": ["jobs", "jobs --schedules", "cancel --state scheduled --schedules --dry-run"],
     "live": ["runs", "cancel --state retrying --dry-run"],
     "ended": ["runs --history", "runs --state cancelled"],
     "dead": ["dead", "runs --state dead", "redrive --dry-run", "discard --dry-run"],
@@ -178,10 +178,10 @@ def fields_for(which):
     return urlencode([(name.replace("-", "_"), value) for name, value in fields])
 
 
-def buttons(page, action):
+def buttons(page, action, **typed):
     """The commands of the buttons of an action on a page."""
     forms = [dict(parse_qsl(query)) for query in re.findall(rf'href="/do\?(do={action}&[^"]*)"', page)]
-    return [actions.command(actions.ACTIONS[action], form) for form in forms]
+    return [actions.command(actions.ACTIONS[action], form | typed) for form in forms]
 
 
 def same_command(page):
@@ -286,7 +286,7 @@ async def test_a_loop_can_leave_a_list_early(place, monkeypatch):
     async with AsyncClient.open(place.url) as client:
         rows = client.jobs()
         first = await anext(rows)
-        assert len((await client.cancel(everything=True, dry_run=True)).targets) == 5
+        assert len((await client.cancel(everything=True, schedules=True, dry_run=True)).targets) == 5
         await rows.aclose()
         assert [row async for row in rows] == []
         assert await anext(client.jobs()) == first

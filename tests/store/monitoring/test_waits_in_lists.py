@@ -6,7 +6,6 @@ import pytest
 from rota import Context, Limit, NoRetry, after, every
 from rota.cli.render.rows import next_run
 from rota.sched.base.ids import short
-from rota.sched.model.edits import Cancelled
 
 from tests.store.monitoring.test_filters_in_interfaces import COMMANDS, pages, rota, top
 from tests.store.monitoring.test_screens import page, text
@@ -85,7 +84,7 @@ def test_a_cancel_of_the_waiting_jobs_of_an_order_key_spares_those_that_the_list
     assert {row["id"] for row in shop.client.jobs()} == {first, paused}
 
 
-def test_a_cancel_of_a_parent_says_that_its_children_go_on(shop, said):
+def test_a_cancel_of_a_parent_names_the_children_that_it_cancels(shop, said):
     child = shop.app.handler(name="charge", queue="elsewhere")(lambda: None)
 
     def order(ctx: Context):
@@ -94,7 +93,7 @@ def test_a_cancel_of_a_parent_says_that_its_children_go_on(shop, said):
     parent = shop.submit(order)
     assert shop.run() == ["sleep"]
     (member,) = shop.client.members(parent.id)
-    assert f"children such as {short(member.job_id)} go on" in said("cancel", parent.id)
+    assert f"1 child cancelled: {member.job_id}" in said("cancel", parent.id)
 
 
 def test_a_cancel_with_members_may_also_name_a_member(shop, said):
@@ -137,7 +136,7 @@ def test_a_cancel_takes_a_sleeping_parent_before_its_child_so_that_it_undoes_not
     job = shop.submit(parent, order_key="k")
     assert shop.run() == ["sleep"]
     done = shop.client.cancel(everything=True, limit=1)
-    assert ([each.partition("@")[0] for each in done.targets], done.more) == ([job.id], True)
+    assert ([each.partition("@")[0] for each in done.targets], len(done.children)) == ([job.id], 1)
 
 
 def test_a_cancel_of_named_jobs_takes_waiters_first_and_a_dead_blocker_last(shop, said):
@@ -446,15 +445,8 @@ def parent_of_a_child(shop):
     return parent, f"{parent}@{shop.client.get(parent).runs[0]['scheduled_for']}"
 
 
-def test_a_cancel_of_a_parents_run_says_that_its_children_go_on(shop, said):
-    assert "children such as" in said("cancel", parent_of_a_child(shop)[1])
-
-
-@pytest.mark.parametrize("asked", [0, 1])
-def test_a_cancel_of_a_running_parent_says_that_its_children_go_on(shop, said, monkeypatch, asked):
-    parent, _ = parent_of_a_child(shop)
-    monkeypatch.setattr(shop.client, "cancel", lambda *_, **__: Cancelled(job=False, runs=0, asked=asked, running=1))
-    assert "children such as" in said("cancel", parent, *["--running"] * asked)
+def test_a_cancel_of_a_parents_run_cancels_its_children(shop, said):
+    assert "1 child cancelled" in said("cancel", parent_of_a_child(shop)[1])
 
 
 @pytest.mark.parametrize("times", [1, 2])

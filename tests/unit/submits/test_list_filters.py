@@ -184,9 +184,9 @@ def test_a_cancel_goes_in_batches_up_to_its_limit(box):
 def test_a_dry_run_counts_the_run_of_a_schedule_once(box):
     job = box.client.submit(flaky.call(9), every("1h"), name="hourly")
     box.client.trigger("hourly")
-    planned = box.client.cancel(job="hourly", dry_run=True)
+    planned = box.client.cancel(job="hourly", schedules=True, dry_run=True)
     assert planned.targets == (job.id,)
-    assert box.client.cancel(job="hourly") == planned
+    assert box.client.cancel(job="hourly", schedules=True) == planned
 
 
 @pytest.mark.parametrize(
@@ -255,3 +255,11 @@ def test_a_recent_search_of_jobs_covers_the_latest_before_until(box, monkeypatch
     until = box.now
     box.client.submit_many(fine.call(n) for n in (5, 6))
     assert numbers(box.client.jobs(recent=True, until=until)) == [3, 4]
+
+
+@pytest.mark.parametrize("which", [{"handler": "flaky"}, {"everything": True}])
+def test_a_cancel_by_filter_takes_the_runs_of_a_schedule_and_leaves_the_schedule(box, which):
+    box.client.submit(flaky.call(9), every("1h"), name="hourly")
+    run = box.client.trigger("hourly").key
+    assert str(run) in box.client.cancel(**which).targets
+    assert box.client.get("hourly").state == "scheduled"

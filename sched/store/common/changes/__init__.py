@@ -17,7 +17,7 @@ from rota.sched.store.common.changes.statements import Changing, StoredJob
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits.held import pause_runs, take_back
 from rota.sched.store.common.limits.pauses import pause_limit
-from rota.sched.store.common.needs.graph import Edges, pass_on_end
+from rota.sched.store.common.needs.graph import Edges, cancel_children, pass_on_end
 from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.views import Filter
 
@@ -53,7 +53,7 @@ def _has_key(store: Changing, text: str) -> Steps[bool]:
 
 
 def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-    """Cancels a job or one of its runs.
+    """Cancels a job or one of its runs, with the children that exist only for their calls.
 
     If the store finds neither the job nor a run of it, this tries once more. A concurrent pause or update can turn a
     run that waits for a limit back into a job, after the store has searched the jobs and before it searches the runs.
@@ -66,6 +66,8 @@ def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> S
         done = yield from store.cancel(job_id, tick, change)
     if done.nothing and (yield from discard_if_blocking(store, job_id, tick, change.why)):
         return replace(done, runs=1)
+    if not done.nothing:
+        done = replace(done, children=(yield from cancel_children(store, [job_id], running=change.running)))
     if (done.job or done.runs) and not lacks(store, Needs):
         yield from pass_on_end(cast("Edges", store), [job_id])
     return done

@@ -11,7 +11,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.dead import PORTION, DeadFilter
 from rota.sched.model.edits import Cancel
 from rota.sched.model.needs import ADDED, OPEN, OpenEdge
-from rota.sched.store.optional import Children
+from rota.sched.store.optional import Children, lacks
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -164,6 +164,32 @@ def left_of(store: Any, call_id: str, wanted: Collection[str] = (*OPEN, "dead"))
         level = {*unfinished, *theirs}
     parts = yield from _unshared(store, call_id, {*states}, calls)
     return {job: states[job] for job in parts if states[job] in wanted}
+
+
+def cancel_children(store: Any, parents: Collection[str], *, running: bool = False) -> Steps[tuple[str, ...]]:
+    """Cancels the live jobs that exist only for the calls of these jobs' cancelled runs, and returns their ids.
+
+    Call it in the transaction of the cancel, after the cancel. Dead children stay dead.
+    """
+    calls = (yield from store.calls_of(sorted(parents))) if parents and not lacks(store, Children) else []
+    busy, cancelled = (yield from store.still_open([call.id for call in calls])) if calls else (), []
+    for call in (call for call in calls if call.open or call.id in busy):
+        if (yield from _is_cancelled(store, call.run)):
+            change = Cancel(f"job {call.run.job_id}", "its parent was cancelled", running=running)
+            for child in (yield from left_of(store, call.id, OPEN)):
+                done = yield from store.cancel(child, None, change)
+                if done.nothing:  # a pause may have turned its run into a job meanwhile
+                    done = yield from store.cancel(child, None, change)
+                cancelled += [] if done.nothing else [child]
+    return tuple(cancelled)
+
+
+def _is_cancelled(store: Any, run: RunKey) -> Steps[bool]:
+    """Whether a run has ended as cancelled, or gets no further attempt."""
+    for kind in ("run", "dead", "history"):
+        for row in (yield from store.rows(kind, Filter(jobs=[run.job_id], tick=run.scheduled_for, limit=1))):
+            return bool(row["cancel_reason"]) if kind == "run" else row.get("outcome") == "cancelled"
+    return False
 
 
 def unfinished_below(store: Any, call_id: str) -> Steps[set[str]]:

@@ -24,6 +24,7 @@ from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.states import follows_claim, is_admitted
 from rota.sched.store.common.limits.declarations import catch_up
+from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.postgres.fragments import (
     ALONE,
     ASLEEP,
@@ -183,7 +184,7 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
     plan, due = yield from _due(me, walk, limit)
     cancelled, fired = 0, []
     if due is not None:
-        cancelled = yield from _cancel_replaced(plan)
+        cancelled = yield from _cancel_replaced(store, plan)
         fired = yield Query(ADVANCE, {"member": member, **_arrays(plan)})
         if len(fired) < len(plan.fired):
             published = {job_id for _, job_id, *_ in fired}
@@ -230,7 +231,7 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     return plan, [((0, queue), due_at) for queue, due_at, held, *_ in rows if not held] if rows else None
 
 
-def _cancel_replaced(plan: TickPlan) -> Steps[int]:
+def _cancel_replaced(store: Base, plan: TickPlan) -> Steps[int]:
     """Cancels live runs of jobs with overlap=cancel_other, as a user would, except backfilled ones. Running handlers get a stop request.
 
     Returns the number of runs that ended.
@@ -241,6 +242,7 @@ def _cancel_replaced(plan: TickPlan) -> Steps[int]:
             params = {"id": job_id, "tick": own, "running": True, "reason": replaced_by(at)}
             ((runs, _, _),) = yield Query(CANCEL_RUNS, params)
             ended += runs
+    yield from cancel_children(store, {job_id for job_id, _ in plan.replaced}, running=True)
     return ended
 
 
@@ -261,8 +263,8 @@ def _arrays(plan: TickPlan) -> dict[str, str]:
     return params
 
 
-def settle_ticks(job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
-    yield from _cancel_replaced(plan)
+def settle_ticks(store: Base, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
+    yield from _cancel_replaced(store, plan)
     yield Query(ADVANCE, {"member": None, **_arrays(plan)})
     if ready:
         yield Query(READY, {"id": job_id, "ticks": list(ready), "ats": list(ready.values())})

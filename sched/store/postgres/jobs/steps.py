@@ -129,7 +129,8 @@ values (%(id)s, %(tick)s, {", ".join(f"%({name})s" for name in Step._fields)})
 on conflict (job_id, scheduled_for, step_name) do update
 set {", ".join(f"{name} = excluded.{name}" for name in Step._fields[1:])}
 """
-MARK_OUTCOMES = f"""update rota.run set policy = coalesce(policy, '{{}}') || '{{"outcomes": true}}' where {_OF_RUN}"""
+# A run that has called children no longer expires, because it would leave them behind.
+MARK_OUTCOMES = f"""update rota.run set expires_at = null, policy = coalesce(policy, '{{}}') || '{{"outcomes": true}}' where {_OF_RUN}"""
 _UNREAD = _OPEN_SIGNAL.format("%(id)s", "%(tick)s")
 _SENT_TO = "g.job_id = %(id)s and coalesce(g.scheduled_for = %(tick)s, true)"
 FIRST_SIGNALS = f"""
