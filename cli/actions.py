@@ -40,8 +40,8 @@ class Action(NamedTuple):
     says: the description of what will happen.
     inputs: the options that the user can give.
     scope: the options that the page with the button supplies, such as its filters.
-    arguments: the inputs that are positional arguments. They follow the job in this order. The first is required, and
-        the button can fill it in.
+    arguments: the inputs that are positional arguments. They follow the job in this order. All are required, and
+        the button can fill in the first.
     """
 
     command: str
@@ -81,7 +81,7 @@ ACTIONS: dict[str, Action] = {
     "cancel": Action(
         "cancel",
         "Cancel",
-        "Runs that wait, retry or sleep end at once, and running ones get no further attempt. "
+        "Runs that wait, retry or sleep end at once, with their own children, and running ones get no further attempt. "
         "Cancelling a schedule ends it, but cancelling one of its runs does not.",
         [
             Input("running", "Also stop running attempts", kind="checkbox"),
@@ -127,7 +127,7 @@ ACTIONS: dict[str, Action] = {
         "signal",
         "Send signal",
         "If the run is waiting for this signal, it continues with the value. Otherwise Rota stores the signal.",
-        [Input("name", "Signal"), Input("value", "Value", hint='JSON, such as true, 7 or "text"; empty for null')],
+        [Input("name", "Signal"), Input("value", "Value", hint='JSON, such as true, 7, "text" or null')],
         arguments=["name", "value"],
     ),
     "discard": Action(
@@ -194,10 +194,11 @@ def command(action: Action, form: Mapping[str, str]) -> list[str]:
             default = ", or none for the default" if name in {"tz", "misfire", "overlap"} else ""
             raise UsageError(f"the field {name} is empty: give a value{default}")
         words.append(f"--{name}" if name in flags else option(name, value))
-    if action.arguments and not form.get(action.arguments[0], "").strip():
-        raise UsageError(f"the field {action.arguments[0]} is empty: give a value")
+    for name in action.arguments:
+        if not form.get(name, "").strip():
+            raise UsageError(f"the field {name} is empty: give a value")
     if targets:
-        targets += filter(None, (form.get(name, "").strip() for name in action.arguments))
+        targets += (form[name].strip() for name in action.arguments)
         words += ["--", *targets] if any(each.startswith("-") for each in targets) else targets
     elif not any(form.get(name) for name in action.scope if name != "limit"):
         raise UsageError(f"{action.title}: the request names no job, run or queue")

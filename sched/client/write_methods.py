@@ -132,6 +132,7 @@ class WriteMethods(Base):
         members: bool = False,
         reason: str | None = None,
         everything: bool = False,
+        schedules: bool = False,
         state: JobState | State | Literal["sleeping"] | None = None,
         limit: int | None = None,
         dry_run: bool = False,
@@ -143,9 +144,10 @@ class WriteMethods(Base):
 
             client.cancel(handler="send_invoice", arg={"invoice_id": 7}, dry_run=True)
 
-        Runs that wait, retry, sleep or are held end at once. If the job has already ended, `nothing` is true in the result. A dead job
-        stays dead, but one that blocks its order key is discarded. Filters select what `jobs` and `runs` list, so a schedule that
-        matches ends, too. If the call is interrupted, the same call continues with the rest.
+        Runs that wait, retry, sleep or are held end at once, and so do their own children, which `children` names in the
+        result. If the job has already ended, `nothing` is true in the result. A dead job
+        stays dead, but one that blocks its order key is discarded. Filters select what `jobs` and `runs` list, except schedules.
+        If the call is interrupted, the same call continues with the rest.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` cancels a single run.
@@ -155,6 +157,7 @@ class WriteMethods(Base):
                 `ctx.cancelled`.
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
+            schedules: also end the schedules that match. Without it, filters and `everything` cancel only their live runs.
             state: select only jobs or only live runs in this state. A selected schedule still ends with its waiting runs. "waiting"
                 with `order_key` also selects the jobs that wait for their turn. Without `order_key` it selects only runs, so the jobs
                 behind them go on. It never selects a job that is paused or needs other jobs. If matching jobs stay in a line,
@@ -175,7 +178,7 @@ class WriteMethods(Base):
 
         change = Cancel(self.name, reason, running=running)
         how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress, "members": members}
-        borrowed = connection is not None
+        how["schedules"], borrowed = schedules, connection is not None
         plan = cancelling(self.store, named(target), change, which, state=state, limit=limit, borrowed=borrowed, **how)
         return (yield from plans.relay(plan, lambda txn: (connection, txn)) if borrowed else plan)
 

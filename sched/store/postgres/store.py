@@ -190,7 +190,7 @@ class PostgresStore(Base):
 
     claim = claim.claim
 
-    settle_ticks = staticmethod(fire_schedules.settle_ticks)
+    settle_ticks = fire_schedules.settle_ticks
     fire = fire_schedules.fire
 
     clock = staticmethod(limits.clock)
@@ -215,7 +215,7 @@ class PostgresStore(Base):
 
     begin = staticmethod(begin_and_end.begin)
     holds_suspects = True
-    settle = staticmethod(begin_and_end.settle)
+    settle = begin_and_end.settle
     holds = staticmethod(begin_and_end.holds)
     compare = staticmethod(begin_and_end.compare)
 

@@ -15,6 +15,7 @@ from rota.sched.model.limits.pace import MOMENT, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.model.states import SUSPECT_LOSSES
 from rota.sched.model.ways import CHECKED_AGAIN
+from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.held import hold_paused
@@ -154,6 +155,7 @@ def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
             refused.append(end.key)
     runs |= yield from without_stopped(runs.values(), now)
     yield from store.write(run for key, run in runs.items() if run != before[key])
+    yield from cancel_children(store, {run.job_id for run in runs.values() if run.state == "cancelled"})
     standings = yield from _standings([*refused, *locked], runs | locked, now)
     return standings | {key: standings[key]._replace(locked=True) for key in locked}
 

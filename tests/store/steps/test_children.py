@@ -6,15 +6,17 @@ from contextlib import suppress
 from datetime import date
 
 import pytest
-from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after
+from rota import Call, CallTimedOut, Cancel, ChildFailed, Context, Limit, ResultLost, Retry, Submission, after, every
 from rota.cli.commands.changes import _of_members
 from rota.cli.commands.redrive import _Report
 from rota.cli.render.rows import reason
 from rota.sched.base.ids import RunKey
 from rota.sched.client.redrive import how_to_redrive, redriving
+from rota.sched.model import edits
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter
 from rota.sched.scheduler.simulated import SimulatedScheduler
+from rota.sched.store.transaction import transaction
 from rota.sched.store.values import NewMember
 
 from tests.store.steps import test_steps
@@ -1167,3 +1169,69 @@ def test_a_job_behind_a_given_up_child_is_offered_the_discard_that_frees_it(shop
     shop.client.discard(target)
     settle(shop)
     assert shop.calls == [1, 3]
+
+
+@on_every_store
+@pytest.mark.parametrize("how", ["job", "run", "filter", "overlap"])
+def test_a_cancel_takes_the_own_children_along_at_all_depths(shop, day, how):
+    def middle(ctx: Context):
+        ctx.call("day", day.call(1), after("2h"))
+
+    def flow(ctx: Context):
+        ctx.call_all("both", [inner.call(), Submission(day.call(2), after("2h"), key="shared", on_conflict="keep")])
+
+    inner, shared = child(shop, middle), shop.client.submit(day.call(2), after("2h"), key="shared")
+    when = every("1h", overlap="cancel_other", max_runs=2) if how == "overlap" else after("1h")
+    job = shop.submit(flow, when)
+    settle(shop, 3600)
+    own, (run,) = {*children(shop, job, deep=True)} - {shared.id}, shop.client.get(job).runs
+    if how == "overlap":
+        shop.house.bed.pass_time(3600)
+        SimulatedScheduler(shop.client).claim()
+    else:
+        which = {
+            "job": {"target": job},
+            "run": {"target": f"{job.id}@{run['scheduled_for']}"},
+            "filter": {"handler": "flow"},
+        }
+        assert [{*shop.client.cancel(dry_run=dry, **which[how]).children} for dry in (True, False)] == [own, own]
+    assert [shop.client.get(each).state for each in own] == ["cancelled"] * 2
+    assert shop.client.get(shared).state != "cancelled"
+
+
+@on_every_store
+def test_a_handler_that_raises_cancel_takes_its_children_along(shop, day):
+    async def flow(ctx: Context):
+        shipping = asyncio.ensure_future(ctx.acall("ship", day.call(1), after("1h")))
+        await asyncio.wait([shipping, asyncio.ensure_future(ctx.await_for("withdrawn"))], return_when="FIRST_COMPLETED")
+        raise Cancel("withdrawn")
+
+    job = shop.submit(flow)
+    settle(shop)
+    shop.client.signal(job, "withdrawn")
+    (own,) = children(shop, job)
+    assert settle(shop) == ["cancelled"]
+    assert (settle(shop, DAY), shop.client.get(own).state) == ([], "cancelled")
+
+
+@on_every_store
+def test_the_children_of_a_parent_whose_cancel_has_missed_them_end_when_it_sleeps(shop, day):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1))
+
+    job = shop.submit(flow)
+    (attempt,) = shop.begin()
+    outcome = shop.call(attempt)
+    shop.house.run(transaction()(shop.house.store.cancel)(job.id, None, edits.Cancel("ann")))
+    shop.worker.end(attempt, *outcome)
+    assert (settle(shop), shop.calls, len(children(shop, job, state="cancelled"))) == ([], [], 1)
+
+
+@on_every_store
+def test_a_parent_does_not_expire_while_it_has_children(shop, day):
+    def flow(ctx: Context):
+        ctx.call("day", day.call(1))
+
+    job = shop.submit(flow, expires="1m")
+    shop.call(*shop.begin())
+    assert shop.client.get(job).runs[0]["expires_at"] is None

@@ -102,7 +102,7 @@ def test_show_and_the_page_list_steps_waits_and_signals(shop, said):
         ):
             assert part in shown
         assert not re.search("9999-12-|attempt 0|next attempt|Retry now|Sleep:", shown)
-    (words,) = buttons(html.unescape(source), "signal")
+    (words,) = buttons(html.unescape(source), "signal", value="null")
     rota(*words)
     assert shop.run() == ["succeeded"]
     source = page(shop.place.url, "/job", f"id={job.id}")
@@ -144,6 +144,9 @@ def test_the_page_of_a_dead_run_redrives_from_a_step(shop):
 def test_the_form_of_a_signal_keeps_a_dash_from_becoming_an_option(place):
     signal = actions.ACTIONS["signal"]
     assert actions.command(signal, {"id": "j", "name": "--key", "value": "-1"}) == ["signal", "--", "j", "--key", "-1"]
+    assert actions.command(signal, {"id": "j", "name": "approved", "value": "null"})[-1] == "null"
+    with pytest.raises(UsageError, match="the field value is empty"):
+        actions.command(signal, {"id": "j", "name": "approved", "value": " "})
     with pytest.raises(UsageError, match="the field name is empty"):
         actions.command(signal, {"id": "j", "name": " ", "value": "1"})
 

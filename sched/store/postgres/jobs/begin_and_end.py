@@ -23,6 +23,7 @@ from rota.sched.model.policy import to_columns
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle
 from rota.sched.model.ways import CHECKED_AGAIN
+from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.postgres.create_history_days import TODAY_TABLE
 from rota.sched.store.postgres.fragments import (
     DEAD,
@@ -62,8 +63,9 @@ from rota.sched.store.transaction import Query, Steps, Transaction, transaction
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
+    from rota.sched.store.postgres.jobs.base import Base
 
-_SLEEPS = attrgetter("sleeps")
+
 _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
 _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
 
@@ -401,21 +403,25 @@ def _without(refs: Iterable[tuple[RunKey, int]], keys: Collection[RunKey]) -> li
     return [ref for ref in refs if ref[0] not in keys]
 
 
-def settle(ends: Sequence[End]) -> Transaction[dict[RunKey, Standing]]:
+def settle(store: Base, ends: Sequence[End]) -> Transaction[dict[RunKey, Standing]]:
     """Stores ends.
 
-    Uses a transaction block only if a run goes to sleep, because that takes two statements under one lock.
+    Uses a transaction block only if a run goes to sleep or is cancelled, because that takes several statements under one lock.
     """
-    single = not any(map(_SLEEPS, ends))
-    return Transaction("settle", partial(_settle_any, ends), pinned=True, generic=True, single=single)
+    single = not any(end.sleeps or end.kind == "cancelled" for end in ends)
+    return Transaction("settle", partial(_settle_any, store, ends), pinned=True, generic=True, single=single)
 
 
-def _settle_any(ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
+def _settle_any(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
     if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
         rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result, end.goes_on))
         yield from _notify(rows)
         return {} if rows else (yield from _standings([end.key]))[0]
-    return (yield from _settle(ends))
+    dropped: list[RunKey] = []
+    refused = yield from _settle(ends, dropped)
+    cancelled = {key.job_id for key in dropped} | {end.key.job_id for end in ends if end.kind == "cancelled"}
+    yield from cancel_children(store, cancelled)
+    return refused
 
 
 def holds(key: RunKey, fence: int) -> Steps[bool]:
@@ -478,7 +484,9 @@ def _is_unknown(run: Standing, handlers: Collection[str]) -> bool:
     return is_idle(run.state) and run.handler not in handlers
 
 
-def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
+def _settle(ends: Iterable[End], dropped: list[RunKey] | None = None) -> Steps[dict[RunKey, Standing]]:
+    """dropped: receives the runs that have ended instead of going on, because they were cancelled or replaced meanwhile."""
+    dropped = [] if dropped is None else dropped
     batches: defaultdict[str, list[End]] = defaultdict(list)
     late = []
     for end in sorted(ends, key=attrgetter("key")):  # the order in which rows are locked
@@ -507,7 +515,7 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
         if statement is RETURN:
             if sleepers := [batch[n - 1] for n, _ in rows if batch[n - 1].sleeps]:
                 yield from fall_asleep(sleepers)
-            yield from drop_stopped([batch[n - 1].key.job_id for n, _ in rows])
+            dropped += yield from drop_stopped([batch[n - 1].key.job_id for n, _ in rows])
         yield from _notify(rows)
     refused = (yield from _standings(sorted(missing)))[0] if missing else {}
     return {key: run._replace(locked=_could_end(run, missing[key])) for key, run in refused.items()}
