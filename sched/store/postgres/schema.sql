@@ -268,7 +268,7 @@ create table rota.key (                     -- idempotency keys
   key text not null,
   job_id uuid not null,
   request text not null,                    -- a hash of the request; another request with the same key is refused
-  until timestamptz not null,               -- when the key expires
+  until timestamptz not null,               -- when the key expires, unless its job still lives
   primary key (scope, key)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 create index key_until on rota.key (until);
@@ -858,6 +858,16 @@ begin
     else value::text end;
 end $$;
 
+-- Whether an idempotency key still holds after its 7 days, because its job is scheduled, live or dead. A key that has been
+-- freed expires at 'epoch'. This is a function, so that only a submit that meets an expired key opens these tables.
+create function rota.key_lives(job uuid, expiry timestamptz) returns boolean language plpgsql stable as $$
+begin
+  return expiry > 'epoch' and (exists (select from rota.job j where j.id = job)
+    or exists (select from rota.run r where r.job_id = job) or exists (select from rota.dead d where d.job_id = job));
+end $$;
+
+grant execute on function rota.key_lives to public;
+
 create function rota.submit(
   handler text,
   args jsonb default '{}',
@@ -961,7 +971,7 @@ begin
       values ('', submit.key, job, hash, clock_timestamp() + interval '604800 s')
       on conflict (scope, key) do update
         set job_id = excluded.job_id, request = excluded.request, until = excluded.until
-        where k.until < clock_timestamp();
+        where k.until < clock_timestamp() and not rota.key_lives(k.job_id, k.until);
       exit when found;
       select k.job_id, k.request into known from rota.key k where k.scope = '' and k.key = submit.key;
       if known.request = hash then
