@@ -1,7 +1,7 @@
 """Converts text and JSON to a form that every store can keep. Pure.
 
-Postgres keeps JSON as jsonb, which has no order of keys, no -0.0 and no exponents. The other stores keep the text. To make them
-behave alike, Rota writes to jsonb through `for_jsonb`, and reads the values of users with `loads`.
+Postgres keeps JSON as jsonb, which has no -0.0 and no exponents. The other stores keep the text. To make them behave alike,
+Rota writes to jsonb through `for_jsonb`, and reads the values of users with `loads`.
 """
 
 from __future__ import annotations
@@ -34,20 +34,13 @@ def for_jsonb(text: str) -> str:
     return _TEXT_OR_LARGE.sub(lambda found: f"{Decimal(found[1]):.1f}" if found[1] else found[0], text)
 
 
-def _in_order(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Orders the keys of an object as jsonb does: the shortest first, and then by their bytes."""
-    if len(pairs) > 1:
-        pairs.sort(key=_place)
-    return dict(pairs)
-
-
-def _place(pair: tuple[str, Any]) -> tuple[int, str]:
-    key = pair[0]
+def jsonb_place(key: str) -> tuple[int, str]:
+    """Sorts the keys of an object as jsonb does: the shortest first, and then by their bytes."""
     return len(key if key.isascii() else key.encode(errors="surrogatepass")), key
 
 
 def _distinct(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    members = _in_order(pairs)
+    members = dict(pairs)
     if len(members) < len(pairs):
         keys = [key for key, _ in pairs]
         raise ValueError(f"two keys of a dict become {max(members, key=keys.count)!r:.100}: use only text as keys")
@@ -58,20 +51,8 @@ def _unsigned_zero(text: str) -> float:
     return float(text) or 0.0
 
 
-loads = json.JSONDecoder(object_pairs_hook=_in_order, parse_float=_unsigned_zero).decode
-"""Returns the value of JSON text as it would come back from jsonb."""
-
-_unordered = json.JSONDecoder(parse_float=_unsigned_zero).raw_decode
-
-
-def loads_by_name(text: str) -> Any:
-    """Like `loads`, but faster, for callers that only look up keys: it does not sort the keys of a flat object."""
-    if text.rfind("{") == 0:
-        value, end = _unordered(text)
-        if end == len(text):
-            return value
-    return loads(text)
-
+loads = json.JSONDecoder(parse_float=_unsigned_zero).decode
+"""Returns the value of JSON text as it comes back from every store."""
 
 checked_loads = json.JSONDecoder(object_pairs_hook=_distinct, parse_float=_unsigned_zero).decode
 """The same as `loads`, but raises ValueError if an object has a key twice, as after `json.dumps({1: "a", "1": "b"})`."""
@@ -93,7 +74,9 @@ def as_text(value: object) -> str:
 
 def _as_json(value: object) -> str:
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{_as_json(key)}: {_as_json(each)}" for key, each in value.items()) + "}"
+        return (
+            "{" + ", ".join(f"{_as_json(key)}: {_as_json(value[key])}" for key in sorted(value, key=jsonb_place)) + "}"
+        )
     if isinstance(value, list):
         return "[" + ", ".join(map(_as_json, value)) + "]"
     if isinstance(value, float):

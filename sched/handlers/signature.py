@@ -19,6 +19,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import as_json, fault, is_simple, linked, rounded
 from rota.sched.base.sizes import refuse_far_too_large
+from rota.sched.base.storable import jsonb_place
 from rota.sched.handlers.annotations import SIMPLE, Conversion, Unknown
 from rota.sched.handlers.callables import innermost, signature_of
 from rota.sched.handlers.context import Context
@@ -136,6 +137,7 @@ class Arguments:
     signature: the parameters that a job can pass.
     schema: their JSON Schema. An argument without an annotation accepts any value.
     simple: the class of each argument that is annotated as plain `str` or `int`, for the fast path.
+    order: the names in an order that no store has to record. Empty for a handler with `**kwargs`, which sees the caller's order.
     looks_ahead: an unquoted annotation has a name that does not exist yet.
     """
 
@@ -162,6 +164,7 @@ class Arguments:
         if definitions := {key: value for each in converters.values() for key, value in each.definitions.items()}:
             self.schema["$defs"] = definitions
         self._accepted, self._required = linked(self.schema), set(self.schema["required"])
+        self.order = [] if self._more else sorted(named, key=jsonb_place)
         plain = [name for name in named if name not in converters]
         self.simple = {name: kind for name in plain for kind in (int, str) if schemas[name] == SIMPLE[kind]}
 

@@ -166,28 +166,37 @@ def _is_spelled_out(args: Mapping[str, Any]) -> bool:
     """Whether the sender's texts reveal all of these arguments. A message without texts hides nothing."""
     envelope, headers = args[ENVELOPE], _headers(args)
     positional = list(map(str, _array(envelope.get("positional"))))
-    orders = {
-        frozenset(keys): keys for keys in (list(map(str, _array(each))) for each in _array(envelope.get("orders")))
-    }
     parts = {
         "argsrepr": [args.get(name) for name in positional],
         "kwargsrepr": {name: each for name, each in args.items() if name != ENVELOPE and name not in positional},
     }
     with suppress(RecursionError):
         return all(
-            headers.get(name) is None or _as_lists(str(headers[name])) == _as_lists(_repr(value, orders))
+            headers.get(name) is None or _as_lists(str(headers[name])) == _as_lists(_repr(as_sent(value, envelope)))
             for name, value in parts.items()
         )
     return False
 
 
-def _repr(value: object, orders: Mapping[frozenset[str], list[str]]) -> str:
+def as_sent(value: Any, envelope: Mapping[str, Any]) -> Any:
+    """Gives the dicts of a task that 0.6 has stored their order back. Stores keep the order of later tasks."""
+    if not envelope or envelope.get("orders") == []:
+        return value
+    lists = (list(map(str, _array(each))) for each in _array(envelope.get("orders")))
+    orders = {frozenset(keys): keys for keys in lists}
+
+    def ordered(members: dict[str, Any]) -> dict[str, Any]:
+        return {key: members[key] for key in orders.get(frozenset(members)) or sorted(members)}
+
+    return json.loads(json.dumps(value), object_hook=ordered)
+
+
+def _repr(value: object) -> str:
     """A JSON value as Celery's `saferepr` writes it if it leaves nothing out."""
     if isinstance(value, dict):
-        keys = orders.get(frozenset(value)) or sorted(value)
-        return "{" + ", ".join(f"{_repr(key, orders)}: {_repr(value[key], orders)}" for key in keys) + "}"
+        return "{" + ", ".join(f"{_repr(key)}: {_repr(each)}" for key, each in value.items()) + "}"
     if isinstance(value, list):
-        return "[" + ", ".join(_repr(each, orders) for each in value) + "]"
+        return "[" + ", ".join(map(_repr, value)) + "]"
     return "'" + value.replace("'", "\\'") + "'" if isinstance(value, str) else str(value)
 
 

@@ -223,9 +223,7 @@ def new_signal(name: str, value: object, key: str | None, by: str) -> NewSignal:
         check_json(value, what)
         return plain_json.dump({}, value, what)
 
-    text = json.dumps(
-        json.loads(plain_json.as_text(value, what, VALUE_LIMIT, checked)), ensure_ascii=False, sort_keys=True
-    )
+    text = plain_json.as_text(value, what, VALUE_LIMIT, checked)
     return NewSignal(name, for_jsonb(text), new_job_id() if key is None else check_name(key, "key"), by)
 
 

@@ -298,6 +298,16 @@ def test_a_checkpoint_survives_a_redrive(house: House) -> None:
     assert second.checkpoint == "7"
 
 
+def test_the_dicts_of_checkpoints_and_results_keep_their_order(house: House) -> None:
+    scheduler, worker, _, begun = house.started()
+    text = '[{"bb": 1, "a": {"a": 2, "bb": 3}}, {"bb": 4, "a": 5}]'
+    house.run(house.store.settle([End(begun.key, begun.fence, "checkpoint", result=text)]))
+    house.lose(scheduler, worker)
+    (second,) = house.begin(house.join("worker"), *house.claim(scheduler))
+    house.run(house.store.settle([End(second.key, second.fence, "succeeded", result=text)]))
+    assert [second.checkpoint, json.dumps(house.shown(begun.key.job_id).history[0]["result"])] == [text] * 2
+
+
 def test_only_the_running_attempt_can_report_progress(house: House) -> None:
     _, worker, _, begun = house.started()
     report = End(begun.key, begun.fence, "progress", result='{"fraction": 0.5}')

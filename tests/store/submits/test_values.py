@@ -166,9 +166,9 @@ KINDS = st.recursive(st.sampled_from(list(SIMPLE.items())), containers, max_leav
 
 
 def anatomy(value):
-    """All classes and contents of a value. Only the order of keys and the class of a time zone are left out."""
+    """All classes and contents of a value. Only the class of a time zone is left out."""
     if isinstance(value, dict):
-        return dict, {anatomy(key): anatomy(member) for key, member in value.items()}
+        return dict, [(anatomy(key), anatomy(member)) for key, member in value.items()]
     if isinstance(value, list | tuple):
         return type(value), [anatomy(item) for item in value]
     if isinstance(value, BaseModel) or hasattr(value, "__dataclass_fields__"):
@@ -199,13 +199,13 @@ def test_values_of_nested_types_come_out_as_they_went_in(stack, case):
     check_round_trip(stack, case[0], [case[1]])
 
 
-def test_all_stores_order_keys_and_drop_the_sign_of_zero_as_postgres_does(stack):
+def test_all_stores_keep_the_order_of_keys_and_drop_the_sign_of_zero(stack):
     echo, received = echo_in(stack, Any)
     job = stack.client.submit(echo.call({"é": -0.0, "zz": {"bb": 1, "c": 2}, "aaa": 3, "b": 4}))
     stack.run_due()
     (row,) = stack.client.get(job.id).history
     seen = {repr(each) for each in (*received, stack.client.wait(job, 0), row["args"]["a"], row["result"])}
-    assert seen == {"{'b': 4, 'zz': {'c': 2, 'bb': 1}, 'é': 0.0, 'aaa': 3}"}
+    assert seen == {"{'é': 0.0, 'zz': {'bb': 1, 'c': 2}, 'aaa': 3, 'b': 4}"}
 
 
 def test_a_large_float_stays_a_float_in_an_update_and_a_redrive(stack):

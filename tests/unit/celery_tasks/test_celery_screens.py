@@ -17,16 +17,23 @@ CELERY = Celery("shop", set_as_current=False)
 
 
 def stored(*args, serializer="json", task_id=ID, kwargs=None, **options):
-    """The arguments of the job for a task with the parameter `card`, with their keys in a store's order."""
+    """The arguments of the job for a task with the parameter `card`."""
     headers, properties, body, _ = CELERY.amqp.as_task_v2(task_id, NAME, args, kwargs, **options)
     kind, encoding, text = serialization.dumps(body, serializer)
     sent = {"headers": headers, "properties": properties, "body": text}
     packed = messages.pack(sent | {"content-type": kind, "content-encoding": encoding}, ["card"])
-    return json.loads(json.dumps(packed, sort_keys=True))
+    return json.loads(json.dumps(packed))
 
 
 def row(args, handler="shop-tasks-send", **more):
     return {"handler": handler, "args": args, **more}
+
+
+@pytest.mark.parametrize("orders", [{"orders": [["z", "aa"]]}, {}, {"orders": []}], ids=["0.6", "sorted by 0.6", "0.7"])
+def test_a_task_that_0_6_has_stored_keeps_the_order_of_its_dicts(orders):
+    args = {"card": [{"z": 1, "aa": 2}, {"b": 3, "aa": 4}], "_celery": {"positional": ["card"], **orders}}
+    (card,) = messages.unpack(args, {}, []).args
+    assert [next(iter(each)) for each in card] == ["z" if orders else "aa", "b" if orders == {"orders": []} else "aa"]
 
 
 @pytest.mark.parametrize("serializer", ["json", "pickle"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, time, timedelta, timezone
@@ -282,7 +281,6 @@ def changed(value, **attributes):
         (Address, {"city": "Paris", "since": "2026-02-28", "street": "unknown to the class"}),
         (list[int] | tuple[int, ...], (1, 2)),
         (dict[int | str, int], {1: 1, "1": 2}),
-        (OrderedDict[str, int], OrderedDict(b=1, a=2)),
         (list[UUID], {ID}),
         (Annotated[float, Field(gt=0)], 2**53 + 1),
     ],

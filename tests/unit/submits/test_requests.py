@@ -1,6 +1,7 @@
 """Requests are checked before any I/O, and submits are repeated safely."""
 
 import contextlib
+import hashlib
 import json
 from datetime import UTC, datetime
 
@@ -59,7 +60,10 @@ def test_different_requests_have_different_hashes(call, when, options):
 
 
 def test_the_order_of_arguments_does_not_change_the_request():
-    assert args_text({"a": 1, "b": {"x": 1, "y": 2}}) == args_text({"b": {"y": 2, "x": 1}, "a": 1})
+    job = new_job(Call("send", {"b": {"y": 1e22, "x": "é"}, "a": 1}, "mail"), Once(), key="k")
+    assert (
+        job.request == hashlib.sha256('[["send","mail",null,{}],{"a":1,"b":{"x":"é","y":1e+22}}]'.encode()).hexdigest()
+    )
 
 
 @pytest.mark.parametrize(
@@ -291,8 +295,7 @@ ASCII = st.text(st.characters(min_codepoint=1, max_codepoint=127))
 
 @given(st.dictionaries(ASCII, ASCII | st.integers() | st.booleans(), max_size=4))
 def test_simple_arguments_have_the_same_text_as_all_others(args):
-    """The hash of a request depends on this text."""
-    assert args_text(args) == json.dumps(args, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
+    assert args_text(args) == json.dumps(args, ensure_ascii=False, separators=(",", ":"))
 
 
 def test_a_job_without_options_is_checked_and_built_like_one_with_options():

@@ -186,7 +186,7 @@ def checkpointed(sandbox, value):
 
 
 def test_a_checkpoint_comes_back_as_from_postgres_or_is_refused(sandbox):
-    assert checkpointed(sandbox, {"page": 1e16, "n": -0.0}) == "{'n': 0.0, 'page': 1e+16}"
+    assert checkpointed(sandbox, {"page": 1e16, "n": -0.0}) == "{'page': 1e+16, 'n': 0.0}"
     assert "contains a NUL character" in checkpointed(sandbox, "a\0")
     assert "is not JSON" in checkpointed(sandbox, date(2030, 1, 1))
     with pytest.warns(DeprecationWarning, match="a key that is not text"):

@@ -15,7 +15,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from jsonschema import Draft202012Validator
 from rota.sched.apps.app import App
-from rota.sched.base import storable
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import fault
 from rota.sched.handlers import context  # noqa: TC002 - annotations of handlers are read at run time
@@ -347,15 +346,6 @@ def test_the_quick_check_accepts_only_calls_that_the_full_checks_accept(name):
     for args in [{**others, name: value} for value in ARGUMENTS for others in ({}, {"n": 1})]:
         if quick._arguments.surely_valid(args):
             assert quick.call(**args).args == full.call(**args).args
-
-
-@pytest.mark.parametrize(
-    "text", ['{"bb": -0.0, "a": "{"}', '{"bb": {"yy": 1, "x": 2}}', '{"bb": -0.0, "a": [1]} ', "[1]"]
-)
-def test_arguments_by_name_have_the_values_that_jsonb_would_return(text):
-    quick, exact = storable.loads_by_name(text), storable.loads(text)
-    assert quick == exact
-    assert isinstance(quick, list) or repr(quick["bb"]) == repr(exact["bb"])
 
 
 @pytest.mark.skipif(sys.version_info < (3, 14), reason="only Python 3.14 evaluates annotations lazily")

@@ -4,7 +4,7 @@ A job stores its task's arguments by name, so that people can read them, and fil
 else is in the argument `_celery`, the *envelope*:
 
     positional  the names of the arguments that were given by position
-    orders      the original key order of each dict whose keys are not sorted, because stored JSON loses the order
+    orders      an empty list. 0.6 has listed the keys of each dict that was not sorted here, or has left it out if all were
     headers, properties, embed   as in Celery's protocol, without the values that nearly all messages have
     body        the serialized body, instead of named arguments and `embed`, if stored JSON cannot hold it exactly
     lifetime    for a schedule: the seconds after which one of its runs expires
@@ -33,6 +33,7 @@ from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import clean
 from rota.sched.handlers.callables import signature_of
 from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.celery_tasks import as_sent
 from rota.sched.model.inheritance import CHECKSUM, ENVELOPE
 
 if TYPE_CHECKING:
@@ -151,28 +152,18 @@ def _by_name(body: list[Any], around: dict[str, Any], parameters: Sequence[str])
         "positional": names,
         "embed": {name: each for name, each in embed.items() if each is not None},
     }
-    orders: dict[frozenset[str], list[str]] = {}
-    _note_orders([args, kwargs, *envelope["embed"].values(), *around["headers"].values()], orders)
-    envelope["orders"] = [keys for keys in orders.values() if keys != sorted(keys)]
-    named[ENVELOPE] = {name: value for name, value in envelope.items() if value}
+    _check_floats([args, kwargs, envelope["embed"], around["headers"]])
+    named[ENVELOPE] = {name: value for name, value in envelope.items() if value} | {"orders": []}
     check_json(named, "args")
     return named
 
 
-def _note_orders(value: Any, orders: dict[frozenset[str], list[str]]) -> None:
-    """Records in `orders` the key order of each dict in `value`.
-
-    Raises _Inexact if two dicts have the same keys in different orders, or if Postgres would store a float in another
-    form.
-    """
-    if type(value) is dict:
-        if len(keys := list(value)) > 1 and orders.setdefault(frozenset(keys), keys) != keys:
-            raise _Inexact
-        value = list(value.values())
-    if type(value) is list:
-        for each in value:
+def _check_floats(value: Any) -> None:
+    """Raises _Inexact if Postgres would store a float in another form."""
+    if type(value) in {dict, list}:
+        for each in value.values() if type(value) is dict else value:
             if type(each) not in _SCALARS:
-                _note_orders(each, orders)
+                _check_floats(each)
     elif type(value) is float and (not abs(value) < 1e16 or (value == 0 and math.copysign(1, value) < 0)):
         raise _Inexact
 
@@ -212,8 +203,7 @@ def unpack(arguments: Mapping[str, Any], meta: Mapping[str, Any], accept: Sequen
         raise NoRetry(f"the job lacks the argument {missing[0]}: redrive it with that argument")
     args = [named.pop(name) for name in envelope.get("positional", ())]
     parts = [args, named, envelope.get("embed", {}), envelope.get("headers", {}), envelope.get("properties", {})]
-    orders = {frozenset(keys): keys for keys in envelope.get("orders", ())}
-    message = _message(*_decoded(parts, orders))
+    message = _message(*_decoded(as_sent(parts, envelope)))
     message.lifetime = envelope.get("lifetime")
     return message
 
@@ -241,15 +231,15 @@ def _load(body: Mapping[str, str], packed: str | None, accept: Sequence[str]) ->
     return serialization.loads(text, body["type"], body["encoding"], accept=allowed)
 
 
-def _decoded(value: Any, orders: Mapping[frozenset[str], list[str]]) -> Any:
-    """Returns a copy of a stored value, with the original key order and with kombu's types, such as dates, restored."""
+def _decoded(value: Any) -> Any:
+    """Returns a copy of a stored value, with kombu's types, such as dates, restored."""
     if type(value) is list:
-        return [_decoded(each, orders) for each in value]
+        return [*map(_decoded, value)]
     if type(value) is not dict:
         return value
-    keys = (orders and orders.get(frozenset(value))) or sorted(value)
-    members = {key: each if type(each := value[key]) in _SCALARS else _decoded(each, orders) for key in keys}
-    return kombu_json.object_hook(members)
+    return kombu_json.object_hook(
+        {key: each if type(each) in _SCALARS else _decoded(each) for key, each in value.items()}
+    )
 
 
 @lru_cache(maxsize=4096)

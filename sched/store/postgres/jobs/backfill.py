@@ -8,10 +8,10 @@ from rota.sched.base.ids import RunKey
 from rota.sched.base.stored_words import SERIES
 from rota.sched.model.attempts import ACTED_OUTSIDE
 from rota.sched.model.backfill import Fill, Recorded
-from rota.sched.model.job import INHERITED
 from rota.sched.store.postgres.create_history_days import ATTACHED, TABLES
 from rota.sched.store.postgres.fragments import (
     ALONE,
+    COPIED,
     FAILED_AFTER_COMMIT,
     JOB_TO_RUN,
     WAKE_CHANNEL,
@@ -62,7 +62,7 @@ ADD = f"""
 with added as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN},
     due_at, claimed_at, ready_at, expires_at, catchup, backfill, limits)
-  select j.id, x.tick, j.part, 'waiting', 0, {columns(INHERITED, "j")},
+  select j.id, x.tick, j.part, 'waiting', 0, {columns(COPIED, "j")},
     x.due_at, x.ready_at, x.ready_at, {expires("x.due_at")}, true, x.backfill, j.limits
   from (select j.*, {gates("j", "j.id", ALONE)} as limits from rota.job j where j.id = %(id)s offset 0) j,
     unnest(%(tick)s::timestamptz[], %(due_at)s::timestamptz[], %(ready_at)s::timestamptz[], %(backfill)s::text[])

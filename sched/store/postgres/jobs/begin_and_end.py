@@ -57,6 +57,7 @@ from rota.sched.store.postgres.jobs.held import IS_NOTED, IS_PAUSED, hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import IS_STOPPED, drop_stopped
 from rota.sched.store.postgres.jobs.rates import count_starts
 from rota.sched.store.postgres.jobs.steps import KEEP_STEP, fall_asleep
+from rota.sched.store.postgres.key_order import job_texts_in_order, order_of, text_in_order
 from rota.sched.store.transaction import Query, Steps, Transaction, transaction
 
 if TYPE_CHECKING:
@@ -67,9 +68,8 @@ _SLEEPS = attrgetter("sleeps")
 _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
 _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
 
-_COMMITTED = (
-    "select c.value::text from rota.run_checkpoint c where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for"
-)
+_KEPT = """select array[c.value::text, c.key_order] from rota.run_checkpoint c
+  where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for"""
 _STEP = "select 1 from rota.step s where s.job_id = r.job_id and s.scheduled_for = r.scheduled_for limit 1"
 
 _MAY_BEGIN = f"""{SAME_RUN} and r.dispatch = x.dispatch
@@ -98,12 +98,13 @@ took as (
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
     extract(epoch from r.claimed_at - r.due_at)::float8, extract(epoch from r.begun_at - r.claimed_at)::float8,
     ({whole_policy("r")})::text,
-    coalesce(r.checkpoint::text, case when r.lineage is not null or backfill is not null then ({_COMMITTED}) end),
+    r.checkpoint::text,
     r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
     r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null or r.backfill is not null, r.order_key,
     jsonb_path_query_array(r.errors, '$[*].rests') ->> -1,
     case jsonb_typeof(r.lineage) when 'array' then jsonb_array_length(r.lineage) else 0 end,
-    case when num_nonnulls(r.errors, r.lineage, r.backfill) > 0 then ({_STEP}) end is not null
+    case when num_nonnulls(r.errors, r.lineage, r.backfill) > 0 then ({_STEP}) end is not null,
+    case when r.lineage is not null or backfill is not null or r.checkpoint is not null then ({_KEPT}) end, r.key_order
 )
 select me.id, took.* from me left join took on true
 """
@@ -183,16 +184,16 @@ def _finish(free: str) -> str:
 with gone as (
   delete from rota.run r
   using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[],
-    %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[], %(going)s::boolean[])
-    with ordinality x(id, tick, xfence, outcome, reason, result, error, goes_on, n)
+    %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[], %(going)s::boolean[], %(orders)s::text[])
+    with ordinality x(id, tick, xfence, outcome, reason, result, error, goes_on, result_order, n)
   where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
-  returning r.*, x.outcome, x.reason, x.result, x.error, x.goes_on, x.n
+  returning r.*, x.outcome, x.reason, x.result, x.error, x.goes_on, x.result_order, x.n
 ),
 past as (
-  insert into rota.history ({PAST}, ended_at, outcome, reason, errors, result, goes_on)
+  insert into rota.history ({PAST}, ended_at, outcome, reason, errors, result, goes_on, result_order)
   select {PAST}, clock_timestamp(), outcome,
     case when outcome = 'cancelled' then coalesce(cancel_reason, reason) else reason end, {with_error("errors", "error")}, result,
-    goes_on is true
+    goes_on is true, result_order
   from gone where outcome <> 'dead'
 ),
 died as (
@@ -237,15 +238,15 @@ with kept as (
   from {_REPORTS} where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running' and {DURABLE} returning x.*
 ),
 copied as (
-  insert into rota.run_checkpoint (job_id, scheduled_for, value) select id, tick, value from kept
-  on conflict (job_id, scheduled_for) do update set value = excluded.value
+  insert into rota.run_checkpoint (job_id, scheduled_for, value, key_order) select id, tick, value, key_order from kept
+  on conflict (job_id, scheduled_for) do update set value = excluded.value, key_order = excluded.key_order
 )
 select n, null from kept
 """
 
 
-_REPORTS = """unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(results)s::jsonb[])
-  with ordinality x(id, tick, xfence, value, n)"""
+_REPORTS = """unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(results)s::jsonb[], %(orders)s::text[])
+  with ordinality x(id, tick, xfence, value, key_order, n)"""
 REPORT = f"""
 with valid as (select x.* from {_REPORTS} join rota.run r on {SAME_RUN} and r.fence = x.xfence and r.state = 'running'),
 kept as (
@@ -269,8 +270,8 @@ with gone as (
   delete from rota.run where job_id = %s and scheduled_for = %s and fence = %s and state = 'running' returning *
 ),
 past as (
-  insert into rota.history ({PAST}, errors, ended_at, outcome, reason, result, goes_on)
-  select {PAST}, errors, clock_timestamp(), 'succeeded', %s, %s::jsonb, %s from gone returning goes_on
+  insert into rota.history ({PAST}, errors, ended_at, outcome, reason, result, goes_on, result_order)
+  select {PAST}, errors, clock_timestamp(), 'succeeded', %s, %s::jsonb, %s, %s from gone returning goes_on
 ),
 kept as (
   insert into rota.going_on select fence, owner, limits, claimed_at from gone, past where limits is not null and goes_on
@@ -303,9 +304,9 @@ def _append_to(table: str) -> str:
     return f"""
 with x as (
   select * from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
-    %(errors)s::jsonb[]) with ordinality x(id, tick, xfence, reason, result, error, n)
+    %(errors)s::jsonb[], %(orders)s::text[]) with ordinality x(id, tick, xfence, reason, result, error, result_order, n)
 ), freed as ({_STOPS}), done as (
-update {table} h set goes_on = false, reason = coalesce(h.reason, x.reason),
+update {table} h set goes_on = false, reason = coalesce(h.reason, x.reason), result_order = coalesce(h.result_order, x.result_order),
   result = coalesce(nullif(h.result, '{NO_RESULT}'), nullif(x.result, '{NO_RESULT}')),
   errors = {with_error("h.errors", "x.error")}
 from x where {_ITS_ROW} and h.outcome = 'succeeded'
@@ -394,7 +395,17 @@ def _begin(refs: Sequence[tuple[RunKey, int]], params: dict[str, Any], *, counte
     rows = yield Query(BEGIN, {**params, **_refs(refs), "counted": counted})
     if not rows:
         raise Superseded(f"worker {params['member']} was declared dead and cannot begin runs")
-    return [Begun._make((refs[row[1] - 1][0], *row[2:-4], counted, *row[-4:])) for row in rows if row[1] is not None]
+    begun = []
+    for row in rows:
+        if row[1] is not None:
+            run = Begun._make((refs[row[1] - 1][0], *row[2:-6], counted, *row[-6:-2]))
+            if kept := row[-2]:
+                run = run._replace(checkpoint=text_in_order(run.checkpoint or kept[0], kept[1]))
+            if order := row[-1]:
+                args, policy = job_texts_in_order(run.args, run.policy, order)
+                run = run._replace(args=args, policy=policy)
+            begun.append(run)
+    return begun
 
 
 def _without(refs: Iterable[tuple[RunKey, int]], keys: Collection[RunKey]) -> list[tuple[RunKey, int]]:
@@ -412,7 +423,7 @@ def settle(ends: Sequence[End]) -> Transaction[dict[RunKey, Standing]]:
 
 def _settle_any(ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
     if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
-        rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result, end.goes_on))
+        rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result, end.goes_on, order_of(end.result)))
         yield from _notify(rows)
         return {} if rows else (yield from _standings([end.key]))[0]
     return (yield from _settle(ends))
@@ -568,6 +579,7 @@ def _ends(ends: Sequence[End]) -> dict[str, Any]:
         "kinds": text_array(kinds),
         "reasons": sparse(reasons),
         "results": sparse(results),
+        "orders": sparse([*map(order_of, results)]) if any(results) and kinds[0] not in {"step", "progress"} else None,
         "errors": sparse(errors),
         "tasks": sparse(tasks),
         "going": array(going) if any(going) else None,

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancel, Cancelled
+from rota.sched.model.policy import stored_field
 from rota.sched.model.waits import DUE
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.postgres.fragments import (
@@ -30,6 +31,7 @@ from rota.sched.store.postgres.fragments import (
     whole_policy,
 )
 from rota.sched.store.postgres.jobs.access import may, rights_of
+from rota.sched.store.postgres.key_order import job_in_order, job_order
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -87,7 +89,7 @@ from gone returning 1
 LOCK = f"""
 select zone_data, handler, queue, tenant, args, schedule, {whole_policy("job", job=True)},
   name, version, coalesce(changes, '[]'), created_at,
-  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason, ahead
+  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason, ahead, key_order
 from rota.job where id = %(id)s and {may("job")} for update
 """
 
@@ -100,7 +102,7 @@ select clock_timestamp(), count(*)::int from rota.run where job_id = %(id)s
 # now at the earliest.
 REDEFINE = """
 update rota.job set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
-  request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
+  key_order = %(key_order)s, request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
   next_run_at = greatest(%(next_run_at)s, case when queue <> %(queue)s then clock_timestamp() end),
   zone_data = %(zone_data)s, runs_left = %(runs_left)s, held = false, paused = paused and paused_by is not null,
   paused_reason = case when paused_by is not null then paused_reason end
@@ -174,13 +176,16 @@ def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
     if not rows:
         return None
     (standing,) = yield Query(STANDING, {"id": job_id})
-    return StoredJob(*standing, *rows[0])
+    job = StoredJob(*standing, *rows[0][:-1])
+    job_in_order(job.args, job.policy, rows[0][-1])
+    return job
 
 
 def redefine(job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
     yield Query(ADD_QUEUES, [[columns["queue"]]])
     as_json = {name: columns[name] and Jsonb(columns[name]) for name in ("schedule", "policy")}
-    yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "args": for_jsonb(columns["args"])})
+    order = job_order(columns["args"], stored_field(columns["policy"], "meta"))
+    yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "key_order": order, "args": for_jsonb(columns["args"])})
 
 
 def add_run(job_id: str, at: datetime) -> Steps[None]:

@@ -26,6 +26,7 @@ from rota.sched.store.postgres.fragments import (
     state_that,
     text_array,
 )
+from rota.sched.store.postgres.key_order import text_in_order
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -135,7 +136,7 @@ from {_IDS} left join lateral (select job_id, scheduled_for from rota.step where
 
 _COMPLETE = f"case when {UNFINISHED} then ({RESULT_MAY_COME}) is not true else true end"
 _NOTE_X = """noted as (
-  update rota.need e set outcome = x.outcome, reason = x.reason, result = x.result from x
+  update rota.need e set outcome = x.outcome, reason = x.reason, result = x.result, result_order = x.result_order from x
   where e.ctid = x.at and e.outcome is null and x.outcome is not null and (e.regardless or x.outcome <> 'dead')
   returning e.waiter, e.place, e.member, e.regardless, e.outcome, e.reason
 )
@@ -146,11 +147,11 @@ _ROW = "select n.ctid from rota.need n where (n.waiter, n.place) = (e.waiter, e.
 """Finds edge `e` by its primary key. With a join or with `=`, the planner can read all edges of the waiter, or of the member."""
 NOTE = f"""
 with x as materialized (
-  select ({_ROW}) as at, h.result,
+  select ({_ROW}) as at, h.result, h.result_order,
     coalesce(h.outcome, case coalesce({_STATE}, '') when '' then '{UNKNOWN}' when 'dead' then 'dead' end) as outcome,
     case when h.outcome is null then {_DEATH} else h.reason end as reason
   from unnest(%s::uuid[], %s::int[], %s::uuid[]) e(waiter, place, member)
-  left join lateral (select outcome, reason, result, ended_at, owner, goes_on {_PAST}) h on true
+  left join lateral (select outcome, reason, result, result_order, ended_at, owner, goes_on {_PAST}) h on true
   where {_COMPLETE}
 ),
 {_NOTE_X}"""
@@ -159,10 +160,10 @@ with x as materialized (
 # members, missing members, and members whose `ended_at` is in the future, because the clock was wrong.
 NOTE_FIRST = f"""
 with x as materialized (
-  select e.at, h.outcome, h.reason, h.result from (
+  select e.at, h.outcome, h.reason, h.result, h.result_order from (
     select ctid as at, member from rota.need where waiter = %s and outcome is null order by place, member limit %s) e
   cross join lateral (
-    select outcome, reason, result, ended_at, owner, goes_on from rota.history h where h.job_id = e.member and h.ended_at <= now()
+    select outcome, reason, result, result_order, ended_at, owner, goes_on from rota.history h where h.job_id = e.member and h.ended_at <= now()
     order by h.ended_at desc limit 1) h
   where {_COMPLETE}
 ),
@@ -201,11 +202,12 @@ select clock_timestamp(), id, scheduled_for, 'cancelled', why, {JOB_TO_HISTORY},
 MEMBERS = f"""
 select e.place, e.member::text, coalesce(e.state, h.outcome, e.outcome, '{UNKNOWN}'),
   coalesce(case when e.stands then e.reason end, h.reason, case when e.state = 'dead' then {_DEATH} end),
-  case when %(results)s then coalesce(e.result, h.result)::text end
+  case when %(results)s then coalesce(e.result, h.result)::text end,
+  case when %(results)s then coalesce(e.result_order, h.result_order) end
 from (
   select e.*, {_STANDS} as stands, coalesce({_NOTED}, {_STATE}) as state from rota.need e
   where e.waiter = %(waiter)s and {_AFTER} order by e.place, e.member limit %(most)s) e
-left join lateral (select * from (select outcome, reason, result {_PAST}) h where e.state is null) h on true
+left join lateral (select * from (select outcome, reason, result, result_order {_PAST}) h where e.state is null) h on true
 order by e.place, e.member
 """
 
@@ -392,7 +394,8 @@ def give_up(reasons: Mapping[str, str]) -> Steps[None]:
 
 
 def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
-    return (yield Query(MEMBERS, {**_place(after), "most": most, "results": results}))
+    rows = yield Query(MEMBERS, {**_place(after), "most": most, "results": results})
+    return [(*row, text_in_order(result, order)) for *row, result, order in rows]
 
 
 def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -9,11 +10,12 @@ from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.attempts import ACTED_OUTSIDE
 from rota.sched.model.dead import DeadRow
-from rota.sched.model.job import INHERITED
+from rota.sched.model.policy import stored_field
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.postgres.causes import HAS_CAUSE
 from rota.sched.store.postgres.filters import conditions, mentions, parameters
 from rota.sched.store.postgres.fragments import (
+    COPIED,
     FAILED_AFTER_COMMIT,
     JOB_TO_RUN,
     PAST,
@@ -24,6 +26,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may, rights_of
+from rota.sched.store.postgres.key_order import job_order, job_texts_in_order
 from rota.sched.store.transaction import Query, Steps, first_value, transaction
 
 if TYPE_CHECKING:
@@ -81,6 +84,11 @@ _POLICY = """case when k.policy ? 'expires' and (
     and coalesce(s.ended_at, s.until) is not null and not starts_with(s.step_name, ' timer ') limit 1
 ) then nullif(k.policy - 'expires', '{}') else k.policy end"""
 """The policy of the redriven run `k`, as in `Run.redriven`."""
+_ORDER_OF_KEYS = "case when %(orders)s::text[] is null then k.key_order else (%(orders)s::text[])[k.n] end"
+OLD_VALUES = """
+select d.args::text, d.policy::text, d.key_order from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) with ordinality x(id, tick, n)
+left join rota.dead d on d.job_id = x.id and d.scheduled_for = x.tick order by x.n
+"""
 
 # The dispatch number identifies a run's current message, and 0 matches none. A scheduler gives the run a new number
 # when it publishes the run. The run's due time and expiry count from the redrive. Only redriven runs leave `dead`: if
@@ -93,7 +101,7 @@ start as materialized (
 again as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, errors,
     lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed, backfill, limits)
-  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(INHERITED, "k", args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)", policy="t.policy")}, k.errors,
+  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(COPIED, "k", key_order=_ORDER_OF_KEYS, args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)", policy="t.policy")}, k.errors,
     coalesce(k.lineage, '[]') || (
       jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
         'reason', k.reason, 'attempts', k.attempt)
@@ -144,7 +152,19 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
         "spacing": spacing,
         "ready_from": which.ready_from,
     }
-    return (yield from dead.redrive(store, which, how, partial(_write, REDRIVE, values)))
+
+    def write(keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
+        orders = (
+            [_new_order(how, *row) for row in (yield Query(OLD_VALUES, _keys(keys)))] if how.args or how.arg else None
+        )
+        return (yield from _write(REDRIVE, values | {"orders": orders}, keys))
+
+    return (yield from dead.redrive(store, which, how, write))
+
+
+def _new_order(how: Redrive, args: str | None, policy: str | None, order: str | None) -> str | None:
+    args, policy = job_texts_in_order(args or "{}", policy, order)
+    return job_order(str(how.args_after(args)), stored_field(policy and json.loads(policy), "meta"))
 
 
 @transaction(pinned=True)

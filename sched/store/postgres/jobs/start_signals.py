@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 from rota.sched.base.storable import for_jsonb
@@ -11,6 +12,7 @@ from rota.sched.model.steps import Unread
 from rota.sched.store.common.debounce import Unbegun
 from rota.sched.store.postgres.fragments import state_that, text_array, tick
 from rota.sched.store.postgres.jobs.steps import waking
+from rota.sched.store.postgres.key_order import job_order
 from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
@@ -103,6 +105,6 @@ def lock_unbegun(job_id: str) -> Steps[Unbegun | None]:
 def rewrite(job_id: str, at: str | None, args: str, policy: str | None) -> Steps[None]:
     table, column = ("job", "id") if at is None else ("run", "job_id")
     yield Query(
-        f"update rota.{table} set args = %s::jsonb, policy = %s::jsonb where {column} = %s",
-        [for_jsonb(args), policy, job_id],
+        f"update rota.{table} set args = %s::jsonb, policy = %s::jsonb, key_order = %s where {column} = %s",
+        [for_jsonb(args), policy, job_order(args, json.loads(policy or "{}").get("meta")), job_id],
     )

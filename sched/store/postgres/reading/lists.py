@@ -42,6 +42,7 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.postgres.jobs.held import NOTED
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.jobs.order import heads
+from rota.sched.store.postgres.key_order import in_order, job_in_order
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
 from rota.sched.store.status import StatusView, member_state, summary
@@ -151,6 +152,8 @@ _EXPRESSIONS = {
     "cancel_reason": f"coalesce(cancel_reason, {CANCELLED_FOR.format('x')})",
     "limits": "limits::jsonb",
     "progress": "(select report from rota.run_progress p where p.fence = x.fence)",
+    "checkpoint_order": """case when checkpoint is not null then
+        (select c.key_order from rota.run_checkpoint c where c.job_id = x.job_id and c.scheduled_for = x.scheduled_for) end""",
     "woken": f"({SHOWN_STATE}) = 'sleeping' and retry_at <= clock_timestamp()",
     "late_result": f"""case when (result = '{NO_RESULT}' or goes_on) and {RESULT_MAY_COME} then 'pending'
         when result = '{NO_RESULT}' then 'lost' end""",
@@ -348,7 +351,12 @@ def past_days(*, sizes: bool = False) -> Steps[list[Row]]:
 
 def _read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | None = None) -> Steps[list[Row]]:
     rows = yield Query(f"select {', '.join(columns.values())} from {rest}", params)
-    return [dict(zip(columns, row, strict=True)) for row in rows]
+    found = [dict(zip(columns, row, strict=True)) for row in rows]
+    for row in found if "key_order" in columns else ():
+        job_in_order(row["args"], row.get("policy"), row.pop("key_order"))
+        for name in ("result", "checkpoint"):
+            in_order(row.get(name), row.pop(f"{name}_order", None))
+    return found
 
 
 def _table(kind: RowKind, which: Filter, *, recent: bool = False) -> str:
@@ -426,7 +434,9 @@ def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
     if kind == "run":
         special |= {name: f"coalesce({name}, {NOTED.format('x', name)})" for name in ("paused_by", "paused_reason")}
         special["paused_at"] = tick(f"coalesce(paused_at, {NOTED.format('x', 'paused_at')})")
-    return {name: special.get(name, tick(name) if name.endswith("_at") else name) for name in COLUMNS[kind].split()}
+    names = [*COLUMNS[kind].split(), "key_order"]
+    names += [f"{name}_order" for name in ("result", "checkpoint") if name in names]
+    return {name: special.get(name, tick(name) if name.endswith("_at") else name) for name in names}
 
 
 def _page(day: str, after: str) -> Steps[Page]:

@@ -1,4 +1,4 @@
-"""Prepares the schema for 0.7.
+"""Stores the order of the keys in arguments, meta, results, checkpoints and signals. Members of 0.6 work without knowing it.
 
 Revision ID: 0703
 Revises: 0702

@@ -1,0 +1,99 @@
+"""Keeps the order of the keys in users' dicts, which jsonb loses.
+
+A value's *order* is a list of key lists, which a text column beside the jsonb stores. It has only the sets of keys that jsonb
+would reorder, and is null for most values. Dicts with the same keys take their lists in turn, and the last list serves the rest.
+So a thousand rows of a table need one list. An order never adds, drops or changes a member, so a stale one does no harm.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.storable import jsonb_place
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+_dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+_as_postgres = json.JSONEncoder(ensure_ascii=False).encode
+
+
+def order_of(text: str | None) -> str | None:
+    """The order of a value, from its JSON text."""
+    return _dumps(lists) if (lists := _lists(_parsed(text))) else None
+
+
+def job_order(args: str, meta: object) -> str | None:
+    """The column `key_order` of a job or run, which has the orders of its arguments and of its `meta`."""
+    parts = {name: lists for name, value in (("args", _parsed(args)), ("meta", meta)) if (lists := _lists(value))}
+    return _dumps(parts) if parts else None
+
+
+def in_order(value: Any, order: str | None) -> Any:
+    """Gives the dicts of a value from jsonb their order back, in place. Returns the value."""
+    if order:
+        _restore(value, json.loads(order))
+    return value
+
+
+def job_in_order(args: Any, policy: Any, order: str | None) -> None:
+    """Like `in_order`, for the column `key_order` of a job or run."""
+    parts = json.loads(order) if order else {}
+    _restore(args, parts.get("args"))
+    _restore(policy.get("meta") if isinstance(policy, dict) else None, parts.get("meta"))
+
+
+def text_in_order(text: str | None, order: str | None) -> str | None:
+    """Like `in_order`, for JSON text."""
+    return _as_postgres(in_order(value, order)) if order and (value := _parsed(text)) else text
+
+
+def job_texts_in_order(args: str, policy: str | None, order: str | None) -> tuple[str, str | None]:
+    """Like `job_in_order`, for JSON text."""
+    values = _parsed(args), _parsed(policy)
+    job_in_order(*values, order)
+    return _as_postgres(values[0]) if values[0] else args, _as_postgres(values[1]) if values[1] else policy
+
+
+def _parsed(text: str | None) -> Any:
+    """None if the text has fewer than two keys, or if Python cannot read it. Its reader reports that."""
+    if text and text.count('":') > 1:
+        with suppress(ValueError, RecursionError):
+            return json.loads(text)
+    return None
+
+
+def _lists(value: object) -> list[list[str]]:
+    by_keys, found = defaultdict[frozenset[str], list[list[str]]](list), []
+    for each in _dicts(value) if value else ():
+        by_keys[frozenset(each)].append([*each])
+    for lists in by_keys.values():
+        while len(lists) > 1 and lists[-1] == lists[-2]:
+            lists.pop()
+        if len(lists) > 1 or lists[0] != sorted(lists[0], key=jsonb_place):
+            found += lists
+    return found
+
+
+def _restore(value: object, lists: list[list[str]] | None) -> None:
+    by_keys = defaultdict[frozenset[str], list[list[str]]](list)
+    for keys in reversed(lists or ()):
+        by_keys[frozenset(keys)].append(keys)
+    for each in _dicts(value) if lists else ():
+        if left := by_keys.get(frozenset(each)):
+            each.update([(key, each.pop(key)) for key in (left.pop() if len(left) > 1 else left[0])])
+
+
+def _dicts(value: object) -> Iterator[dict[str, Any]]:
+    """The dicts with several keys. It enters a dict only after the caller has reordered it, so writer and reader take one path."""
+    todo = [value]
+    while todo:
+        if isinstance(each := todo.pop(), dict):
+            if len(each) > 1:
+                yield each
+            todo += each.values()
+        elif isinstance(each, list):
+            todo += each
