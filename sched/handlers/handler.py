@@ -162,6 +162,8 @@ class Handler(Generic[P, R]):
         or would not reach it unchanged.
         """
         values = kwargs if not args and self._arguments.surely_valid(kwargs) else self._arguments.dump(args, kwargs)
+        if len(values) > 1 and (order := self._arguments.order):
+            values = {name: values[name] for name in order if name in values}
         return Call(self.name, values, self.queue).of(self.app, self.returns)
 
     def invoke(self, ctx: Context, args: dict[str, Any]) -> Any:

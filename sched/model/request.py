@@ -56,6 +56,7 @@ REASON_LIMIT = 500
 
 
 canonical = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), sort_keys=True, allow_nan=False).encode
+_as_given = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 
 
 class Parts(TypedDict, total=False):
@@ -276,7 +277,7 @@ def new_jobs(
 
 
 def args_text(args: Mapping[str, Any], allowed: int = ARGS_LIMIT) -> str:
-    """Returns arguments as canonical JSON, with sorted keys and no spaces. Raises UsageError if they are not JSON or too long.
+    """Returns arguments as JSON without spaces. Raises UsageError if they are not JSON or too long.
 
     allowed: arguments up to this many bytes always pass. Larger ones pass only if the configured limit allows them.
     """
@@ -286,7 +287,7 @@ def args_text(args: Mapping[str, Any], allowed: int = ARGS_LIMIT) -> str:
         return text
     refuse_far_too_large(args, allowed)
     try:
-        text = canonical(args)
+        text = _as_given(args)
     except (TypeError, ValueError, RecursionError):
         text = ""  # check_json finds the invalid value
     size = len(text.encode(errors="surrogatepass"))
@@ -297,8 +298,8 @@ def args_text(args: Mapping[str, Any], allowed: int = ARGS_LIMIT) -> str:
 
 
 def stored_text(args: Mapping[str, Any]) -> str:
-    """As `args_text`, for arguments that the store has already. No limit applies to them."""
-    return args_text(args, sys.maxsize)
+    """As `args_text`, but with sorted keys and without a limit, to compare arguments with those that the store has."""
+    return canonical(json.loads(args_text(args, sys.maxsize)))
 
 
 _string = json.JSONEncoder(ensure_ascii=False).encode
@@ -309,14 +310,14 @@ def _simple_text(args: Mapping[str, Any], room: int) -> str:
 
     Returns "" for others, or above `room`.
     """
-    members = {}
+    members = []
     for name, value in args.items():
         if type(name) is not str or (room := room - len(name) - (len(value) if type(value) is str else 0)) < 0:
             return ""
         if not is_simple(name) or not is_simple(value):
             return ""
-        members[name] = f"{_string(name)}:{_string(value) if type(value) is str else value}"
-    return f"{{{','.join([members[name] for name in sorted(members)] if len(members) > 1 else members.values())}}}"
+        members.append(f"{_string(name)}:{_string(value) if type(value) is str else value}")
+    return f"{{{','.join(members)}}}"
 
 
 def request_hash(  # noqa: PLR0913, PLR0917 - the whole request
@@ -330,11 +331,11 @@ def request_hash(  # noqa: PLR0913, PLR0917 - the whole request
 ) -> str:
     """Returns a hash that is the same for a repeated request, and different for any other request.
 
-    It is the SHA-256 of the handler, its canonical args, queue, tenant and time, and of the job's own policy and order key if it has any.
+    It is the SHA-256 of the handler, its args with sorted keys, queue, tenant and time, and of the job's own policy and order key if it has any.
     """
     when = when.as_given() if isinstance(when, Schedule) else when
     request = [handler, queue, tenant, when.to_json(), *([own.to_json()] if own else []), *([order] if order else [])]
-    text = f"[{canonical(request)},{args}]"
+    text = canonical([request, json.loads(args)])
     return hashlib.sha256(text.encode()).hexdigest()
 
 

@@ -1222,7 +1222,7 @@ MUTATIONS = (
     Mutation(
         "redrive-finds-first-checkpoint",
         0,
-        (Edit(WORKING, "do update set value = excluded.value", "do nothing"),),
+        (Edit(WORKING, "do update set value = excluded.value,", "do update set"),),
         (REDRIVEN + "[postgres]",),
     ),
     Mutation(

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, TypeVar
 
-from rota.sched.base.storable import loads, loads_by_name
+from rota.sched.base.storable import loads
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.model.attempts import End
 from rota.sched.model.inheritance import Inheritance
@@ -226,8 +226,7 @@ class Attempt:
         if self.run.losses and not (self.handler.repeatable or self.handler.hosted):
             raise NoRetry(f"its worker was lost, {NOT_REPEATED}")
         try:
-            by_name = self.handler.schema["additionalProperties"] is False  # only `**kwargs` sees the order
-            args = loads_by_name(self.run.args) if by_name else loads(self.run.args)
+            args = loads(self.run.args)
         except (ValueError, RecursionError) as error:
             raise NoRetry(f"the stored args cannot be read: {error}") from None
         if not isinstance(args, dict):

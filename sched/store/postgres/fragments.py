@@ -91,9 +91,11 @@ def columns(names: Iterable[str], of: str = "", /, **instead: str) -> str:
     return ", ".join(instead.get(name, f"{of}.{name}" if of else name) for name in names)
 
 
-JOB_TO_RUN = columns(INHERITED)
+COPIED, COPIED_TO_HISTORY = ((*names, "key_order") for names in (INHERITED, INHERITED_BY_HISTORY))
+"""The inherited columns, with the one that only this store needs (`key_order.py`)."""
+JOB_TO_RUN = columns(COPIED)
 """The columns that a run copies from its job."""
-JOB_TO_HISTORY = columns(INHERITED_BY_HISTORY)
+JOB_TO_HISTORY = columns(COPIED_TO_HISTORY)
 """The columns that history copies from a job whose tick ends without a run."""
 
 
@@ -109,7 +111,7 @@ def whole_policy(of: str, *, job: bool = False) -> str:
 
 
 _ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "begun_at", "lineage", "backfill")
-PAST = columns(("job_id", "scheduled_for", *INHERITED_BY_HISTORY, *_ATTEMPTS))
+PAST = columns(("job_id", "scheduled_for", *COPIED_TO_HISTORY, *_ATTEMPTS))
 """The columns that `history` copies from a run. `errors` is not among them, because a statement may add to it first."""
 
 ASLEEP = "claimed_at = retry_at"
@@ -128,7 +130,7 @@ A sleeping run has its future wake-up time in `due_at` and `claimed_at`. It will
 instead.
 """
 
-DEAD_COLUMNS = ("job_id", "scheduled_for", *INHERITED, *_ATTEMPTS, "part", "catchup", "missed", "limits")
+DEAD_COLUMNS = ("job_id", "scheduled_for", *COPIED, *_ATTEMPTS, "part", "catchup", "missed", "limits")
 DEAD = columns(DEAD_COLUMNS)
 """The columns of a run that `dead` keeps, besides `errors`. A redrive needs them to restore the run."""
 

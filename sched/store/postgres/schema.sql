@@ -29,6 +29,7 @@ create table rota.job (
   queue text not null,
   handler text not null,
   args jsonb not null,
+  key_order text,                           -- the order of the keys in `args` and `meta`, as JSON (sched/store/postgres/key_order.py)
   policy jsonb,                             -- the job's own retry, timeout, expires and expect; and the meta and trace of its submit
   tenant text,
   submitter text,                           -- the AMQP user; empty for a message without user_id, null for other submits
@@ -113,6 +114,7 @@ create table rota.run (
   queue text not null,
   handler text not null,
   args jsonb not null,
+  key_order text,
   policy jsonb,
   tenant text,
   submitter text,
@@ -188,9 +190,11 @@ create table rota.history (
   outcome text not null,
   reason text,
   result jsonb,                             -- JSON null while a handler whose block has committed has yet to return
+  result_order text,                        -- the order of the keys in `result`
   queue text not null,
   handler text not null,
   args jsonb not null,
+  key_order text,
   tenant text,
   submitter text,
   order_key text,
@@ -220,6 +224,7 @@ create table rota.dead (
   queue text not null,
   handler text not null,
   args jsonb not null,
+  key_order text,
   policy jsonb,
   tenant text,
   submitter text,
@@ -249,6 +254,7 @@ create table rota.run_checkpoint (          -- the latest checkpoint that a bloc
   job_id uuid not null,
   scheduled_for timestamptz not null,
   value jsonb not null,
+  key_order text,                           -- the order of the keys in `value`
   primary key (job_id, scheduled_for)
 );
 
@@ -620,7 +626,8 @@ begin
 
   job := encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())  -- a UUIDv7
     placing substring(int8send((extract(epoch from moment) * 1000)::bigint) from 3) from 1 for 6), 52, 1), 53, 1), 'hex');
-  insert into rota.job (id, part, queue, handler, tenant, next_run_at, scheduled_for, created_at, args, policy, reported_death, reported_handler)
+  insert into rota.job (id, part, queue, handler, tenant, next_run_at, scheduled_for, created_at, args, policy, reported_death, reported_handler,
+    key_order)
   values (job, get_byte(uuid_send(job), 15) & 63, target ->> 'queue', target ->> 'handler', new.tenant, moment, moment, moment,
     jsonb_build_object(target ->> 'parameter', jsonb_build_object(
       'job_id', new.job_id, 'scheduled_for', tick, 'handler', new.handler, 'queue', new.queue, 'tenant', new.tenant, 'args', new.args,
@@ -629,7 +636,7 @@ begin
       'error_type', error -> 'type', 'error_message', error -> 'message', 'traceback', error -> 'traceback')
       || jsonb_strip_nulls(jsonb_build_object('log', error -> 'log'))),
     (select jsonb_object_agg(e.key, e.value) from jsonb_each(new.policy) e where e.key in ('meta', 'trace')),
-    concat(new.job_id, '@', tick), new.handler);
+    concat(new.job_id, '@', tick), new.handler, new.key_order);
   perform pg_notify('rota_wake', floor(extract(epoch from moment))::bigint::text);
   return null;
 end $$;
@@ -649,6 +656,7 @@ create table rota.need (                    -- one row for each waiting job and 
   outcome text,                             -- null until a scheduler has seen the member end
   reason text,                              -- this and the result are copies, because the waiter can outlast the member's history
   result jsonb,
+  result_order text,                        -- the order of the keys in `result`
   checked_at timestamptz,                   -- only in place 0: when housekeeping last confirmed that the waiter exists
   own boolean,                              -- the member was stored only for this waiter, so replacing the waiter cancels it
   leaf boolean,                             -- the member is known to have no members, so a count need not look for them
@@ -1034,6 +1042,7 @@ create table rota.signal (
   scheduled_for timestamptz,                -- the run that gets it; null for the only run of its job
   signal_name text not null,
   value jsonb not null,
+  key_order text,                           -- the order of the keys in `value`
   sent_at timestamptz not null default clock_timestamp(),
   sent_by text not null,
   taken_by text,                            -- the wait that has received it
@@ -1092,7 +1101,7 @@ alter table rota.signal enable always trigger wake_for_signal;  -- also for a se
 -- Stores a signal, and returns a `Verdict` of sched/model/steps.py. One statement reads all tables, because a job moves
 -- between them.
 create function rota.add_signal(job uuid, tick timestamptz, name text, given jsonb, own_key text, sender text,
-  its_start text default null, is_founder boolean default false) returns text language plpgsql as $$
+  its_start text default null, is_founder boolean default false, its_order text default null) returns text language plpgsql as $$
 declare
   verdict text;
 begin
@@ -1113,8 +1122,8 @@ begin
     if verdict is not null then
       return verdict;
     end if;
-    insert into rota.signal (job_id, key, scheduled_for, signal_name, value, sent_by, start, follows, founder)
-    values (job, own_key, tick, add_signal.name, given, sender, its_start, its_start is not null, is_founder) on conflict do nothing;
+    insert into rota.signal (job_id, key, scheduled_for, signal_name, value, sent_by, start, follows, founder, key_order)
+    values (job, own_key, tick, add_signal.name, given, sender, its_start, its_start is not null, is_founder, its_order) on conflict do nothing;
     if found then
       return 'sent';
     end if;

@@ -6,6 +6,7 @@ the change itself turns it into a run or skips it. The job's row keeps a record 
 
 from __future__ import annotations
 
+import sys
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, cast
@@ -31,7 +32,7 @@ from rota.sched.model.edits import (
 )
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
-from rota.sched.model.request import stored_text
+from rota.sched.model.request import args_text
 from rota.sched.model.waits import due_waits_for
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.older_members import refuse_new_features
@@ -85,7 +86,7 @@ def _set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[Paus
 def _definition(row: StoredJob) -> Definition:
     when = Once(at=row.scheduled_for) if row.schedule is None else stored_schedule(row.schedule)
     policy = Policy.from_json(row.policy)
-    return Definition(row.handler, row.queue, row.tenant, stored_text(row.args), when, policy)
+    return Definition(row.handler, row.queue, row.tenant, args_text(row.args, sys.maxsize), when, policy)
 
 
 def _place(row: StoredJob) -> Place:

@@ -20,13 +20,13 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.backfill import GIVE_WAY
-from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.states import follows_claim, is_admitted
 from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.postgres.fragments import (
     ALONE,
     ASLEEP,
+    COPIED_TO_HISTORY,
     HELD,
     JOB_TO_HISTORY,
     JOB_TO_RUN,
@@ -136,7 +136,7 @@ fired as (
 ),
 skipped as (
   insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
-  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, {columns(INHERITED_BY_HISTORY, "j")}, 0, 0, x.at
+  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, {columns(COPIED_TO_HISTORY, "j")}, 0, 0, x.at
   from unnest(%(skip_ids)s::uuid[], %(skip_at)s::timestamptz[], %(skip_reasons)s::text[]) x(id, at, reason)
   join rota.job j on {SAME_JOB}
 ),

@@ -24,6 +24,7 @@ from rota.sched.store.postgres.fragments import (
     text_array,
     tick,
 )
+from rota.sched.store.postgres.key_order import order_of, text_in_order
 from rota.sched.store.transaction import Query, Steps, first_value, transaction
 from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
 
@@ -151,7 +152,7 @@ TAKE_SIGNAL = f"""
 update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = (
   select key from rota.signal g where {_UNREAD} and signal_name = any(%(signals)s) and sent_at <= %(until)s
   order by sent_at, key limit 1)
-returning signal_name, value::text
+returning signal_name, value::text, key_order
 """
 _TAKEN = "job_id = %(id)s and coalesce(scheduled_for = %(tick)s, true) and taken_by = any(%(names)s)"
 FORGET_STEPS = f"""
@@ -170,7 +171,9 @@ def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
 
 _OF_TICKS = "scheduled_for = any(%(ticks)s::timestamptz[])"
 LATEST_STEPS = _latest("step", STEP_COLUMNS, "result", f"and {_OF_TICKS}", "ended_at is null, scheduled_for, number")
-LATEST_SIGNALS = _latest("signal", SIGNAL_COLUMNS, "value", f"and (scheduled_for is null or {_OF_TICKS})", "sent_at")
+LATEST_SIGNALS = _latest(
+    "signal", f"{SIGNAL_COLUMNS} key_order", "value", f"and (scheduled_for is null or {_OF_TICKS})", "sent_at"
+)
 
 _KEPT = """coalesce((select true from rota.run r where r.job_id = k.job_id and {0} limit 1),
     (select true from rota.dead r where r.job_id = k.job_id and {0} limit 1),
@@ -254,18 +257,23 @@ def move_signals(key: RunKey, successor: str) -> Steps[None]:
 
 
 def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
-    return next(iter((yield Query(TAKE_SIGNAL, {**_run(key), **wait._asdict()}))), None)
+    rows = yield Query(TAKE_SIGNAL, {**_run(key), **wait._asdict()})
+    return next(((name, str(text_in_order(value, order))) for name, value, order in rows), None)
 
 
 def add_signal(job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
-    add = "select rota.add_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s, %s, %s)"
-    return first_value(add, [job_id, tick, *signal])
+    add = "select rota.add_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s, %s, %s, %s)"
+    return first_value(add, [job_id, tick, *signal, order_of(signal.value)])
 
 
 def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
     which = {"id": job_id, "ticks": list(ticks)}
     steps = [dict(zip(STEP_COLUMNS.split(), row, strict=True)) for row in (yield Query(LATEST_STEPS, which))]
-    return steps, [dict(zip(SIGNAL_COLUMNS.split(), row, strict=True)) for row in (yield Query(LATEST_SIGNALS, which))]
+    signals = []
+    for *row, order in (yield Query(LATEST_SIGNALS, which)):
+        signal = dict(zip(SIGNAL_COLUMNS.split(), row, strict=True))
+        signals.append(signal | {"value": text_in_order(signal["value"], order)})
+    return steps, signals
 
 
 def forget_steps(key: RunKey, names: Sequence[str], *, give_back: bool) -> Steps[None]:

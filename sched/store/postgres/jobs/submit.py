@@ -36,16 +36,18 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may
+from rota.sched.store.postgres.key_order import job_order
 from rota.sched.store.transaction import Query, Rows, Steps, Transaction, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Collection, Iterable, Sequence
 
     from rota.sched.base.errors import Refused
     from rota.sched.store.postgres.jobs.base import Base
 
-_PLAIN = {"id": "uuid", **SUBMITTED, "tick": "timestamptz", "delay": "float8"}
+_STORED = {**SUBMITTED, "key_order": "text"}
+_PLAIN = {"id": "uuid", **_STORED, "tick": "timestamptz", "delay": "float8"}
 _KEYED = {"scope": "text", "key": "text", "request": "text"}
 _RECURRING = {"schedule": "jsonb", "name": "text", "due": "timestamptz", "zone_data": "text", "request": "text"}
 """The columns, with their types, for every job, for jobs with a key, and for schedules."""
@@ -55,10 +57,10 @@ _WRITTEN: dict[str, Callable[[Any], object]] = {
     **dict.fromkeys(("queue", "handler", "scope", "request"), quoted),
     "args": lambda texts: quoted([for_jsonb(text) for text in texts]),
     "policy": lambda policies: quoted_or_null([_dumps(each.to_json()) if each else None for each in policies]),
-    **dict.fromkeys(("key", "order_key"), quoted_or_null),
+    **dict.fromkeys(("key", "order_key", "key_order"), quoted_or_null),
 }
 """For some columns, functions that format an array parameter faster than the driver does."""
-INSERT = f"insert into rota.job (id, part, next_run_at, scheduled_for, {columns(SUBMITTED)}, created_at"
+INSERT = f"insert into rota.job (id, part, next_run_at, scheduled_for, {columns(_STORED)}, created_at"
 """The beginning of each insert of a submit. Schedules have further columns."""
 _PART = f"get_byte(uuid_send({{}}), 15) %% {PARTITIONS}"
 _COMMON = attrgetter(*(name for name in SUBMITTED if name != "args"), "when", "key", "name")
@@ -133,11 +135,15 @@ def alike_text(given: tuple[str, ...], *, many: bool, always_wake: bool) -> str:
         values["delay"] = "0"
     if many:
         values |= {"id": "i.id", "args": "i.args::jsonb"}
+    orders = ""
+    if many and "key_order" in given:
+        values["key_order"], orders = "i.key_order", ", (select %(key_order)s::text[])"
     # The subqueries hide the lengths of the arrays from the planner, as in `submit_text`.
-    rows = f"from unnest((select %(id)s::uuid[]), (select string_to_array(%(args)s, chr({ord(_BETWEEN)})))) i(id, args)"
+    rows = f"""from unnest((select %(id)s::uuid[]), (select string_to_array(%(args)s, chr({ord(_BETWEEN)}))){orders})
+  i(id, args{orders and ", key_order"})"""
     insert = f"""{INSERT})
 select {values["id"]}, {_PART.format(values["id"])}, {_times(values["tick"], values["delay"])},
-  {columns(SUBMITTED, **values)}, clock_timestamp()
+  {columns(_STORED, **values)}, clock_timestamp()
 {rows if many else ""}
 where exists (select from rota.queue q where q.name = {values["queue"]})
 on conflict do nothing"""
@@ -182,7 +188,7 @@ with input as materialized (
 {KEYED if keyed else ""}{NEW_QUEUES if new_queues else ""}stored as (
   {INSERT}{f", {own}" if recurring else ""})
   select i.id, {_PART.format("i.id")}, {_times("i.tick", "i.delay", "i.due" if recurring else "")},
-    {columns(SUBMITTED, "i")}, clock_timestamp()
+    {columns(_STORED, "i")}, clock_timestamp()
     {", i.schedule, i.name, i.zone_data, case when i.name is not null then i.request end, (i.schedule ->> 'max_runs')::int" if recurring else ""}
   from input i
   {"where i.key is null or exists (select from keyed k where k.job_id = i.id)" if keyed else ""}
@@ -315,12 +321,18 @@ def _store_alike(jobs: Sequence[NewJob], *, always_wake: bool) -> Steps[list[str
     params = {name: value for name in SUBMITTED if (value := getattr(job, name)) is not None}
     params["id"] = text_array([each.id for each in jobs]) if many else job.id
     params["args"] = _BETWEEN.join([for_jsonb(each.args) for each in jobs])
+    if any(orders := _orders(jobs)):
+        params["key_order"] = quoted_or_null(orders) if many else orders[0]
     if policy := params.pop("policy"):
         params["policy"] = Jsonb(policy.to_json())
     _, at, delay, *_ = _timing(job, None)
     if at or delay:
         params |= {"tick": at} if at else {"delay": delay}
     return _ids((yield Query(alike_text(tuple(params), many=many, always_wake=always_wake), params)))
+
+
+def _orders(jobs: Sequence[NewJob]) -> list[str | None]:
+    return [job_order(job.args, job.policy.meta) for job in jobs]
 
 
 def _ids(rows: Rows) -> list[str]:
@@ -346,10 +358,11 @@ def _store(
     return answers
 
 
-def _arrays(jobs: Sequence[NewJob], names: Iterable[str], now: datetime | None = None) -> dict[str, Any]:
+def _arrays(jobs: Sequence[NewJob], names: Collection[str], now: datetime | None = None) -> dict[str, Any]:
     """The array parameters for these columns of the jobs."""
     values: dict[str, Sequence[Any]] = dict(zip(NewJob._fields, zip(*jobs, strict=True), strict=True))
     values.update(zip(_TIMING, zip(*[_timing(job, now) for job in jobs], strict=True), strict=True))
+    values["key_order"] = _orders(jobs) if "key_order" in names else ()
     return {name: _WRITTEN.get(name, sparse)(values[name]) for name in names}
 
 
