@@ -11,7 +11,6 @@ module, which stores the last ends. If that fails, the worker's lease expires, a
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import pickle
 import signal
@@ -19,15 +18,12 @@ import sys
 import time
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
-from itertools import count, takewhile
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError
-from rota.sched.base.storable import clean
 from rota.sched.member.lifecycle import EXIT_SECONDS, until
 from rota.sched.store import open_store
-from rota.sched.store.common.limits.admission import keeps_others_out
-from rota.workers.runtime.left_threads import name_of, working_for, works_for
+from rota.workers.commits.left_code import others_wait, report_of
 from rota.workers.runtime.programs import kill, programs_of
 from rota.workers.runtime.shared_files import new_file
 
@@ -36,17 +32,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.attempts import End
     from rota.sched.store.protocol import AsyncLink, Store
-    from rota.sched.store.transaction import Transaction
     from rota.workers.attempts.attempt import Attempt
-    from rota.workers.commits.connection_pools import Pools
-
-
-def report_of(attempt: Attempt, outcome: str, *, failed: bool) -> str:
-    """The progress report of a run whose end waits for its code."""
-    names = set(map(name_of, working_for(attempt, failed=failed)))
-    where = f", in {', '.join(sorted(names)[:3])}" if names else ""
-    note = f"its attempt has an outcome ({outcome[:200]}), but its code is still running{where[:200]}"
-    return json.dumps({"fraction": 1, "note": clean(note), "works_on": True})
 
 
 @dataclass(eq=False)
@@ -89,36 +75,13 @@ class HeldEnds:
         seconds = 0.05
         while not await until(stopped, seconds, 0.025):
             with suppress(RotaError):  # the heartbeat reports an outage
-                if not await self.link.run(_others_wait(self.store, attempt)):
+                if not await self.link.run(others_wait(self.store, attempt)):
                     break
             if seconds < 1:
                 outcome = ": ".join(filter(None, (self.ends[attempt].kind, self.ends[attempt].reason)))
                 seconds, attempt.progress = 1.0, report_of(attempt, outcome, failed=attempt.phase != "returned")
         del self._tasks[attempt]
         self.pass_on(attempt, self.ends.pop(attempt), error)
-
-
-def _others_wait(store: Store, attempt: Attempt) -> Transaction[bool]:
-    """After the commit of `ctx.transaction()`, the store no longer shows the run's limits, so each of them counts."""
-    run, failed = attempt.run, attempt.cancelled or attempt.had_failed_step
-    only_sleeps = attempt.asleep and not (failed or works_for(attempt, failed=False))
-    surely = (
-        bool(attempt.policy.child and not only_sleeps)
-        or run.order_key is not None
-        or (run.limited and attempt.completed)
-    )
-    return keeps_others_out(store, run.key, surely=surely)
-
-
-def outlast_here(attempt: Attempt, pools: Pools, *, failed: bool) -> None:
-    """Waits as `HeldEnds` does, in a process that runs an attempt for a worker."""
-    for tenths in takewhile(lambda _: works_for(attempt, failed=failed), count()):
-        time.sleep(0.1)
-        with suppress(RotaError):
-            if tenths % 10 == 0 and not pools.run(_others_wait(pools.store, attempt)):
-                return
-        if tenths == 0:
-            attempt.progress = report_of(attempt, "failed" if failed else "succeeded", failed=failed)
 
 
 def leave_without_threads(url: str, member: int, figures: Mapping[str, Any], ends: list[End], code: int) -> None:

@@ -27,7 +27,6 @@ of services.
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import time
 from collections import Counter, deque
@@ -44,14 +43,14 @@ from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, tolerant, until_first
 from rota.sched.member.stats import Stats, average
-from rota.sched.model.attempts import AFTER_COMMIT, Begins, End, entry
+from rota.sched.model.attempts import Begins, End, entry
 from rota.sched.model.limits.held import AHEAD_SECONDS
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.states import is_idle, of_later_release
 from rota.sched.store.optional import SuspectRuns, lacks
 from rota.workers.attempts.attempt import NOT_REPEATED, Attempt, Bundle, DeliveredRun
 from rota.workers.attempts.handover import NOTHING
-from rota.workers.attempts.judge_attempt import after_lost_commit, has_failed, judge
+from rota.workers.attempts.judge_attempt import has_failed, judge
 from rota.workers.attempts.slots import BATCH, Slots
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.committers import Committers
@@ -339,12 +338,14 @@ class Pipeline:
         if has_failed(end, error) and attempt.ownership != "dropped":
             self.stats.trends.failed(attempt.run.handler, dead=end.dies)
         if end.dies and attempt.ownership != "dropped":
-            attempt.error = error
+            attempt.error = error or attempt.error
         elif error is not None:
             attempt.variables = None  # the variables refer to the attempt, which would be a cycle
             failure_log.release(error)
         if attempt.ownership == "dropped":
             self._count_refused(attempt, end)
+        elif attempt.completed:
+            self._written([(attempt, end)], {})
         elif attempt.pending is not NOTHING and end.kind == "succeeded":
             self.writes.put(attempt, end)
             self._wake.set()
@@ -376,7 +377,7 @@ class Pipeline:
     async def _write(self, batch: list[tuple[Attempt, End]]) -> Mapping[RunKey, Standing]:
         """Stores a batch of ends. Returns the runs whose end the store has rejected, with their current state.
 
-        If a result or error cannot be stored, the run ends without it. The other runs of the batch are not affected.
+        If the store rejects a result, the run is dead. If it rejects an error, the run goes on without it. This replaces the end in `batch`.
         """
         try:
             return await self.end_link.run(self.store.settle([end for _, end in batch]))
@@ -385,15 +386,16 @@ class Pipeline:
         except RotaError as error:
             if len(batch) > 1:
                 refused: dict[RunKey, Standing] = {}
-                for each in batch:
+                for n, each in enumerate(batch):
                     each[0].end_sent = True
-                    refused |= await self._write([each])
+                    refused |= await self._write(alone := [each])
+                    batch[n] = alone[0]
                 return refused
             ((attempt, end),) = batch
             log.error("run %s: the store rejects its outcome: %s", end.key, error)  # noqa: TRY400 - the message is enough
             reason = f"the handler's result or error cannot be stored: {error}"
-            mark = json.dumps({"attempt": attempt.run.attempt, "type": "StoreFault", "message": "", AFTER_COMMIT: True})
-            plain = end._replace(reason=reason, result=None, error=mark if end.failed_after_commit else None)
+            kind = "dead" if end.kind == "succeeded" else end.kind
+            batch[0] = attempt, (plain := end._replace(kind=kind, reason=reason, result=None, error=None))
             return await self.end_link.run(self.store.settle([plain]))
 
     def _acknowledge(self, batch: list[tuple[Attempt, End]], refused: Mapping[RunKey, Standing]) -> None:
@@ -416,9 +418,7 @@ class Pipeline:
                 self.messages.reject(attempt.delivered)
             else:
                 self.messages.ack(attempt.delivered)
-        kinds: Counter[str] = Counter(["dead" if end.failed_after_commit else end.kind for _, end in stored])
-        kinds["succeeded"] += kinds.pop("completed", 0)
-        for kind, number in kinds.items():
+        for kind, number in Counter([end.kind for _, end in stored]).items():
             self.stats.ended(kind, number)
 
     # Rejected writes.
@@ -466,11 +466,10 @@ class Pipeline:
         if standing.fence == end.fence:
             self._end(attempt, end.as_cancelled())
             return
-        if standing.state is None and attempt.commit != "none":
-            self._end(attempt, after_lost_commit(attempt, end))
-            return
         self.slots.free([attempt])
-        if standing.state is None and attempt.end_sent:  # an earlier try has ended the run, but the answer was lost
+        if standing.state is None and attempt.commit == "sent":  # its block has committed, but the answer was lost
+            self.stats.ended("succeeded")
+        elif standing.state is None and attempt.end_sent:  # an earlier try has ended the run, but the answer was lost
             self.stats.ended(end.kind)
         else:
             self._count_refused(attempt, end)
@@ -478,13 +477,7 @@ class Pipeline:
 
     def _count_refused(self, attempt: Attempt, end: End) -> None:
         if attempt.completed:
-            if end.failed_after_commit:
-                log.error(
-                    "run %s counts as succeeded, because this worker has lost the run and cannot store its error: %s",
-                    end.key,
-                    end.reason,
-                )
-            self.stats.ended("succeeded")
+            self.stats.ended(end.kind)
             return
         self._taken.append(attempt.run)
         later = end.kind in {"retry", "snooze", "release"}

@@ -119,7 +119,7 @@ class SimulatedWorker:
             self._breakers.record(attempt.handler.limit, end)
             for change in self._breakers.changes():
                 self._run(self._store.limits(change))
-        refusal = self._run(self._store.settle([end])).get(end.key)
+        refusal = None if attempt.completed else self._run(self._store.settle([end])).get(end.key)
         if refusal is not None and refusal.fence == end.fence:  # a user has requested a cancel
             end = end.as_cancelled()
             self._run(self._store.settle([end]))

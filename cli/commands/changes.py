@@ -16,7 +16,6 @@ from rota.sched.base.ids import RunKey, short
 from rota.sched.client.cancel import total_of
 from rota.sched.client.cancel_order import in_cancel_order
 from rota.sched.client.members import cancelling_families
-from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.edits import Cancel, PauseResult
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.limits.held import is_paused
@@ -285,10 +284,6 @@ def _start_of_extra_run(client: Client, key: RunKey) -> str:
     view = client.get(key.job_id)
     if view.job and view.job["queue_paused"]:
         return f"once queue {view.job['queue']} is resumed"
-    schedule = stored_schedule(view.job["schedule"]) if view.job else None
-    working = {run["scheduled_for"] for run in view.history if run.get("late_result") == "pending"}
-    if schedule and schedule.overlap != "allow" and working - {key.scheduled_for}:
-        return "once the handler of the previous run has returned"
     return "now"
 
 

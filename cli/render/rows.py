@@ -288,8 +288,6 @@ def _run(title: str, run: Row, state: str, more: Iterable[str], *, whole: bool, 
         yield f"  args {arguments(run)}"
     if run.get("result") is not None:
         yield f"  result {brief(run['result'])}"
-    if run.get("late_result"):
-        yield f"  result {run['late_result']}: its transaction has committed, but the handler has not reported a result"
     if run["losses"]:
         yield f"  {count_text(run['losses'], 'worker was', 'workers were')} lost while running it"
     yield from more

@@ -121,7 +121,7 @@ class App:
         store: the URL of the store for `call.submit()` and `client`, or a function that returns it. Default: ROTA_STORE.
         qualified: put the module into the default name of each handler, so that two modules can have functions of the same name.
             `shop.mail.send` is then the handler `shop-mail-send`.
-        inherit_tenant: let child jobs inherit the tenant of the run that submits them. An explicit `tenant`, even None, overrides this.
+        inherit_tenant: the jobs that a run submits get its tenant, unless this is False, or the submit has a `tenant`, even None.
         weights: each queue's share of the starts in a busy worker, from 1 to 1000, such as `{"urgent": 8}`. Other queues have the
             weight 1. `rota worker --queue urgent:4` overrides a weight.
     """
@@ -132,7 +132,7 @@ class App:
         *,
         store: str | Callable[[], str] | None = None,
         qualified: bool = False,
-        inherit_tenant: bool = False,
+        inherit_tenant: bool = True,
         weights: Mapping[str, int] | None = None,
     ) -> None:
         check_flags(qualified=qualified, inherit_tenant=inherit_tenant)

@@ -76,7 +76,7 @@ class RunFailed(RotaError):
 
 
 class ResultLost(RotaError):
-    """The run that `Client.wait` waited for has succeeded, but the store does not have its result, or not unchanged.
+    """A worker of Rota 0.6 or earlier has let a run succeed without storing its result.
 
     The work is done, so do not submit the job again.
 

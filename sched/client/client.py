@@ -21,7 +21,7 @@ from rota.sched.model.job import JobRef
 from rota.sched.model.request import Submission
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.shared_links import SharedAsyncLink, SharedLink, ThreadedLink
-from rota.sched.store.transaction import run_awaited, run_now
+from rota.sched.store.transaction import Joined, run_awaited, run_now
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -104,7 +104,7 @@ class Client(Requests, Blocking):
         if isinstance(order, Nap):
             return order.alarm.sleep(order.seconds)
         if isinstance(order, tuple):
-            return self.store.run_on(*order)
+            return order[0].run(order[1]) if isinstance(order[0], Joined) else self.store.run_on(*order)
         if waiting := getattr(type(run := CURRENT.get()), "_with_connection", None):
             return run_now(waiting(run, partial(self._link.run, order), awaited=False))
         return self._link.run(order)
@@ -152,7 +152,7 @@ class AsyncClient(Requests, Awaited):
         if isinstance(order, Nap):
             return await order.alarm.asleep(order.seconds)
         if isinstance(order, tuple):
-            return await self.store.arun_on(*order)
+            return await (order[0].arun(order[1]) if isinstance(order[0], Joined) else self.store.arun_on(*order))
         if waiting := getattr(type(run := CURRENT.get()), "_with_connection", None):
             return await run_awaited(waiting(run, partial(self._link.run, order), awaited=True))
         return await self._link.run(order)

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
     from rota.sched.handlers.context import Context
     from rota.sched.model.job import Call, JobRef, Origin
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Joined
     from rota.sched.timing.schedule import When
 
 log = logging.getLogger(__name__)
@@ -46,11 +48,19 @@ class Clients(NamedTuple):
         return cls(client, awaited)
 
 
-class _Framework(NamedTuple):
+class Framework(NamedTuple):
+    """A framework that stores jobs in its own transactions.
+
+    submit, asubmit: take a call, a time and the options.
+    joined: returns the framework's transaction that a run has open, if any.
+    clients: returns the default clients of an app, which join an open transaction. It takes the app's own store, or None.
+    depth: returns 0 outside the framework's transactions, and a higher number for each level of nesting.
+    """
+
     submit: Callable[..., JobRef]
     asubmit: Callable[..., Awaitable[JobRef]]
-    joins: Callable[[Context], bool]
-    clients: Callable[[], Clients]
+    joined: Callable[[Context], Joined | None]
+    clients: Callable[[str | None], Clients]
     depth: Callable[[], int]
 
 
@@ -59,7 +69,7 @@ class _Process:
     """The destinations that this process has for jobs, and its default clients by URL."""
 
     store: str | None = None
-    framework: _Framework | None = None
+    framework: Framework | None = None
     sandboxes: list[tuple[Origin, Clients]] = field(default_factory=list)
     opened: dict[str, Clients] = field(default_factory=dict)
 
@@ -84,21 +94,22 @@ def use_store(url: str, app: Origin | None = None) -> None:
         )
 
 
-def use_framework(
-    submit: Callable[..., JobRef],
-    asubmit: Callable[..., Awaitable[JobRef]],
-    joins: Callable[[Context], bool],
-    clients: Callable[[], Clients],
-    depth: Callable[[], int] = lambda: 0,
-) -> None:
-    """Lets a framework store jobs in its own transactions. `submit` and `asubmit` take a call, a time and the options.
+def use_framework(framework: Framework) -> None:
+    _process.framework = framework
 
-    joins: returns whether a run has a transaction of the framework open. If so, the job goes to the framework, and not
-        to the run.
-    clients: returns the default clients of apps that name no store. They join an open transaction, too.
-    depth: returns 0 outside the framework's transactions, and a higher number for each level of nesting.
-    """
-    _process.framework = _Framework(submit, asubmit, joins, clients, depth)
+
+def open_transaction(run: Context) -> Joined | None:
+    """The framework's transaction that a handler's submits join, as those of a view do."""
+    return _process.framework and _process.framework.joined(run)
+
+
+def is_store_of(run: Context, store: Store, workers: Store) -> bool:
+    """Whether a client's store is that of a run's worker, even if their URLs have different users."""
+    if store is workers or store.masked_url == workers.masked_url:
+        return True
+    with suppress(UsageError):
+        return any(store is clients_of(app).blocking.store for app in (None, getattr(run, "app", None)))
+    return False
 
 
 def sandbox_of(app: Origin | None) -> Client | None:
@@ -120,9 +131,9 @@ def clients_of(app: Origin | None) -> Clients:
     """The default clients of an app. They connect with their first request. Raises UsageError if no store is set."""
     if sandboxes := _process.sandboxes[::-1]:
         return next((clients for own, clients in sandboxes if own is app), sandboxes[0][1])
-    if (own := _own_store(app)) is None and _process.framework:
-        return _process.framework.clients()
-    url = own or _process.store or os.environ.get("ROTA_STORE", "").strip()
+    if _process.framework:
+        return _process.framework.clients(_own_store(app))
+    url = _own_store(app) or _process.store or os.environ.get("ROTA_STORE", "").strip()
     if not url:
         raise UsageError(
             "no store is set for this submit: set ROTA_STORE, or App(..., store=URL). For `rota dev` in this folder, the URL is "
@@ -150,7 +161,7 @@ def run_or_client(call: Call) -> Context | Client:
     A framework's default client uses the framework's connection only while a transaction is open there.
     """
     way = _way(call, None)
-    return clients_of(call.app).blocking if way is None or isinstance(way, _Framework) else way
+    return clients_of(call.app).blocking if way is None or isinstance(way, Framework) else way
 
 
 def depth() -> int:
@@ -158,13 +169,13 @@ def depth() -> int:
     return _process.framework.depth() if _process.framework else 0
 
 
-def _way(call: Call, connection: object | None) -> Context | _Framework | None:
+def _way(call: Call, connection: object | None) -> Context | Framework | None:
     """Returns the run or the framework that has to store the job. None if the default client has to."""
     if connection is not None:
         return None
     own, run = None if _process.sandboxes else _own_store(call.app), None if REPORTING.get() else current_run()
     if run is not None and own in {None, _process.store, _own_store(getattr(run, "app", None))}:
-        return _process.framework if _process.framework and _process.framework.joins(run) else run
+        return run
     return None if own or _process.sandboxes else _process.framework
 
 

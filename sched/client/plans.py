@@ -9,15 +9,16 @@ from __future__ import annotations
 
 import time
 from collections.abc import Generator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from copy import copy
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import NotMigrated, Refused, RotaError, Unreachable
 from rota.sched.client.alarm import Nap
-from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.context import CURRENT, REPORTING
 from rota.sched.model.job import JobRef
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
 from rota.sched.store.shared_links import LockedError
@@ -120,6 +121,16 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
             raise
 
 
+def calling_run() -> Any:
+    """The context of the worker's run whose code makes a request, or None. A test's own context does not count."""
+    return run if hasattr(type(run := CURRENT.get()), "_submitting") and not REPORTING.get() else None
+
+
+def joining(store: Store, connection: object | None) -> object | None:
+    """The connection of a submit, signal, update or cancel: the given one, or else the open block of the caller's run."""
+    return run._block_on(store) if connection is None and (run := calling_run()) else connection  # noqa: SLF001 - users must not see it
+
+
 def _note_effect(connection: object) -> None:
     """Tells the caller's run, if there is one, that its handler changes the store."""
     if note := getattr(type(run := CURRENT.get()), "_note_effect", None):
@@ -168,24 +179,27 @@ def submitting(
     first: a plan to run instead of the first try, for a single job (`shared_commits.py`).
     """
     refs: list[JobRef] = []
-    if note := getattr(type(run := CURRENT.get()), "_note_submit", None):
-        note(run, connection)
-    _note_effect(connection)
-    if connection is None:
-        for batch in in_batches(jobs):
-            try:
-                refs += yield from surely(
-                    lambda repeated, batch=batch: all_or_none(submit_jobs(store, batch, repeated=repeated)),  # type: ignore[misc]
-                    _how_to_repeat(batch),
-                    first,
-                )
-            except Unreachable as error:
-                if refs:
-                    error.args = (f"the first {len(refs):,} jobs are stored, but then {error}",)
-                raise
-    elif jobs:
-        refs = yield connection, all_or_none(submit_jobs(store, jobs, own_transaction=False))
+    run, connection = calling_run(), joining(store, connection)
+    with run._submitting(store, jobs, connection) if run else nullcontext(partial(_request, store)) as request:  # noqa: SLF001
+        if connection is None:
+            for batch in in_batches(jobs):
+                try:
+                    refs += yield from surely(
+                        lambda repeated, batch=batch: request(batch, repeated=repeated),  # type: ignore[misc]
+                        _how_to_repeat(batch),
+                        first,
+                    )
+                except Unreachable as error:
+                    if refs:
+                        error.args = (f"the first {len(refs):,} jobs are stored, but then {error}",)
+                    raise
+        elif jobs:
+            refs = yield connection, request(jobs, own_transaction=False)
     return [ref.typed(job.returns) for ref, job in zip(refs, jobs, strict=True)]
+
+
+def _request(store: Store, jobs: Sequence[NewJob], **how: bool) -> Transaction[list[JobRef]]:
+    return all_or_none(submit_jobs(store, jobs, **how))
 
 
 def _how_to_repeat(jobs: Sequence[NewJob]) -> str:

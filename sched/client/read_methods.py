@@ -231,8 +231,7 @@ class ReadMethods(Base):
 
         Raises:
             RunFailed: the run is dead, or was cancelled, skipped or discarded, or has expired. `outcome` and `reason` say why.
-            ResultLost: the run has succeeded, but the store has no result for it, or could not keep it unchanged.
-                `reason` says why.
+            ResultLost: a worker of Rota 0.6 or earlier has let the run succeed without its result.
             TimedOut: the run has not ended in time. This is also a `TimeoutError`. The message says what the run waits for.
             UsageError: the job is a schedule, and you have not named a run.
             NotFound: the job does not exist. A job that you submitted with `connection` exists after your commit.

@@ -64,7 +64,7 @@ def waiting(
                 return _typed(ended, target.returns if isinstance(target, JobRef) else None, handler)
             left = end - time.monotonic()
             if left <= 0:
-                raise outage or (yield from _late(store, name, timeout, succeeded=bool(ended)))
+                raise outage or (yield from _late(store, name, timeout))
             if watcher and looks.which and not watched:
                 watched = True
                 stack.enter_context(watcher.watching(looks.view.id, alarm.ring))
@@ -128,7 +128,7 @@ def _typed(row: Row, submitted: ResultType | None, handler: Handler[..., Any] | 
     """Returns a run's result, converted to the return type of `handler`, or else of the handler that was submitted."""
     returns, name = handler.returns if handler else submitted, row["handler"].rpartition(".")[2]
     if returns is not None and returns.handler == name:
-        return returns.load(_result(row))
+        return returns.load_typed(_result(row))
     if handler is not None:
         raise UsageError(f"job {row['job_id']} has the handler {name}, not {handler.name}: give that one, or none")
     return _result(row)  # a submit with on_conflict="keep" can return the job of another handler
@@ -143,13 +143,11 @@ def _result(row: Row) -> Any:
     )
 
 
-def _late(store: Store, name: str, timeout: Duration | None, *, succeeded: bool) -> Plan[TimedOut]:
+def _late(store: Store, name: str, timeout: Duration | None) -> Plan[TimedOut]:
     """The error for a run that has no result in time. It says what the run waits for, if the store still answers."""
     from rota.sched.client.explain import explaining  # noqa: PLC0415 - every client imports this module
 
     waited = duration_text(seconds(timeout or 0, "timeout"))
-    if succeeded:
-        return TimedOut(f"{name} has committed its transaction, but its handler has not returned after {waited}")
     try:
         (reason, *_) = yield from explaining(store, name)
         why = f"{reason.text} `rota explain {argument(name)}` says more"

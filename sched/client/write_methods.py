@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any, Literal
 
 from rota.sched.base.deprecation import warn_user
@@ -104,7 +105,8 @@ class WriteMethods(Base):
                 stored. With a name, or a key without "keep" or "replace", you can safely submit it again.
         """
         job, shared = requests.new_job(call, when, **options), self._commits.get() if self._commits else None
-        first = shared.first_try(job) if shared and connection is None and shared.accepts(job) else None
+        shares = connection is None and plans.calling_run() is None
+        first = shared.first_try(job) if shared and shares and shared.accepts(job) else None
         (ref,) = yield from plans.submitting(self.store, [job], connection, first)
         return ref
 
@@ -178,7 +180,7 @@ class WriteMethods(Base):
 
         change = Cancel(self.name, reason, running=running)
         how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress, "members": members}
-        how["schedules"], borrowed = schedules, connection is not None
+        how["schedules"], borrowed = schedules, (connection := plans.joining(self.store, connection)) is not None
         plan = cancelling(self.store, named(target), change, which, state=state, limit=limit, borrowed=borrowed, **how)
         return (yield from plans.relay(plan, lambda txn: (connection, txn)) if borrowed else plan)
 
@@ -235,7 +237,7 @@ class WriteMethods(Base):
         change = Update(
             self._by(by), reason, when=when, args=args, arg=arg, parts=parts, version=version, run_now=run_now
         )
-        if connection is not None:
+        if (connection := plans.joining(self.store, connection)) is not None:
             edited: Edited = yield connection, self.store.borrowed_change(named(target), change)
         else:
             edited = yield from plans.surely(lambda _: self.store.change(named(target), change))
@@ -434,9 +436,12 @@ class WriteMethods(Base):
         job, tick = yield from naming(self.store, str(target) if isinstance(target, RunKey) else named(target))
         send = send_signal(keeping_steps(self.store), job, tick, signal)
         remedy = "send it again with the same key" if key else "`rota show` lists the signals of the job"
-        sent: Signalled = (
-            (yield connection, send) if connection is not None else (yield from plans.signalling(send, remedy))
-        )
+        run, connection = plans.calling_run(), plans.joining(self.store, connection)
+        call = [str(named(target)), name, value]
+        with run._signalling(self.store, send, call, connection) if run and not key else nullcontext(send) as send:  # noqa: SLF001
+            sent: Signalled = (
+                (yield from plans.signalling(send, remedy)) if connection is None else (yield connection, send)
+            )
         return sent if key else sent._replace(duplicate=False)
 
     @request

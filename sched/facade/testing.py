@@ -52,7 +52,7 @@ from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.sql.sandbox_store import SandboxStore
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.workers.attempts.attempt import Attempt
-from rota.workers.attempts.judge_attempt import judge, success
+from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.running import failure_log, log_capture
 from rota.workers.running.call_handler import StartVariables
@@ -325,7 +325,7 @@ class Sandbox:
     # Faults.
 
     def kill_worker(self) -> None:
-        """Makes the next attempt lose its worker just before its outcome is stored. A run that has not committed starts again."""
+        """Makes the next attempt lose its worker just before its outcome is stored, so that its run starts again."""
         self._faults.append("killed")
 
     def deliver_twice(self) -> None:
@@ -346,16 +346,16 @@ class Sandbox:
         if not isinstance(attempt, Attempt):
             return
         fault = self._faults.pop(0) if self._faults else None
+        attempt.crashes = fault == "killed"
         at, (value, error) = self.now, self._call(attempt)
-        if fault == "killed":
-            end = self._lose_worker(judge(attempt, value, error, 0.5))
+        if attempt.crashes:
+            self._lose_worker()
+            end = judge(attempt, value, error, 0.5)._replace(kind="lost")  # type: ignore[arg-type]
         else:
             end, error = self._worker.end(attempt, value, error), attempt.error
         if end.dies:
             failure_log.log_death(attempt, end, error)
-        outcome: str = "dead" if end.dies else "succeeded" if end.kind == "completed" else end.kind
-        outcome, error = ("sleep", None) if end.sleeps and outcome == "snooze" else (outcome, error)
-        end = end._replace(result=success(attempt).result) if end.kind == "completed" and attempt.result else end
+        outcome, error = ("sleep", None) if end.sleeps and end.kind == "snooze" else (end.kind, error)
         self.runs.append(self._ran(attempt.run, at, outcome, end, error))
         if fault == "delivered twice":
             self._worker.begin(message)
@@ -384,15 +384,11 @@ class Sandbox:
         variables = copy_context() if variables is None else variables
         return _in_thread(partial(event_loop.run_in, self._loop, coroutine, variables))
 
-    def _lose_worker(self, end: End) -> End:
-        """Replaces the worker as if it had died.
-
-        Returns the attempt's outcome, which is `lost` unless the handler had already committed.
-        """
+    def _lose_worker(self) -> None:
+        """Replaces the worker as if it had died."""
         self._worker.leave()
         self._duties.sweep()
         self._worker = SimulatedWorker(self._own_client, self.app, limits=self._limits, pools=self._pools)
-        return end._replace(failed_after_commit=False) if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
 
     def _ran(self, begun: Begun, at: datetime, outcome: str, end: End, error: BaseException | None) -> Ran:
         tick, result = datetime.fromisoformat(begun.key.scheduled_for), end.result and loads(end.result)

@@ -128,7 +128,7 @@ class Context(Protocol):
         """Records a write that commits together with the run's completion, after the handler has returned.
 
         The call is the same in `def` and `async def`. If the handler raises or a statement fails, no pending write takes effect. A
-        step or a `transaction` commits its writes earlier, and those stay. The writes of many runs share a transaction, which makes
+        step, or a `transaction` with a checkpoint, commits its writes earlier, and those stay. The writes of many runs share a transaction, which makes
         this much faster than `transaction`.
 
         Args:
@@ -137,13 +137,14 @@ class Context(Protocol):
 
         Raises:
             UsageError: it is another statement, a value is missing, or the run would have more than 1,000 writes or 1 MB.
-            Refused: the run is already completed, or its handler has ended.
+            Refused: the handler has ended.
         """
 
     def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
         """Records a job that is stored together with the run's completion and its writes. It counts as one write.
 
-        Takes the same arguments as `submit`. The call is the same in `def` and `async def`.
+        Inside a step, or a `transaction` with a checkpoint, the job commits with that instead. Takes the same arguments as `submit`.
+        The call is the same in `def` and `async def`.
         """
 
     def add_members(self, items: Iterable[Submittable]) -> None:
@@ -239,7 +240,6 @@ class Context(Protocol):
 
         Raises:
             ChildFailed: the child is dead, or was cancelled, discarded or has expired. CallTimedOut after the timeout.
-            ResultLost: the child has succeeded, but its result was not stored.
             NoRetry: the call is invalid, or would wait for itself. The attempt ends even if you catch it.
         """
 
@@ -295,34 +295,33 @@ class Context(Protocol):
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         """Opens a database transaction that commits the handler's writes together with the run's completion.
 
-        Use `with` in a sync handler and `async with` in an async one. Only the end of the block commits. If the block raises,
-        neither the writes nor the completion take effect. An ORM session on the connection may commit and roll back as usual.
+        Use `with` in a sync handler and `async with` in an async one. The transaction commits when the handler returns, and
+        rolls back if the block or the handler raises. The handler has 30 seconds to return after the block. An ORM session on the connection may commit and roll back as usual.
         Inside a step, a block without `checkpoint` commits with the step's result instead, and the run goes on.
 
         Args:
             raw: return a psycopg connection instead of an SQLAlchemy connection.
-            checkpoint: commit the block together with this JSON value, without completing the run. Later attempts find
+            checkpoint: commit at the end of the block, together with this JSON value. Later attempts find
                 the value in `last_checkpoint`, also after a redrive. The value has the size limit of `checkpoint`, and
                 cannot be None.
 
         Raises:
             Superseded: the run was taken from this attempt, so nothing was committed.
-            Refused: an earlier transaction has already completed the run, another one is open, or the handler tried to
-                commit or roll back this one itself.
+            Refused: an earlier block has no `checkpoint` or is still open, or the handler tried to commit or roll back by itself.
             UsageError: `raw` is set, but the store is not Postgres.
         """
 
     def result(self, value: Any) -> None:
-        """Sets the run's result, in place of the return value. It can have the same types as an argument, or else raises UsageError.
+        """Sets the run's result, in place of the return value. A call inside a step makes the run dead.
 
-        A result of more than 64 KiB of JSON, or with a NUL character, is not stored, and `Client.wait` raises ResultLost. A call
-        inside a step makes the run dead.
+        Raises UsageError unless the value reads back unchanged, by the return annotation, and has at most 1 MiB of JSON.
         """
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
         """Submits a job from a sync handler. Inside `ctx.transaction()`, the job is stored only if that transaction commits.
 
-        Takes the same arguments as `Client.submit`, except `connection`. The call raises UsageError inside an
+        A retry that makes an equal call gets the same job. Takes the same arguments as `Client.submit`, except `connection`.
+        The call raises UsageError inside an
         asynchronous `ctx.transaction()`. Outside a transaction, it raises Refused if `write` has recorded
         something that is not yet committed: use `follow` then.
         """
@@ -333,7 +332,7 @@ class Context(Protocol):
     def submit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
         """Submits many jobs from a sync handler. It takes the items of `Client.submit_many`, and otherwise works like `submit`.
 
-        Outside `ctx.transaction()`, each batch of 1000 is stored on its own, and a repeated attempt stores jobs without a key again.
+        Outside `ctx.transaction()`, each batch of 1000 is stored on its own.
         """
 
     async def asubmit_many(self, items: Iterable[Submittable]) -> list[JobRef]:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Literal
 
 from rota.sched.base import durations
 from rota.sched.base.arguments import quoted
-from rota.sched.base.errors import RunFailed, TimedOut, UsageError
+from rota.sched.base.errors import Refused, RunFailed, TimedOut, UsageError
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -25,6 +25,10 @@ class NoRetry(Exception):  # noqa: N818 - a signal to the worker
     def __init__(self, reason: str = "") -> None:
         super().__init__(reason)
         self.reason = reason
+
+
+class FinalRefusal(Refused, NoRetry):
+    """Rota refuses a call of the handler, and would refuse it in each further attempt."""
 
 
 class NoSignal(NoRetry):

@@ -13,8 +13,7 @@ from rota.sched.base import plain_json
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import loads
-from rota.sched.handlers.annotations import Conversion, plain_schema
-from rota.sched.handlers.callables import innermost
+from rota.sched.handlers.annotations import Conversion
 from rota.sched.handlers.round_trip import loses
 from rota.sched.handlers.signature import return_hint
 
@@ -42,12 +41,10 @@ class Returns:
     def _conversion(self) -> Conversion:
         return Conversion.of_result(return_hint(self._function))
 
-    @cached_property
-    def nothing(self) -> bool:
-        """Whether no result is to be expected: the annotation is None, and the function does not mention `ctx.result`."""
-        code = getattr(innermost(self._function), "__code__", None)
-        schema = plain_schema(return_hint(self._function))
-        return schema == {"type": "null"} and code is not None and "result" not in code.co_names
+    @property
+    def is_plain(self) -> bool:
+        """Whether the annotation is plain JSON, or missing."""
+        return self._conversion.converter is None
 
     def dump(self, value: Any) -> str:
         """Returns a result as JSON text. Raises UsageError, TypeError or ValueError if `load` could not restore it."""
@@ -55,7 +52,7 @@ class Returns:
             return self._dump_plain(value)
         try:
             dumped = converter.dump(value, PATH)
-            converter.check(value, dumped, PATH, "`wait`")
+            converter.check(value, dumped, PATH, "its reader")
         except UsageError as error:
             if not self._comes_back_as_json(value):
                 _dumps(value)  # raises if no annotation would help
@@ -92,6 +89,8 @@ class Returns:
 
     def change(self, value: Any, text: str) -> str | None:
         """Says why a result comes back from its JSON text as plain values that differ from it. None if it does not."""
+        if type(value) in {int, bool, str} and self.is_plain:
+            return None
         conversion, loaded = self._conversion, self.load(loads(text))
         if not _is_builtin(loaded) or (loaded == value and not _has_enum(value)):
             return None
@@ -100,7 +99,7 @@ class Returns:
             return f"JSON cannot express {quoted(value)}: {remedy}"
         try:
             if conversion.converter:
-                conversion.converter.check(value, loads(text), PATH, "the parent")
+                conversion.converter.check(value, loads(text), PATH, "its reader")
         except UsageError as error:
             return str(error)
         return None

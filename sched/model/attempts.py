@@ -118,13 +118,10 @@ class Begins(NamedTuple):
 
 
 NO_RESULT = "null"
-"""The placeholder result between the commit of `ctx.transaction()`, which completes the run, and the handler's return.
+"""The result that a worker of 0.6 stores if it completes a run before its handler returns. A result of None has no text at all."""
 
-It cannot be confused with a result of None, which the store keeps as no text at all.
-"""
-
-AFTER_COMMIT = SPOILED = "after_commit"
-"""The key that marks an error which the handler raised after its transaction had already completed the run."""
+AFTER_COMMIT = "after_commit"
+"""The key that marks an error which a handler has raised after a worker of 0.6 had committed its writes."""
 ACTED_OUTSIDE = "acted_outside"
 """The key that marks the error of an attempt which has steps, and has had an effect outside them."""
 
@@ -137,7 +134,6 @@ EndKind = Literal[
     "release",
     "checkpoint",
     "progress",
-    "completed",
     "pardon",
     "step",
 ]
@@ -169,9 +165,6 @@ class End(NamedTuple):
     release: another worker can start the run at once. The attempt does not count.
     checkpoint: the attempt continues. `result` is a checkpoint for later attempts, also after a redrive.
     progress: the attempt continues. `result` is a progress report for people.
-    completed: the handler's transaction has already completed the run, and now the handler has returned or raised. The
-        store replaces the placeholder NO_RESULT with `result`, adds `error`, and clears `goes_on`. A `result` of
-        NO_RESULT means that the handler returned None. With `failed_after_commit`, the run becomes dead.
     pardon: undoes a loss. A scheduler has counted this attempt's worker as lost, but the worker had only lost its connection. The
         store subtracts that loss, so that it does not help to mark the run as one that crashes workers.
     step: the attempt continues. The step named `reason` has this `result`, `number`, `turn`, `after_turn` and `tasks`, and took
@@ -184,12 +177,6 @@ class End(NamedTuple):
     fault: for the worker only. The store ignores it.
     waits: the store waits if another transaction has locked the run. Otherwise the store may skip this report, so that
         it does not delay the rest of its batch.
-    failed_after_commit: the handler raised after its transaction had completed the run. The error has the key AFTER_COMMIT, which keeps
-        retries and redrives from repeating the committed work.
-    policy: the job's own policy, for `failed_after_commit`. The store then moves the run from history to the dead runs.
-        A dead run needs its policy, but history keeps none.
-    goes_on: the handler's transaction has completed the run, but the handler is still running and can still fail. So
-        `wait`, and the jobs that need this one, wait until the handler returns.
     sleeps: for a snooze, the names of steps that wait, as a JSON list. The run sleeps until one of these waits ends,
         and no longer than `seconds` if that is not 0.
     """
@@ -204,9 +191,6 @@ class End(NamedTuple):
     redispatch: bool = False
     fault: Fault | None = None
     waits: bool = False
-    failed_after_commit: bool = False
-    policy: str | None = None
-    goes_on: bool = False
     number: int = 0
     sleeps: str | None = None
     turn: int = 0
@@ -216,16 +200,11 @@ class End(NamedTuple):
     @property
     def dies(self) -> bool:
         """Whether the run is dead after this end."""
-        return self.kind == "dead" or self.failed_after_commit
+        return self.kind == "dead"
 
     def as_cancelled(self) -> End:
         """The end to store instead, if the store has rejected a retry because a user has requested a cancel."""
         return End(self.key, self.fence, "cancelled", "cancelled while it ran", error=self.error)
-
-    @property
-    def spoiled(self) -> bool:
-        """The former name of `failed_after_commit`."""
-        return self.failed_after_commit
 
 
 class Death(NamedTuple):
@@ -274,8 +253,7 @@ def with_error(errors: str | None, error: str | None, now: str) -> str | None:
 # The result of a run, as `wait` and `ctx.members` return it.
 
 NEVER_CAME = (
-    "the result was not stored: its worker did not deliver it after the commit of ctx.transaction(). "
-    "Call ctx.result(...) inside that block"
+    "the result was not stored: its worker of Rota 0.6 did not deliver it after the commit of ctx.transaction()"
 )
 
 

@@ -82,8 +82,6 @@ class ResultType(Protocol):
 
     handler: str
 
-    def load(self, stored: Any) -> Any: ...
-
     def load_typed(self, stored: Any) -> Any: ...
 
 
@@ -157,8 +155,8 @@ class Call(_OfApp):
 
             send_invoice.call(7).submit(after("5m"), key="invoice-7")
 
-        Inside a handler this is `ctx.submit`, unless you pass `connection`, the call's app has another store, or Django has a
-        transaction open. While a sandbox is open, the job goes there. Otherwise it goes to `App.client`.
+        Inside a handler this is `ctx.submit`, unless you pass `connection`, or the call's app has another store.
+        While a sandbox is open, the job goes there. Otherwise it goes to `App.client`.
         """
         ref: JobRef = submitter.load().submit(self, Once() if when is None else when, connection, options)
         return ref
@@ -245,6 +243,11 @@ class NewJob(NamedTuple):
         while level := [each for job in level for each in job.needs if isinstance(each, NewJob)]:
             level = [found.setdefault(job.id, job) for job in level if job.id not in found]
         return list(found.values())
+
+    @property
+    def is_idempotent(self) -> bool:
+        """Whether its key, its name or the key of its signal makes a repeated submit a duplicate."""
+        return bool(self.signal.key if self.signal else self.name or (self.key and self.on_conflict == "refuse"))
 
     @property
     def plain(self) -> bool:

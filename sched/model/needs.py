@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import Refused, UsageError
@@ -20,6 +20,9 @@ from rota.sched.base.storable import loads
 from rota.sched.base.stored_words import NEEDS_JOB, through_chain, with_outcome
 from rota.sched.model.attempts import NEVER_CAME, NO_RESULT, result_of
 from rota.sched.model.states import SLEEPING, STATES
+
+if TYPE_CHECKING:
+    from rota.sched.model.job import ResultType
 
 MOST_MEMBERS = 100_000
 """The most members in one submit, at all depths together."""
@@ -119,6 +122,7 @@ class BatchMember:
     state: str
     reason: str | None = None
     _result: str | None = field(default=None, repr=False)
+    _returns: ResultType | None = field(default=None, repr=False, compare=False)
 
     @classmethod
     def stored(cls, job_id: str, state: str, reason: str | None, result: str | None) -> BatchMember:
@@ -132,15 +136,14 @@ class BatchMember:
 
     @property
     def result(self) -> Any:
-        """The member's result, as JSON values.
+        """The member's result. `ctx.members` converts it as `ctx.call` does, if the member's handler is in the same app.
 
-        Raises RunFailed if it did not succeed, and ResultLost as `Client.wait` does.
-
-        Raises Refused if the member has not ended.
+        Raises RunFailed if the member did not succeed, and Refused if it has not ended.
         """
         if self.state in OPEN:
             raise Refused(f"job {self.job_id} has no result yet, because it is {self.state}: use `Client.wait`")
-        return result_of(self.job_id, self.state, self.reason, self._result and loads(self._result))
+        result = result_of(self.job_id, self.state, self.reason, self._result and loads(self._result))
+        return self._returns.load_typed(result) if self._returns else result
 
 
 _USED_UP = deque[object](maxlen=100)

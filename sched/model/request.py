@@ -48,8 +48,6 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import Misfire, When
 
 
-JSON_LIMIT = 64 * 1024
-"""The size limit of results and checkpoints, in bytes of JSON (UTF-8)."""
 SCOPE_LIMIT = 600
 REASON_LIMIT = 500
 """The longest reason or note, in characters."""

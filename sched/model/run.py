@@ -22,7 +22,6 @@ from rota.sched.base.sizes import for_record
 from rota.sched.model.attempts import (
     AFTER_COMMIT,
     KEPT,
-    NO_RESULT,
     Begun,
     Death,
     Dispatch,
@@ -76,7 +75,7 @@ class Run(NamedTuple):
     backfill: who has backfilled the tick, and why it was missed.
     paused_by, paused_reason, paused_at: the pause of a run whose job has no row to record it. A job that runs once
         loses its row when a scheduler claims it.
-    goes_on: the handler's transaction has completed the run, but the handler is still running and can still fail.
+    goes_on: a worker of 0.6 has completed the run, but its handler is still running.
     app: the app whose code declares the run's schedule.
     predecessor: the job that this run's job has replaced, and for whose end the run waits.
     reported_death, reported_handler: for an `on_dead` job and its descendants, the run that died, and its handler.
@@ -273,8 +272,6 @@ class Run(NamedTuple):
 
     def settled(self, end: End, now: str) -> Run | None:  # noqa: PLR0911 - one for each kind of end
         """Applies a worker's report to the run. Returns None if the store has to reject the report."""
-        if end.kind == "completed":
-            return self._completed(end, now)
         if end.kind == "pardon":
             return (
                 self._replace(losses=self.losses - 1) if self.live and self.losses and self.fence != end.fence else self
@@ -291,7 +288,7 @@ class Run(NamedTuple):
         if end.kind == "succeeded" or end.kind == "dead" or end.kind == "cancelled":  # noqa: PLR1714 - narrows the type
             reason = self.cancel_reason or end.reason if end.kind == "cancelled" else end.reason
             reason = reason or "failed" if end.kind == "dead" else reason
-            return run.ended(end.kind, reason, now)._replace(result=end.result, goes_on=end.goes_on)
+            return run.ended(end.kind, reason, now)._replace(result=end.result)
         if self.cancel_requested:
             return None
         again = shifted(now, end.seconds)
@@ -302,31 +299,10 @@ class Run(NamedTuple):
             run._replace(state="waiting") if end.kind == "release" else run._replace(state="retrying", retry_at=again)
         )
 
-    def _completed(self, end: End, now: str) -> Run:
-        """Adds the result or error that followed the handler's completing transaction.
-
-        A repeated call adds no second error.
-        """
-        if self.state != "succeeded" or self.fence != end.fence:
-            return self
-        errors = self.errors if self.failed_after_commit else with_error(self.errors, end.error, now)
-        if end.failed_after_commit:
-            return self._replace(errors=errors, result=None, goes_on=False).ended("dead", end.reason, now)
-        result = next((each for each in (self.result, end.result) if each not in {None, NO_RESULT}), None)
-        return self._replace(reason=self.reason or end.reason, result=result, errors=errors, goes_on=False)
-
     @property
     def failed_after_commit(self) -> bool:
-        """Whether the handler raised after its transaction had completed the run.
-
-        Its writes stay, even if the run is dead.
-        """
+        """Whether the handler raised after a worker of 0.6 had committed its writes."""
         return f'"{AFTER_COMMIT}": true' in (self.errors or "")
-
-    @property
-    def spoiled(self) -> bool:
-        """The former name of `failed_after_commit`."""
-        return self.failed_after_commit
 
     def ended(self, outcome: Outcome, reason: str | None, now: str) -> Run:
         """Ends the run, or makes it dead.

@@ -11,6 +11,7 @@ generator again, so every transaction must be safe to repeat.
 from __future__ import annotations
 
 import math
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, fields
@@ -93,6 +94,17 @@ def transaction(
         return describe
 
     return decorate
+
+
+class Joined(ABC):
+    """An open transaction of a handler, which a client accepts in place of a connection."""
+
+    @abstractmethod
+    def run(self, txn: Transaction[T]) -> T:
+        """Runs a request as a part of this transaction."""
+
+    async def arun(self, txn: Transaction[T]) -> T:
+        return self.run(txn)
 
 
 def first_value(sql: Any, params: Mapping[str, Any] | Sequence[Any] | None = None) -> Steps[Any]:

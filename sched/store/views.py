@@ -56,9 +56,8 @@ COLUMNS: dict[RowKind, str] = {
 }
 """The keys of the rows of each kind, in order. `overdue` has the fields of an `Expected`, or is None.
 
-A handler's `ctx.transaction()` completes the run before the handler returns its result. `late_result` is `pending`
-while the worker can still store how the handler ended. It is `lost` if the worker is gone and a result was expected. In
-all other cases it is None.
+`late_result` is None, unless a worker of 0.6 has completed the run before its handler returned. It is then `pending` while
+that worker can still store the result, and `lost` if the worker is gone.
 """
 
 

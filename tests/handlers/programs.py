@@ -60,6 +60,10 @@ class FailedError(Exception):
     pass
 
 
+class FinalError(FailedError):
+    """A refusal that makes the run dead, unless the handler catches it."""
+
+
 class SnoozedError(Exception):
     pass
 
@@ -85,17 +89,15 @@ class Model:
     def __init__(self, steps, *, killed=False, exits=False):
         self.exits = exits
         self.rows, self.jobs, self.checkpoint, self.completed, failures = Counter(), Counter(), 0, False, 0
-        self.stored, self.in_step = set(), False
+        self.stored, self.in_step, self.receipts = set(), False, set()
         for self.number in count(1):
-            self.acted = self.renewed = self.strayed = False
-            self.writes, self.follows, self.submits = [], [], None
+            self.acted = self.renewed = self.strayed = self.ended = False
+            self.writes, self.follows, self.submits, self.early = [], [], None, None
             lost = self.lost = killed and self.number == 1
             try:
-                self.run(steps)
-                if not (self.completed or lost):
-                    self.commit(None)
+                self.attempt(steps)
                 failed, failures = False, 0 if self.renewed else failures
-            except DeadError:
+            except (DeadError, FinalError):
                 failed, failures = not lost, 0 if lost else ATTEMPTS
             except (FailedError, MisusedError, SnoozedError, ExitedError) as error:
                 failed, failures = not lost, 0 if self.renewed else failures
@@ -103,6 +105,18 @@ class Model:
             if self.completed or failures == ATTEMPTS:
                 self.outcome = "dead" if failed else "succeeded"
                 return
+
+    def attempt(self, steps):
+        try:
+            self.run(steps)
+        except SnoozedError as snooze:
+            if self.ended:
+                raise DeadError from None
+            self.receipts = self.receipts if snooze.args or self.strayed else set()
+            raise
+        if not self.lost:
+            self.commit()
+            self.completed = True
 
     def run(self, steps):
         for kind, *more in steps:
@@ -122,19 +136,19 @@ class Model:
                 self.strayed |= self.in_step
                 self.acted |= more[0][0] == "submit"
             else:
-                self.refuse_if(self.completed)
                 (self.writes if kind in {"write", "sql", "bad"} else self.follows).append((kind, *more))
 
     def submit(self, n):
         if self.submits is None:
             self.refuse_if(self.writes)
-            self.jobs[n] += 1
+            receipt = n, 0 if self.early is None or self.in_step else self.checkpoint
+            self.jobs[n] += receipt not in self.receipts
+            self.receipts.add(receipt)
         else:
             self.submits.append(n)
         self.acted |= not self.in_step
 
     def begin_step(self):
-        self.refuse_if(self.completed)
         if self.in_step or self.submits is not None or self.writes or self.follows or self.acted or self.strayed:
             raise DeadError
 
@@ -146,10 +160,11 @@ class Model:
                 self.stored.add(n)
                 self.renewed = True
         except FailedError:
-            self.refuse_if(not catches)
+            if not catches:
+                raise
 
     def call(self, steps):
-        """Runs the function of a step. Its job is still alive at the commit, and keeps its key from `again`."""
+        """Runs the function of a step."""
         self.in_step = True
         try:
             try:
@@ -159,10 +174,9 @@ class Model:
                     raise
             if self.strayed:
                 raise DeadError
-            self.follows = [each for each in self.follows if each[0] != "again"]
-            self.commit(None)
+            self.commit(alive=True)
         finally:
-            self.writes, self.follows, self.submits, self.in_step, self.completed = [], [], None, False, False
+            self.writes, self.follows, self.submits, self.in_step, self.ended = [], [], None, False, False
 
     def wait(self, kind, n):
         self.begin_step()
@@ -170,32 +184,40 @@ class Model:
             if not self.lost:  # otherwise the next try begins at once, and has to sleep again
                 self.stored.add(n)
             self.renewed = True
-            raise SnoozedError
+            raise SnoozedError("sleep")
 
     def block(self, portion, steps, catches):
+        if portion and self.early is None and not self.in_step:
+            self.early = len(self.follows)
         if portion and portion <= self.checkpoint:
             return
         if portion and self.in_step:
             raise MisusedError
         before = [*self.writes], [*self.follows], self.submits
         try:
-            self.refuse_if(self.completed or self.submits is not None or "bad" in dict(self.writes))
-            self.submits = []
+            if self.ended or (portion and self.submits is None and (self.writes or len(self.follows) > self.early)):
+                raise FinalError
+            self.refuse_if(self.submits is not None or "bad" in dict(self.writes))
+            self.submits, self.follows = [], [] if portion else self.follows
             self.run(steps)
-            if not self.in_step:  # there, it stays open until the function returns
-                self.commit(portion)
-                self.acted |= bool(portion)
+            self.refuse_if("bad" in dict(self.writes))
+            if portion:
+                self.commit(alive=True)
+                self.checkpoint, self.follows, self.acted = portion, before[1], True
+            self.ended = not portion
         except FailedError:
             self.writes, self.follows, self.submits = before
-            self.refuse_if(not catches)
+            if not catches:
+                raise
 
-    def commit(self, portion):
+    def commit(self, *, alive=False):
+        """A job that is still `alive` keeps its key from `again`."""
         self.refuse_if("bad" in dict(self.writes))
         self.rows.update(n for _, n in self.writes)
         self.jobs.update(self.submits or ())
-        self.writes, self.submits, self.checkpoint, self.completed = [], None, portion or self.checkpoint, not portion
-        for kind, n in set(self.follows) if self.completed else ():
-            self.jobs.update([n, -n, -n] if kind == "shared" else [n])
+        for kind, n in set(self.follows):
+            self.jobs.update([n, -n, -n] if kind == "shared" else [] if kind == "again" and alive else [n])
+        self.writes, self.follows, self.submits = [], [], None
 
     @staticmethod
     def refuse_if(condition):

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from rota import Client, ResultLost, RunFailed, Submission
+from rota import Client, RunFailed, Submission
 from rota.sched.model.job import Call
 from rota.testing import Sandbox
 
@@ -40,8 +40,6 @@ def outcome(client, job):
         client.wait(job, BOUND)
     except RunFailed as failed:
         return failed.outcome
-    except ResultLost:  # its worker was killed after the commit
-        pass
     return "succeeded"
 
 

@@ -19,6 +19,7 @@ from rota.workers.attempts.log_buffer import LogBuffer, ReadLog, with_log
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from contextlib import ExitStack
     from contextvars import Context as Variables
 
     from rota.sched.base.ids import RunKey
@@ -39,7 +40,7 @@ returned, raised: it has ended, so nothing more can become pending.
 given_up: its thread or coroutine did not end in time, and may still be running. The store rejects its later writes.
 """
 Commit = Literal["none", "sent", "confirmed"]
-"""The state of the commit with which the handler's own transaction completes the run.
+"""The state of the commit with which the handler's process stores the run's outcome, after the handler has ended.
 
 `sent` means that the store has not answered, so the commit may or may not have succeeded.
 """
@@ -56,13 +57,21 @@ NOT_REPEATED = "and it may have done a part of its work, which must not be repea
 class Block(Protocol):
     """An open `ctx.transaction()` block of a handler. `HandlerTransaction` documents the methods."""
 
+    ended: bool
+    is_async: bool
+    pools: Any
+    savepoints: Any
+
     @property
     def connection(self) -> Any: ...
+    @property
+    def has_caller(self) -> bool: ...
     def run(self, txn: Transaction[T]) -> T: ...
     async def arun(self, txn: Transaction[T]) -> T: ...
     def drive(self, txn: Transaction[Any]) -> Any: ...
     def replace_checkpoint(self, text: str) -> None: ...
     def check_inside(self) -> None: ...
+    def finish(self, outcome: End | BaseException, *, awaited: bool) -> Any: ...
 
 
 class Halt(NamedTuple):
@@ -130,7 +139,7 @@ class Attempt:
     took: how long the handler ran, in seconds.
     phase, commit, ownership: the three states of the attempt. Their types say what each value means.
     cancelled: a user has requested a cancel.
-    result_stored: the commit of the handler's transaction included a result.
+    stored_end: the outcome that this commit has stored.
     superseded: the store has rejected a write of the handler, because the run no longer belongs to this attempt.
     end_sent: the worker has tried to store the end before. That try may have succeeded without an answer.
     result: the value that the handler has passed to `ctx.result`, in a tuple because it can be None.
@@ -138,7 +147,12 @@ class Attempt:
     variables: the context variables of the run, in which the worker logs the run's errors.
     progress, checkpoint: JSON text.
     pending: the writes and jobs that commit with the run's completion.
+    early_jobs: how many jobs were pending when the handler first read or stored its checkpoint. None until then.
     block: the `ctx.transaction()` that is open.
+    lingered: when Rota has failed the attempt, because it had not returned in time after its block. 0 if it has not.
+    crashes: a sandbox loses the worker before the outcome is stored.
+    awaited: the handler ends in an event loop of Rota, which can commit an async block.
+    closed: set once the task of a host such as Celery has ended. It is the remedy for a hook that still wants to write.
     warned: the warnings that the attempt has logged.
     in_doubt: the answer to the commit of a checkpoint or step was lost. Only the next attempt can know where to continue.
     unknown_after: a worker whose handler does not accept the run's arguments leaves the run to newer workers. After
@@ -154,10 +168,8 @@ class Attempt:
     lock_order: the order in which the handler's tasks come to locks (`lock_order.py`).
     failed_step: what the handler's error has to do with its steps.
     log: the lines that the handler has logged. None until there is a line.
-    provisional: set if Celery runs the handler, and has work left after the handler's transaction. The transaction then
-        commits the checkpoint that this function returns, and does not complete the run.
-    joins_block: set if Celery runs the handler. Each sync block calls it first, to store the tasks that belong to pending writes.
-        After its commit, the block calls the returned function.
+    joins_block: set if Celery runs the handler. Each block calls it first, to store the tasks that belong to pending writes.
+        It gets the stack that the block exits with its commit or rollback.
     """
 
     delivered: DeliveredRun
@@ -171,7 +183,7 @@ class Attempt:
     commit: Commit = "none"
     ownership: Ownership = "owned"
     cancelled: bool = False
-    result_stored: bool = False
+    stored_end: End | None = None
     superseded: bool = False
     end_sent: bool = False
     result: tuple[Any] | None = None
@@ -184,8 +196,12 @@ class Attempt:
     block: Block | None = None
     warned: tuple[str, ...] = ()
     in_doubt: bool = False
-    provisional: Callable[[], str] | None = None
-    joins_block: Callable[[], Callable[[], None]] | None = None
+    early_jobs: int | None = None
+    lingered: float = 0.0
+    crashes: bool = False
+    awaited: bool = False
+    closed: str | None = None
+    joins_block: Callable[[ExitStack], None] | None = None
     log: LogBuffer | ReadLog | None = None
     had_block: bool = False
     had_failed_step: bool = False
@@ -283,7 +299,7 @@ class Attempt:
 
     @property
     def completed(self) -> bool:
-        """Whether the handler's own transaction has completed the run."""
+        """Whether the handler's process has stored the run's outcome, together with its writes."""
         return self.commit == "confirmed"
 
     @property

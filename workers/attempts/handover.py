@@ -48,6 +48,15 @@ class Pending:
     def __len__(self) -> int:
         return len(self.writes) + len(self.jobs)
 
+    @property
+    def extent(self) -> tuple[int, int, int, int]:
+        return len(self.writes), len(self.jobs), self.size, self.args
+
+    def up_to(self, extent: tuple[int, int, int, int]) -> Pending:
+        """Returns a copy without what was added after `extent`."""
+        writes, jobs, size, args = extent
+        return Pending(self.writes[:writes], self.jobs[:jobs], size, self.known, args) or NOTHING
+
     def add(self, more: Pending) -> Pending:
         """Adds all of `more`, or raises UsageError. Returns the sum."""
         args = self.args + more.args
@@ -91,7 +100,7 @@ def hand_over(
     Each run comes with an `End`, which reports its completion, a checkpoint or a step. Returns the runs whose end the
     store has rejected, for example because another worker has the run by now. Stores nothing for those runs.
 
-    The order is: the ends of the runs, their writes, their jobs. Jobs are stored only with a completion or a step.
+    The order is: the ends of the runs, their writes, their jobs.
     Because the end comes first, a run's own job has released its `key` by then, and a new job can take the same key.
 
     The three functions use the caller's open transaction, and may return awaitables.
@@ -105,7 +114,7 @@ def hand_over(
         runs = [(end, NOTHING if end.key in refused else pending) for end, pending in runs]
     if any(writes := [pending.writes for _, pending in runs]):
         yield execute(writes)
-    if jobs := [(end.key, job) for end, pending in runs if end.kind in {"succeeded", "step"} for job in pending.jobs]:
+    if jobs := [(end.key, job) for end, pending in runs for job in pending.jobs]:
         submit = all_or_none(submit_jobs(store, [job for _, job in jobs], own_transaction=False))
         yield drive(with_signals(store, submit, jobs))
     return refused

@@ -1,4 +1,4 @@
-"""Decides from the result or exception of a handler whether its run succeeds, is retried or is dead. Pure.
+"""Decides from the result or exception of a handler whether its run succeeds, is retried or is dead.
 
 The verdict is an *end* (`End`), which the worker sends to the store. A handler can have a *limit* on its concurrency or
 rate. The limit's circuit *breaker* pauses these runs while a service that the handler calls is down.
@@ -18,7 +18,7 @@ from rota.sched.base.shell import word
 from rota.sched.base.storable import clean
 from rota.sched.base.stored_words import OUTSIDE
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
-from rota.sched.model.attempts import ACTED_OUTSIDE, AFTER_COMMIT, NO_RESULT, End, Fault, entry
+from rota.sched.model.attempts import ACTED_OUTSIDE, End, Fault, entry
 from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.policy import Retry, is_one_of
 from rota.sched.model.run import pause_without_handler
@@ -40,7 +40,10 @@ DETAILS = "_rota_details"
 """The attribute of an exception for a dict of extra fields, which the store keeps with the error. `django.tasks` uses it."""
 FOOTNOTE = "_rota_footnote"
 """The attribute of an exception for a last line of its stored traceback. `add_note` does not work on every exception."""
-ONE_BLOCK = "a transaction block completes the run, so put it last, and give each earlier block checkpoint=..."
+LINGERED = (
+    "the handler has not returned within 30 s after its transaction block, so nothing was committed. A block holds its locks until "
+    "the handler or step returns: move the code after it into a job of its own, and submit that with ctx.follow"
+)
 UNDONE = "If it has undone earlier steps, finish any undoing that is missing, discard the run, and submit a new job with a new key"
 WITHOUT_RESULT = "; to go on without it, catch ResultLost and redrive, unless the handler has undone earlier steps"
 _SUSPECT = 2
@@ -70,7 +73,7 @@ def judge(  # noqa: PLR0913
     *,
     step: FailedStep | None = None,
 ) -> End:
-    """Returns the end of an attempt whose handler has returned `value` or raised `error`. Pure.
+    """Returns the end of an attempt whose handler has returned `value` or raised `error`.
 
     random: a random number from [0, 1), for the backoff.
     elapsed: the duration of the attempt, in seconds.
@@ -84,15 +87,21 @@ def judge(  # noqa: PLR0913
     return end
 
 
-def _verdict(  # noqa: PLR0911, PLR0913, PLR0917 - one for each kind of end
+def _verdict(  # noqa: C901, PLR0911, PLR0913, PLR0917 - one for each kind of end
     attempt: Attempt, value: Any, error: BaseException | None, random: float, elapsed: float, step: FailedStep | None
 ) -> End:
     if attempt.completed:
-        return _after_commit(attempt, value, error)
+        return attempt.stored_end or attempt.end("succeeded")
+    if attempt.lingered:
+        error = NoRetry(LINGERED).with_traceback(error.__traceback__ if error else None)
+        return attempt.end("dead", LINGERED, error=describe(attempt.run.attempt, error))
     if attempt.halt:  # also if the handler has caught the exception
         return attempt.halt.end
     if error is None and not (attempt.in_doubt or attempt.block):
-        return success(attempt, value)
+        try:
+            return success(attempt, value)
+        except NoRetry as refusal:
+            attempt.error = error = refusal
     if error is None:
         error = unsure(attempt) if attempt.in_doubt else Refused(_STILL_OPEN)
     error = cast("BaseException", verdict_in(error))
@@ -100,7 +109,7 @@ def _verdict(  # noqa: PLR0911, PLR0913, PLR0917 - one for each kind of end
         # The store rejects this too, unless the error had another cause. The note then makes the next attempt read its steps.
         return attempt.end("release", error=entry(attempt.run.attempt, "Superseded", _text(error)))
     if isinstance(error, Cancel):
-        return attempt.end("cancelled", _text(error) or "cancelled by its handler")
+        return cancelled_by(attempt, error)
     if step and step.then and not (attempt.cancelled or isinstance(error, Unreachable)):
         blamed = step._replace(name=None, trace=None) if step.earlier else step
         note = describe(attempt.run.attempt, error, step=blamed)
@@ -283,35 +292,6 @@ def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -
     return end._replace(fault=Fault(pause, key, again=run.failures >= _SUSPECT))
 
 
-def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> End:
-    """Returns the end after the handler's own transaction has completed the run. A result set in the transaction stays."""
-    entry = None if error is None else describe(attempt.run.attempt, error, after_commit=True)
-    if error is not None and not isinstance(error, Cancel | asyncio.CancelledError):
-        why = f"it failed after its transaction had completed it, with {summary_of(error)}"
-        why += "" if ONE_BLOCK in why else f"; {ONE_BLOCK}"
-        return attempt.end("completed", why, error=entry, failed_after_commit=True, policy=attempt.run.policy)
-    if attempt.result_stored:
-        return attempt.end("completed", error=entry)
-    if error is not None and attempt.result is None:
-        why = f"its handler ended with {_name(error)} after its transaction had committed"
-        return attempt.end("completed", results.never_returned(attempt.handler.returns, why), error=entry)
-    end = success(attempt, value)
-    return end._replace(kind="completed", result=end.result or NO_RESULT, error=entry)
-
-
-def after_lost_commit(attempt: Attempt, end: End) -> End:
-    """Returns the end that adds the result to a run which the handler's own transaction has completed.
-
-    It is for a commit that got no answer, so that the worker has only now learned of its success.
-    """
-    if attempt.result_stored:
-        return attempt.end("completed")
-    if end.kind == "succeeded":
-        return end._replace(kind="completed", result=end.result or NO_RESULT)
-    why = "its handler did not return, because the answer to its commit was lost"
-    return attempt.end("completed", results.never_returned(attempt.handler.returns, why), NO_RESULT)
-
-
 def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: float, step: FailedStep | None) -> End:
     run, entry = attempt.run, describe(attempt.run.attempt, error, step=step)
     if attempt.cancelled:
@@ -343,14 +323,14 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
     return attempt.end("dead", place + final, error=entry)
 
 
-def success(attempt: Attempt, value: Any = results.NOT_RETURNED) -> End:
-    """Returns the end of a successful attempt, with the result that the handler set or returned.
+def success(attempt: Attempt, value: Any) -> End:
+    """Returns the end of a successful attempt, with the result that the handler set or returned. Raises NoRetry if that cannot be stored."""
+    text = results.stored(attempt.handler.returns, value if attempt.result is None else attempt.result[0])
+    return End(attempt.run.key, attempt.run.fence, "succeeded", None, text)
 
-    If the result cannot be stored, `reason` says why. Without `value`, the handler is still running, and a result can follow.
-    """
-    value = value if attempt.result is None else attempt.result[0]
-    text, reason = results.stored(attempt.handler.returns, value, exact=bool(attempt.policy.child))
-    return End(attempt.run.key, attempt.run.fence, "succeeded", reason, text)
+
+def cancelled_by(attempt: Attempt, error: Cancel) -> End:
+    return attempt.end("cancelled", _text(error) or "cancelled by its handler")
 
 
 def describe(
@@ -358,13 +338,11 @@ def describe(
     error: BaseException,
     *,
     trace: str | None = None,
-    after_commit: bool = False,
     step: FailedStep | None = None,
 ) -> str:
     """Returns an error as JSON text for the store, with limited length and without recognizable secrets.
 
     trace: the traceback, if the error itself was never raised.
-    after_commit: the error came after the handler's transaction had completed the run.
     """
     footnote, trace = vars(error).get(FOOTNOTE, ""), trace or (step.trace if step else None)
     entry = {
@@ -377,8 +355,6 @@ def describe(
         "message": _text(error),
         "traceback": masked(trace or traceback_of(error), _TRACEBACK_LIMIT - len(footnote)) + footnote,
     }
-    if after_commit:
-        entry[AFTER_COMMIT] = True
     return json.dumps(entry, ensure_ascii=False)
 
 

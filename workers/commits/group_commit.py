@@ -116,20 +116,20 @@ def lock_seconds(waited: float) -> float:
 
 
 def end_alone(pools: Pools, attempt: Attempt, end: End, random: float) -> End:
-    """Commits the pending writes in a process that has only one run. Returns the end that the caller still has to store.
+    """Commits the pending writes in a process that has only one run. Returns the end, which is stored if `attempt.completed`.
 
     `end` is what `judge` returned for the handler. If the writes fail, `attempt.error` has their error.
     """
     if end.kind != "succeeded" or not attempt.pending:
         return end
-    attempt.result_stored, end, began, in_doubt = True, end._replace(waits=True), time.monotonic(), False
+    end, began, in_doubt = end._replace(waits=True), time.monotonic(), False
     while True:
         waited, attempt.commit = time.monotonic() - began, "sent"
         outcome = commit(pools, [(attempt, end)], Patience(lock_seconds(waited), WAIT_SECONDS))
         if not isinstance(outcome, Failure):
             if not outcome or (in_doubt and outcome[end.key].state is None):
                 attempt.commit = "confirmed"
-                return end._replace(kind="completed")
+                return end
             outcome, in_doubt = Failure(superseded(attempt)), False
         in_doubt = in_doubt or (outcome.away and not outcome.at_limit)
         attempt.commit = "sent" if in_doubt else "none"

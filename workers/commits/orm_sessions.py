@@ -16,6 +16,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 from rota.sched.base.errors import Refused
@@ -55,10 +56,12 @@ class _Work:
 
 
 class Sessions:
-    """The sessions that a handler uses inside one block."""
+    """The sessions that a handler uses inside one block. `mark` is that of `Savepoints`."""
 
-    def __init__(self, connection: sa.Connection) -> None:
-        self._connection = connection
+    def __init__(self, connection: sa.Connection, mark: Callable[[], Callable[[], None]]) -> None:
+        self._connection, self._mark = connection, mark
+        self._undo: WeakKeyDictionary[SessionTransaction, Callable[[], None]] = WeakKeyDictionary()
+        """A session sets its savepoint only with its next statement. Its rollback also undoes the calls of `ctx` before that."""
         self._work: dict[Session, _Work] = {}
         """The sessions that are in a transaction. Those that have joined are in the order of their savepoints."""
         self._rolls_back: dict[Session, bool] = {}
@@ -87,14 +90,21 @@ class Sessions:
     def before_submit(self) -> None:
         """Puts a submit inside the savepoint of the latest session that has begun, even if it has not sent a statement yet."""
         for session, work in reversed([*self._work.items()]):
-            if work.joined:
-                break
             if session.is_active and session.bind is self._connection:
                 session.connection()
+                break
+            if work.joined:
                 break
         self._wrote()
 
     # The events of sessions.
+
+    def mark(self, transaction: SessionTransaction) -> None:
+        self._undo[transaction] = self._mark()
+
+    def roll_back(self, session: Session, transaction: SessionTransaction) -> None:
+        if self._connection in _binds(session) and (undo := self._undo.pop(transaction, None)):
+            undo()
 
     def begin(self, session: Session) -> None:
         if session not in self._rolls_back:
@@ -220,8 +230,16 @@ def _of(session: Session) -> Sessions | None:
 
 @sa.event.listens_for(Session, "after_transaction_create")
 def _begin(session: Session, transaction: SessionTransaction) -> None:
-    if transaction.parent is None and (sessions := _of(session)):
-        sessions.begin(session)
+    if (transaction.parent is None or transaction.nested) and (sessions := _of(session)):
+        sessions.mark(transaction)
+        if transaction.parent is None:
+            sessions.begin(session)
+
+
+@sa.event.listens_for(Session, "after_soft_rollback")
+def _roll_back(session: Session, transaction: SessionTransaction) -> None:
+    if sessions := _of(session):
+        sessions.roll_back(session, transaction)
 
 
 @sa.event.listens_for(Session, "after_begin")

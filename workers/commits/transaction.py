@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 import threading
-from contextlib import ExitStack
+import time
+from contextlib import ExitStack, suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
-from rota.sched.handlers.exceptions import Suspend
-from rota.sched.store.transaction import run_awaited, run_now
+from rota.sched.base.sockets import Borrowed
+from rota.sched.handlers.exceptions import FinalRefusal, Suspend
+from rota.sched.model.attempts import End
+from rota.sched.store.transaction import Joined, run_awaited, run_now
 from rota.sched.store.user_writes import execute_in_order
 from rota.workers.attempts import results
 from rota.workers.attempts.handover import NOTHING, hand_over
-from rota.workers.attempts.judge_attempt import ONE_BLOCK, success, unsure
+from rota.workers.attempts.judge_attempt import LINGERED, unsure
+from rota.workers.commits.ended_blocks import WATCH
+from rota.workers.commits.savepoints import Savepoints
 from rota.workers.commits.writes import of_jobs
 from rota.workers.runtime.forks import end_fork, free_in_forks
+from rota.workers.runtime.outlasting import outlasting
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,92 +39,76 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 log = logging.getLogger("rota.workers.transaction")
 
-_DOUBLED = (
-    "a ctx.write from before a block commits with that block's checkpoint, and the next attempt may record it again: move it into "
-    "the block if it belongs to that checkpoint, or below the last block if it belongs to the whole run"
-)
-_LOST = (
-    "a job of ctx.follow or ctx.add_members is stored only with the completion, so it is lost if the next attempt skips the block "
-    "that has recorded it: use ctx.submit in the block, or record the job outside all blocks with a checkpoint"
-)
 _INSIDE: ContextVar[object] = ContextVar("transaction", default=None)
 """The latest block that this thread or task has entered. A task or thread with a copied context inherits the block."""
 TURN = free_in_forks()
 """The lock that a handler's threads take to record writes and jobs, and to open a block."""
 
 
-class HandlerTransaction:
-    """A database transaction of a handler. Just before its commit, it completes the run if the attempt still owns it.
+class HandlerTransaction(Joined):
+    """A database transaction of a handler, a *block*. It commits only if the attempt still owns its run.
 
-    With a `checkpoint`, it stores the checkpoint instead, and the run goes on.
+    With a `checkpoint`, it commits at the end of its `with`. Otherwise it has then only `ended`, and whoever has called the
+    handler or the step calls `finish` (`ended_blocks.py`).
 
-    `with` and `async with` both run `_open` and `_close`. In between, `attempt.block` refers to this object, so that
-    calls of `ctx` join the transaction. A subclass for the connection of a framework replaces the methods under "The
-    connection".
+    Until then, `attempt.block` refers to this object, so that calls of `ctx` join the transaction. A subclass for the
+    connection of a framework replaces the methods under "The connection".
     """
 
     def __init__(self, attempt: Attempt, pools: Pools, checkpoint: Any, *, raw: bool = False) -> None:
-        self._attempt, self._pools, self._raw = attempt, pools, raw
+        self._attempt, self.pools, self._raw = attempt, pools, raw
         self._checkpoint = None if checkpoint is ... else results.committable(results.checkpoint(checkpoint))
-        self._async = self._takes_calls = False
+        self.is_async = self.ended = self._takes_calls = False
+        self.savepoints = Savepoints(self._mark)
         self._connection: Any = None
-        self._after_commit: Callable[[], None] | None = None
         self._lock = threading.RLock()
         self._turn = asyncio.Lock()
         """The threads and the tasks of the handler take turns on the connection."""
 
     def __enter__(self) -> Any:
-        self._async = False
+        self.is_async = False
         return run_now(self._open())
 
     async def __aenter__(self) -> Any:
-        self._async = True
-        if self._attempt.step is not None and not self._attempt.awaited:
+        self.is_async, step = True, self._attempt.step
+        if not self._attempt.awaited and (step is not None or self._checkpoint is None):
+            who, remedy = ("the handler", "make the handler `async def`")
+            if step is not None:
+                who, remedy = f"step {step!r}", "give an `async def` function to `await ctx.astep`"
             raise UsageError(
-                f"step {self._attempt.step!r} is not async, so it cannot commit `async with ctx.transaction()`: use `with`, "
-                "or give an `async def` function to `await ctx.astep`"
+                f"{who} is not async, so it cannot commit `async with ctx.transaction()`: use `with`, or {remedy}"
             )
-        await self._pools.load_async_engine()
+        await self.pools.load_async_engine()
         return await run_awaited(self._open())
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         self._end_if_forked(error)
-        if not self._left_to_step(error):
-            self._close_now(error)
+        with self._lock:
+            run_now(self._leave(error))
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         self._end_if_forked(error)
-        if not self._left_to_step(error):
-            await run_awaited(self._close(error))
+        await run_awaited(self._leave(error))
 
-    def _close_now(self, error: BaseException | None) -> None:
+    def finish(self, outcome: End | BaseException, *, awaited: bool) -> Any:
+        """Commits an ended block together with an `End`, or rolls it back for an error. With `awaited`, returns an awaitable."""
+        if self.is_async:
+            return outlasting(run_awaited(self._close(outcome)))
+        return outlasting(asyncio.to_thread(self._finish_in_thread, outcome)) if awaited else self._finish_now(outcome)
+
+    def _finish_now(self, outcome: End | BaseException) -> None:
         with self._lock:
-            run_now(self._close(error))
-        if error is None:
-            self._committed()
+            run_now(self._close(outcome))
 
-    def _committed(self) -> None:
-        """A hook for subclasses. It is called after a `with` block has committed, and the attempt has been updated."""
-
-    def _left_to_step(self, error: BaseException | None) -> bool:
-        """Inside a `ctx.step`, leaves the transaction open for the step to close. Returns whether it has done so.
-
-        The transaction has to commit together with the step's result, which is known only when the step returns.
-        """
-        if error is not None or self._attempt.step is None or self._checkpoint is not None:
-            return False
-        with TURN:
-            if self._attempt.completed:  # the step was cancelled, so `_complete` refuses
-                return False
-            if self._async:
-                self._attempt.close_block = lambda error: run_awaited(self._close(error))
-            else:
-                self._attempt.close_later(self._close_now)
-        return True
+    def _finish_in_thread(self, outcome: End | BaseException) -> None:
+        try:
+            self._finish_now(outcome)
+        except StopIteration as stop:  # a future cannot carry it, and would never end
+            raise RuntimeError("an on_commit function has raised StopIteration") from stop
 
     def _end_if_forked(self, error: BaseException | None) -> None:
         """Ends a forked process that leaves the block. Otherwise it would commit or roll back on the connection of its parent."""
-        if self._pools.forked:
+        if self.pools.forked:
             end_fork(error)
 
     # Calls of `ctx`.
@@ -125,16 +116,17 @@ class HandlerTransaction:
     def run(self, txn: Transaction[T]) -> T:
         """Runs a request of the handler as a part of this transaction."""
         self.check_inside()
-        if self._async:
+        if self.is_async:
             raise UsageError(
-                "ctx.submit() cannot be part of `async with ctx.transaction()`, which is open: use `await ctx.asubmit(...)`"
+                "a blocking request cannot be part of `async with ctx.transaction()`, which is open until the handler returns: "
+                "await its async version, such as ctx.asubmit(...)"
             )
         with self._lock:
             return run_now(self._request(txn))
 
     async def arun(self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
-        if not self._async:
+        if not self.is_async:
             return self.run(txn)
         async with self._turn:
             return await run_awaited(self._request(txn))
@@ -150,10 +142,15 @@ class HandlerTransaction:
         if self._checkpoint is not None:
             self._checkpoint = results.committable(text)
 
+    @property
+    def has_caller(self) -> bool:
+        """Whether the caller is inside the `with`."""
+        return _INSIDE.get() is self and not self.ended
+
     def check_inside(self) -> None:
         """Raises Refused unless the caller is inside the block. A rollback would silently undo the call of another thread or task."""
-        refuse_if_over(self._attempt, self._pools)
-        if not (self._takes_calls and _INSIDE.get() is self):
+        refuse_if_over(self._attempt, self.pools)
+        if not (self._takes_calls and (self.ended or self.has_caller)):
             raise Refused(
                 f"run {self._attempt.run.key}: another thread or task is entering, using or leaving ctx.transaction(), whose "
                 "rollback would undo this call: wait for that block to end, or make the call inside it. Threads that "
@@ -172,21 +169,30 @@ class HandlerTransaction:
         if self._checkpoint is not None and attempt.steps and attempt.step is None and not attempt.block:
             attempt.steps.note_effect(stores=True, by="portion")
         with TURN:
-            refuse_if_over(attempt, self._pools)
+            refuse_if_over(attempt, self.pools)
+            if attempt.block is not None and attempt.block.ended:
+                raise FinalRefusal(
+                    f"run {attempt.run.key} opens a second transaction block, but its first commits only when the handler or step "
+                    "returns: make them one block, or give each earlier block checkpoint=..."
+                )
             if attempt.block is not None:
                 raise Refused(
                     f"run {attempt.run.key} already has a ctx.transaction() open, and can have only one: pass its connection "
                     "along, and use connection.begin_nested() for a part that may fail"
                 )
+            if self._checkpoint is not None:
+                refuse_checkpoint_if_pending(attempt)
             attempt.block, self._before = self, (attempt.result, attempt.checkpoint, attempt.pending)
+            if self._checkpoint is not None:
+                attempt.pending = NOTHING
         self._connection, self._endings = None, ExitStack()
         try:
             yield from self._begin()
             yield from self._write_pending()
             self._takes_calls = True
             _INSIDE.set(self)
-            if attempt.joins_block and not self._async:
-                self._after_commit = attempt.joins_block()
+            if attempt.joins_block and not self.is_async:
+                attempt.joins_block(self._endings)
         except BaseException as error:
             yield from self._close(error)
             raise
@@ -199,7 +205,8 @@ class HandlerTransaction:
             return None
         if not self._raw:
             return self._connection
-        return (self._connection.sync_connection if self._async else self._connection).connection.driver_connection
+        (driver := self._driver()).savepoints = self.savepoints
+        return driver
 
     def _write_pending(self) -> Work[None]:
         """Executes the statements that `ctx.write` has recorded, at the start and at the end of the block.
@@ -210,87 +217,124 @@ class HandlerTransaction:
             self._attempt.pending = of_jobs([*pending.jobs], {**pending.known}) or NOTHING
             yield self._execute([pending.writes])
 
-    def _close(self, error: BaseException | None) -> Work[None]:
-        """Completes the run and commits. Rolls back if the handler or the store has raised an error."""
-        attempt, last, committed = self._attempt, self._checkpoint is None, False
+    def _mark(self) -> Callable[[], None]:
+        """Returns a function that undoes the calls of `ctx` from now on."""
+        attempt = self._attempt
+        values, extent = (attempt.result, attempt.checkpoint, self._checkpoint), attempt.pending.extent
+
+        def undo() -> None:
+            if self._takes_calls:
+                attempt.result, attempt.checkpoint, self._checkpoint = values
+                attempt.pending = attempt.pending.up_to(extent)
+
+        return undo
+
+    def _leave(self, error: BaseException | None) -> Work[None]:
+        """The end of the `with`."""
+        attempt = self._attempt
+        if error is not None:
+            return (yield from self._close(error))
+        try:
+            yield self._prepare(to_end=True)
+            if self._checkpoint is None:
+                yield from self._write_pending()  # so the handler gets the errors of these statements
+                with TURN:
+                    if attempt.over or attempt.completed or attempt.lost:  # nobody would call `finish`
+                        refuse_if_over(attempt, self.pools)
+                    self._wait_for_return()
+                return None
+        except BaseException as raised:
+            yield from self._close(raised)
+            raise
+        return (yield from self._close(attempt.end("checkpoint", result=self._checkpoint, waits=True)))
+
+    def _wait_for_return(self) -> None:
+        self.ended, driver = True, self._driver()
+        self._socket = driver.fileno() if hasattr(driver, "fileno") and not driver.closed else None
+        WATCH.get().add(self._linger)
+
+    def _linger(self) -> None:
+        """Fails the attempt, from another thread. On Postgres it also frees the locks, for which nothing else has a time limit."""
+        with TURN:
+            if not self._takes_calls:
+                return
+            self._attempt.lingered = time.monotonic()
+            if self._socket is not None:
+                with suppress(OSError):
+                    Borrowed(fileno=self._socket).shutdown(socket.SHUT_RDWR)
+        log.error("run %s: %s", self._attempt.run.key, LINGERED)
+
+    def _close(self, outcome: End | BaseException) -> Work[None]:
+        """Commits together with an `End`. Rolls back if the handler or the store has raised an error."""
+        attempt, committed = self._attempt, False
+        end, error = (outcome, None) if isinstance(outcome, End) else (None, outcome)
+        last = end is not None and end.kind != "checkpoint"
+        WATCH.get().since.pop(self._linger, None)
         try:
             with self._outages(error):
                 try:
-                    if error is None:
-                        yield from self._complete()
+                    if end is not None:
+                        yield from self._complete(end)
                 except BaseException as raised:
                     error = raised
                     raise
                 finally:
                     self._takes_calls = False
-                    if not attempt.completed:  # a step can end while one of its threads still has a block open
-                        attempt.commit = "sent" if last and error is None else "none"
+                    if last and error is None:
+                        attempt.commit = "sent"
                     details = (None, None, None) if error is None else (type(error), error, error.__traceback__)
                     if self._connection is not None:
                         yield self._in_sync(lambda _: self._endings.__exit__(*details))
             committed = error is None
-            if committed and self._after_commit:
-                self._after_commit()
         except BaseException as raised:
-            attempt.in_doubt = not last and error is None and not _is_refusal(raised)
-            if attempt.commit == "sent" and _is_refusal(raised):
-                attempt.commit = "none"
+            if error is None and _is_refusal(raised):
+                attempt.commit = "none" if last else attempt.commit
+            elif error is None and not last:
+                attempt.in_doubt = True
             raise
         finally:
-            if not committed:
-                attempt.result, attempt.checkpoint, attempt.pending = self._before
-            elif last:
-                attempt.commit, attempt.pending = "confirmed", NOTHING
-            else:
-                attempt.acted |= attempt.step is None
-            attempt.block = None
+            self._record_end(end if committed else None)
+        if committed:
+            self._committed()
 
-    def _complete(self) -> Work[None]:
-        attempt, store = self._attempt, self._pools.store
-        # The fence of an attempt that has its outcome stays valid while other runs wait for its code (`held_ends.py`).
-        if attempt.over or attempt.ownership == "released" or (attempt.step is not None and attempt.completed):
-            refuse_if_over(attempt, self._pools)
-        yield self._prepare(to_end=True)
+    def _complete(self, end: End) -> Work[None]:
+        attempt, store = self._attempt, self.pools.store
+        with TURN:
+            # The fence of an attempt that has its outcome stays valid while other runs wait for its code (`held_ends.py`).
+            if attempt.over or attempt.ownership == "released" or attempt.completed or attempt.lingered:
+                refuse_if_over(attempt, self.pools)
+        if self.ended:  # the code after the block may have used the connection
+            yield self._prepare(to_end=True)
         self._takes_calls = False
         yield from self._write_pending()
         if attempt.step is None and attempt.steps:
             attempt.steps.before_effect()
-        if attempt.step is not None and self._checkpoint is None:
-            settle = store.settle([end := attempt.step_end])
-        elif attempt.step is not None:
-            self._warn_of_portion()
-            attempt.checkpoint, end = self._checkpoint, attempt.end("checkpoint")
-            settle = attempt.keep_checkpoint(self._checkpoint)
-        elif self._checkpoint is None and attempt.provisional is not None:
-            end = attempt.end("succeeded")  # so its jobs are stored
-            settle = store.settle([attempt.end("checkpoint", result=attempt.provisional(), waits=True)])
-        elif self._checkpoint is None:
-            attempt.result_stored, end = attempt.result is not None, success(attempt)
-            settle = store.settle([end := end._replace(goes_on=True, waits=True)])
-        else:
-            self._warn_of_portion()
-            attempt.checkpoint = self._checkpoint
-            settle = store.settle([end := attempt.end("checkpoint", result=self._checkpoint, waits=True)])
+        of_step = attempt.step is not None and end.kind == "checkpoint"
+        settle = cast("Any", attempt).keep_checkpoint(end.result) if of_step else store.settle([end])
         runs = [(end, attempt.pending)]
         if (yield from hand_over(store, runs, lambda _: self.drive(settle), self._execute, self.drive)):
             raise superseded(attempt)
 
-    def _warn_of_portion(self) -> None:
-        """Warns if a block with a checkpoint has writes that the next attempt may repeat, or jobs that it may lose.
+    def _record_end(self, committed: End | None) -> None:
+        attempt = self._attempt
+        if committed is None:
+            attempt.result, attempt.checkpoint, attempt.pending = self._before
+        elif committed.kind == "checkpoint":
+            attempt.checkpoint = committed.result
+            attempt.pending = NOTHING if self._checkpoint is None else self._before[2]
+            attempt.acted |= attempt.step is None
+        else:
+            attempt.stored_end, attempt.commit, attempt.pending = committed, "confirmed", NOTHING
+        attempt.block = None
 
-        This is only a warning, because Rota cannot know which calls the next attempt repeats.
-        """
-        attempt, (*_, before) = self._attempt, self._before
-        for doubt, found in ((_DOUBLED, before.writes), (_LOST, attempt.pending.jobs[len(before.jobs) :])):
-            if found and doubt not in attempt.warned:
-                attempt.warned += (doubt,)
-                log.warning("run %s of handler %s: %s", attempt.run.key, attempt.handler.name, doubt)
+    def _committed(self) -> None:
+        """A hook for subclasses. It is called after the commit, when the attempt has recorded it."""
 
     # The connection. In `async with`, the methods return awaitables.
 
     def _begin(self) -> Work[None]:
         """Sets `_connection`, begins a transaction on it, and adds what ends that to `_endings`."""
-        engine: Any = self._pools.async_engine if self._async else self._pools.engine
+        engine: Any = self.pools.async_engine if self.is_async else self.pools.engine
         from rota.workers.commits.transaction_guard import Guard  # noqa: PLC0415 - the engine has imported it
         from sqlalchemy import exc  # noqa: PLC0415 - as above
 
@@ -298,24 +342,29 @@ class HandlerTransaction:
             raise UsageError(
                 f"ctx.transaction(raw=True) needs Postgres, but the store is {engine.dialect.name}: leave out `raw`"
             )
-        line, connect = self._pools.line_of(engine), partial(self._aconnect if self._async else self._connect, engine)
+        line, connect = self.pools.line_of(engine), partial(self._aconnect if self.is_async else self._connect, engine)
         try:
-            self._connection = yield from line.take_turn(self._attempt, connect, awaited=self._async)
+            self._connection = yield from line.take_turn(self._attempt, connect, awaited=self.is_async)
         except exc.TimeoutError as error:  # a full pool is not the handler's fault
             raise Unreachable(
                 "other runs of this worker kept all its connections for ctx.transaction() for 30 s: shorten their "
                 "transactions, or use more workers with a lower ROTA_CONCURRENCY"
             ) from error
-        with self._pools.store.outages():
-            self._guard: Guard = yield self._in_sync(lambda connection: Guard(connection, self._pools.store))
+        with self.pools.store.outages():
+            self._guard: Guard = yield self._in_sync(
+                lambda connection: Guard(connection, self.pools.store, self.savepoints)
+            )
         self._endings.push(lambda _, error, __: self._guard.end(error))
 
+    def _driver(self) -> Any:
+        return (self._connection.sync_connection if self.is_async else self._connection).connection.driver_connection
+
     def _connect(self, engine: Any) -> Any:
-        with self._pools.store.outages():
+        with self.pools.store.outages():
             return engine.connect()
 
     async def _aconnect(self, engine: Any) -> Any:
-        with self._pools.store.outages():
+        with self.pools.store.outages():
             return await engine.connect()
 
     def _prepare(self, *, to_end: bool) -> Any:
@@ -323,19 +372,19 @@ class HandlerTransaction:
         return self._in_sync(lambda _: self._guard.flush() if to_end else self._guard.before_submit())
 
     def drive(self, txn: Transaction[Any]) -> Any:
-        store = self._pools.store
-        return (store.adrive if self._async else store.drive)(self._connection, txn)
+        store = self.pools.store
+        return (store.adrive if self.is_async else store.drive)(self._connection, txn)
 
     def _execute(self, runs: list[list[Write]]) -> Any:
         return self._in_sync(lambda connection: execute_in_order(connection, *runs))
 
     def _outages(self, error: BaseException | None) -> AbstractContextManager[None]:
         """Raises Unreachable if an outage has caused the handler's `error`, or an error in the block."""
-        return self._pools.store.outages(self._connection, error)
+        return self.pools.store.outages(self._connection, error)
 
     def _in_sync(self, call: Callable[[Any], Any]) -> Any:
         """Calls a function with the synchronous side of the connection."""
-        return self._connection.run_sync(call) if self._async else call(self._connection)
+        return self._connection.run_sync(call) if self.is_async else call(self._connection)
 
 
 def _is_refusal(error: BaseException) -> bool:
@@ -358,17 +407,36 @@ def refuse_if_over(attempt: Attempt, pools: Pools) -> None:
         )
     if attempt.halt and not attempt.over:
         raise Suspend
-    if attempt.completed:
-        raise Refused(f"run {attempt.run.key} was already completed by an earlier transaction: {ONE_BLOCK}")
+    if attempt.lingered:
+        raise FinalRefusal(LINGERED)
     if attempt.lost:
         raise superseded(attempt)
-    if attempt.over:
+    if attempt.over or attempt.completed or attempt.closed:
         raise Refused(
             f"the handler of run {attempt.run.key} has ended, so this call cannot commit with it: "
-            "let the handler wait for its threads and tasks"
+            f"{attempt.closed or 'let the handler wait for its threads and tasks'}"
         )
     if attempt.in_doubt:
         raise unsure(attempt)
+
+
+def use_checkpoint(attempt: Attempt) -> int:
+    """Notes that the handler's path may depend on its checkpoint from here on. Returns how many jobs were pending before that."""
+    if attempt.early_jobs is None:
+        attempt.early_jobs = len(attempt.pending.jobs)
+    return attempt.early_jobs
+
+
+def refuse_checkpoint_if_pending(attempt: Attempt) -> None:
+    """Refuses a checkpoint while calls are pending, because Rota cannot know whether a later attempt would repeat or skip them.
+
+    Each attempt records the jobs that come before its first use of the checkpoint. So those can wait for the completion.
+    """
+    if len(attempt.pending.jobs) > use_checkpoint(attempt) or attempt.pending.writes:
+        raise FinalRefusal(
+            f"run {attempt.run.key} stores a checkpoint while a ctx.write, ctx.follow or ctx.add_members is pending, which a retry "
+            "would repeat or skip: move that call into `with ctx.transaction(checkpoint=...)`, or below the last checkpoint"
+        )
 
 
 def superseded(attempt: Attempt) -> Superseded:

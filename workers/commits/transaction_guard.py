@@ -16,6 +16,7 @@ from rota.workers.commits.orm_sessions import Sessions
 
 if TYPE_CHECKING:
     from rota.sched.store.protocol import Store
+    from rota.workers.commits.savepoints import Savepoints
 
 _GUARDS: dict[sa.Connection, Guard] = {}
 
@@ -23,8 +24,8 @@ _GUARDS: dict[sa.Connection, Guard] = {}
 class Guard:
     """An open transaction of a handler."""
 
-    def __init__(self, connection: sa.Connection, store: Store) -> None:
-        self._connection = connection
+    def __init__(self, connection: sa.Connection, store: Store, savepoints: Savepoints) -> None:
+        self._connection, self.savepoints = connection, savepoints
         self._seal = ExitStack()
         self._ended: str | None = None
         """The call with which the handler tried to end the transaction. The guard rolled the transaction back at that point."""
@@ -35,7 +36,7 @@ class Guard:
             connection.invalidate()
             connection.close()
             raise
-        self._sessions = Sessions(connection)
+        self._sessions = Sessions(connection, savepoints.mark)
         _GUARDS[connection] = self
 
     def flush(self) -> None:
@@ -85,6 +86,12 @@ def watch(engine: sa.Engine) -> None:
     """Makes a `Guard` notice when a handler commits or rolls back on a connection of this engine."""
     sa.event.listen(engine, "commit", _commit)
     sa.event.listen(engine, "rollback", _rollback)
+    sa.event.listen(engine, "before_cursor_execute", _execute)
+
+
+def _execute(connection: sa.Connection, _cursor: object, statement: str, *_: object) -> None:
+    if guard := _GUARDS.get(connection):
+        guard.savepoints.note(statement)
 
 
 def _commit(connection: sa.Connection) -> None:

@@ -21,10 +21,11 @@ from rota.sched.broker.work import Work
 from rota.sched.client import default
 from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.store.shared_links import PerProcess
+from rota.sched.store.transaction import run_now
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import MOST_TRANSACTIONS, Pools
-from rota.workers.held_ends import outlast_here
+from rota.workers.commits.left_code import outlast
 from rota.workers.hosted.line import Described, decode, encode
 from rota.workers.running.context import RunContext
 from rota.workers.runtime.forks import close_in_forks
@@ -158,7 +159,7 @@ def execute(attempt: Attempt) -> End:
         # Also after a return: a leftover thread may submit only while the attempt holds its run.
         attempt.phase = "raised"
         here.reporting.discard(attempt)
-    outlast_here(attempt, here.pools, failed=error is not None)
+    run_now(outlast(attempt, here.pools, failed=error is not None))
     if here.pools.most:
         here.tend()
     return end_of(attempt, value, error)

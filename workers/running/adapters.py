@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rota.workers.attempts import results
+from rota.sched.handlers.exceptions import Suspend
+from rota.sched.store.transaction import run_now
 from rota.workers.attempts.handover import NOTHING
-from rota.workers.attempts.judge_attempt import judge, success
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits.ended_blocks import roll_back
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
+    from contextlib import ExitStack
 
     from rota.sched.store.transaction import Transaction
     from rota.workers.attempts.attempt import Attempt
@@ -26,57 +28,47 @@ class AdaptedRun:
         self.attempt: Attempt = ctx._attempt  # noqa: SLF001 - users must not see these on their `ctx`
         self._ctx = ctx
         self.pools: Pools = ctx._pools  # noqa: SLF001
+        self.thread: int = ctx._thread  # noqa: SLF001
         self.before_block: Callable[[], None] = ctx._read_notes  # noqa: SLF001
 
     def request(self, txn: Transaction[T]) -> T:
         """Runs a transaction of the store, separately from any transaction that the handler has open."""
         return self.pools.run(txn)
 
-    def why_not_storable(self, value: Any) -> str | None:
-        """The reason why `value` cannot be the run's result, or None if it can."""
-        return results.stored(self.attempt.handler.returns, value)[1]
-
     def ends_run(self, error: BaseException) -> bool:
         """Whether no further attempt would follow if the handler raised `error` now."""
-        return judge(self.attempt, None, error, 0.5).kind in {"dead", "cancelled", "completed"}
+        return judge(self.attempt, None, error, 0.5).kind in {"dead", "cancelled"}
 
-    def defer_completion(self, checkpoint: Callable[[], str]) -> None:
-        """Makes the handler's transaction commit this checkpoint instead of completing the run.
-
-        The adapter can then finish its own work before the run counts as succeeded.
-        """
-        self.attempt.provisional = checkpoint
-
-    def join_blocks(self, submit: Callable[[], Callable[[], None]]) -> None:
-        """Makes each sync block of the handler begin with a call of `submit`, and call its result after the commit."""
+    def join_blocks(self, submit: Callable[[ExitStack], None]) -> None:
+        """Makes each sync block of the handler begin with a call of `submit` (`Attempt.joins_block`)."""
         self.attempt.joins_block = submit
 
-    def reopen(self) -> None:
-        """Marks the run as not completed, because the handler's transaction has committed only a checkpoint.
+    def commit(self, checkpoint: str, first: Callable[[], None]) -> None:
+        """Commits the handler's ended block, its pending writes and the requests of `first`, together with a checkpoint.
 
-        The worker then still stores the run's outcome. Call this after `defer_completion`.
+        The run is not completed, so the adapter can still finish its own work, in this attempt or the next.
         """
-        if self.attempt.completed:
-            self.attempt.commit = "sent"
-
-    @contextmanager
-    def own_transaction(self) -> Iterator[None]:
-        """Opens a transaction for the adapter's own jobs, even after the handler's. Call this after `defer_completion`.
-
-        It commits a new checkpoint, but does not change whether the handler counts as having committed.
-        """
-        before, self.attempt.commit = self.attempt.commit, "none"
+        attempt = self.attempt
+        closed, attempt.closed = attempt.closed, None
         try:
-            with self._ctx.transaction():
-                yield
+            if attempt.block is None:
+                with self._ctx.transaction():
+                    pass
+            block: Any = attempt.block
+            try:
+                first()
+            except BaseException as error:
+                block.finish(error, awaited=False)
+                raise
+            block.finish(attempt.end("checkpoint", result=checkpoint, waits=True), awaited=False)
         finally:
-            self.attempt.commit = before
+            attempt.closed = closed
 
-    def complete(self) -> None:
-        """Stores the success of a run whose completion was deferred."""
-        self.request(self.pools.store.settle([success(self.attempt)._replace(goes_on=True, waits=True)]))
-        self.attempt.commit = "confirmed"
+    def roll_back(self, error: BaseException) -> None:
+        """Rolls back the handler's ended block, as the worker would if the handler raised `error` now."""
+        run_now(roll_back(self.attempt, error, awaited=False))
 
-    def discard_pending(self) -> None:
-        """Discards what the handler has recorded with `ctx.write` and `ctx.follow`."""
-        self.attempt.pending = NOTHING
+    def close(self, remedy: str) -> None:
+        """Discards what the handler has not committed, and refuses its further writes and blocks."""
+        self.roll_back(Suspend())
+        self.attempt.pending, self.attempt.closed = NOTHING, remedy

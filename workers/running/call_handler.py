@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import decimal
 import sys
-from asyncio import BaseEventLoop, CancelledError
+from asyncio import BaseEventLoop, CancelledError, to_thread
 from contextlib import AsyncExitStack, ExitStack
 from contextvars import Context as Variables
 from contextvars import ContextVar, copy_context
+from functools import partial
 from inspect import CORO_CREATED, getcoroutinestate
 from types import CoroutineType
 from typing import TYPE_CHECKING, Any, cast
@@ -24,6 +25,9 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, NoRetry, Snooze, Suspend
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
+from rota.sched.store.transaction import run_awaited, run_now
+from rota.workers.attempts.judge_attempt import verdict_in
+from rota.workers.commits.ended_blocks import conclude, roll_back
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
 from rota.workers.runtime.left_tasks import cancel_tasks, count_left
 from rota.workers.runtime.run_threads import RunThread
@@ -88,14 +92,9 @@ def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
         INHERITANCE.set(inherited)  # the variables are this run's own
     try:
         if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
-            return _invoke(ctx, attempt, arguments)
-        with ExitStack() as stack:
-            stack.enter_context(RunThread().for_asgiref())
-            stack.enter_context(_span(ctx, attempt))
-            for hook in handler.hooks:
-                stack.enter_context(hook(ctx))
-            stack.callback(IN_HOOK.set, True)
-            return _invoke(ctx, attempt, arguments)
+            return _concluded(attempt, partial(_invoke, ctx, attempt, arguments))
+        with RunThread().for_asgiref(), _span(ctx, attempt):
+            return _concluded(attempt, partial(_in_hooks, ctx, attempt, arguments))
     finally:
         CURRENT.reset(before)
 
@@ -104,17 +103,69 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
     handler, before = attempt.handler, CURRENT.set(ctx)
     if (inherited := attempt.inheritance) is not INHERITANCE.get():
         INHERITANCE.set(inherited)  # the variables are this run's own
+    attempt.awaited = True
     try:
         if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
-            return await _ainvoke(attempt, handler.invoke, ctx, arguments)
-        async with AsyncExitStack() as stack:
-            stack.enter_context(_thread().for_asgiref())
-            stack.enter_context(_span(ctx, attempt))
-            await enter(stack, handler.hooks, ctx)
-            stack.callback(IN_HOOK.set, True)
-            return await _ainvoke(attempt, handler.invoke, ctx, arguments)
+            return await _aconcluded(attempt, _ainvoke(attempt, handler.invoke, ctx, arguments))
+        with _thread().for_asgiref(), _span(ctx, attempt):
+            return await _aconcluded(attempt, _in_async_hooks(ctx, attempt, arguments))
     finally:
         CURRENT.reset(before)
+
+
+def _in_hooks(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
+    with ExitStack() as stack:
+        for hook in attempt.handler.hooks:
+            stack.enter_context(hook(ctx))
+        stack.callback(IN_HOOK.set, True)
+        return _invoke(ctx, attempt, arguments)
+
+
+async def _in_async_hooks(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
+    async with AsyncExitStack() as stack:
+        await enter(stack, attempt.handler.hooks, ctx)
+        stack.callback(IN_HOOK.set, True)
+        return await _ainvoke(attempt, attempt.handler.invoke, ctx, arguments)
+
+
+def _concluded(attempt: Attempt, invoke: Callable[[], Any]) -> Any:
+    """Calls the handler, and then ends the block that it has left open."""
+    try:
+        value = invoke()
+    except BaseException as error:
+        _conclude(attempt, None, error)
+        if snoozes := _snoozes(attempt, error):
+            snoozes()
+        raise
+    if attempt.block:
+        _conclude(attempt, value, None)
+    return value
+
+
+def _conclude(attempt: Attempt, value: Any, error: BaseException | None) -> None:
+    if attempt.block and attempt.block.ended and attempt.block.is_async:  # the handler has returned a coroutine
+        _WAIT.get()(attempt, run_awaited(conclude(attempt, value, error, awaited=True)))
+    else:
+        run_now(conclude(attempt, value, error, awaited=False))
+
+
+async def _aconcluded(attempt: Attempt, invoked: Coroutine[Any, Any, Any]) -> Any:
+    try:
+        value = await invoked
+    except BaseException as error:
+        await run_awaited(conclude(attempt, None, error, awaited=True))
+        if snoozes := _snoozes(attempt, error):
+            await to_thread(snoozes)
+        raise
+    if attempt.block:
+        await run_awaited(conclude(attempt, value, None, awaited=True))
+    return value
+
+
+def _snoozes(attempt: Attempt, error: BaseException) -> Callable[[], None] | None:
+    """The request to make before a snooze. A polling handler means each of its submits, so the next attempt repeats them."""
+    asks = isinstance(verdict_in(error), Snooze) and not (attempt.halt or attempt.handler.hosted)
+    return cast("Any", CURRENT.get())._snoozes if asks else None  # noqa: SLF001 - it is no part of `Context`
 
 
 def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
@@ -124,6 +175,7 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     except BaseException as error:
         _failed(attempt, depth, error)
         _count_left(attempt, error)
+        run_now(roll_back(attempt, error, awaited=False))  # before the hooks, whose writes may use the same connection
         raise
     _keep_forks_in(depth)
     if type(value) not in lazy_results.PLAIN:
@@ -171,6 +223,7 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
             await branches.finish()
         _count_left(attempt, None if woken else error)
         cancel_tasks(attempt)
+        await run_awaited(roll_back(attempt, error, awaited=True))
         if woken:
             raise Suspend from None
         raise
@@ -187,6 +240,7 @@ async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> 
 
 
 async def _continue_in_loop(attempt: Attempt, value: Any) -> Any:
+    attempt.awaited = True
     with _thread().for_asgiref():
         return await _ainvoke(attempt, lambda: value)
 

@@ -7,6 +7,7 @@ import math
 import sys
 import threading
 import time
+from contextlib import contextmanager, nullcontext
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -15,7 +16,9 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.ids import new_job_id
 from rota.sched.base.storable import clean
+from rota.sched.client import default
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.inheritance import INHERITANCE
@@ -23,15 +26,24 @@ from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
 from rota.sched.store.common.needs import waiters
 from rota.sched.store.common.needs.submit import keeping_needs
+from rota.sched.store.common.run_receipts import Receipts, signal_once, submit_once
 from rota.sched.store.common.steps import with_signals
-from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs, undone_if_refused
+from rota.sched.store.common.submit import in_batches, undone_if_refused
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers.attempts import results
 from rota.workers.attempts.handover import MOST_WRITES
 from rota.workers.commits import writes
-from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
+from rota.workers.commits.transaction import (
+    TURN,
+    HandlerTransaction,
+    refuse_checkpoint_if_pending,
+    refuse_if_over,
+    superseded,
+    use_checkpoint,
+)
 from rota.workers.running import call_handler
+from rota.workers.running.repeats import Repeats, call_of
 from rota.workers.steps import log, step_calls, step_waits
 from rota.workers.steps.step_failures import StepStoppedError, current_task, handled_here, own_exception
 from rota.workers.steps.step_state import IN_STEP
@@ -40,6 +52,7 @@ from rota.workers.steps.tasks.branches import in_branch
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+    from contextlib import AbstractContextManager
     from typing import Unpack
 
     import sqlalchemy as sa
@@ -50,9 +63,11 @@ if TYPE_CHECKING:
     from rota.sched.model.needs import BatchMember
     from rota.sched.model.policy import Duration
     from rota.sched.model.request import Options, Submittable
+    from rota.sched.model.steps import Signalled
     from rota.sched.store.common.needs.waiters import Place
+    from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Steps, Transaction, Work
-    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.attempts.attempt import Attempt, Block
     from rota.workers.attempts.handover import Pending
     from rota.workers.commits.connection_pools import Pools
 
@@ -75,6 +90,7 @@ class RunContext:
     """
 
     _own_steps: RunSteps | None = None
+    _own_repeats: Repeats | None = None
     _progress: str | None = None
     _gave_up: tuple[bool, ...] = ()
 
@@ -155,7 +171,13 @@ class RunContext:
     def cancelled(self) -> bool:
         late = time.monotonic() > self._limit
         expired = self._trust is not None and not self._trust.valid
-        return self._whole.cancelled or self._whole.ownership == "released" or late or expired
+        return (
+            self._whole.cancelled
+            or self._whole.ownership == "released"
+            or bool(self._whole.lingered)
+            or late
+            or expired
+        )
 
     def write(self, statement: str | sa.Executable, parameters: Parameters = None) -> None:
         if isinstance(statement, str):
@@ -265,7 +287,9 @@ class RunContext:
                 return
 
     def _members(self, after: Place | None) -> Transaction[tuple[list[BatchMember], Place | None]]:
-        return waiters.members(keeping_needs(self._pools.store), self.job_id, after)
+        store, handlers = keeping_needs(self._pools.store), getattr(self.app, "handlers", {})
+        typed = {name: each.returns for name, each in handlers.items() if not each.returns.is_plain}
+        return waiters.members(store, self.job_id, after, typed=typed)
 
     def _request(self, txn: Transaction[T], *, awaited: bool) -> Work[T]:
         """Runs a transaction of the store, separately from any `ctx.transaction()` that is open."""
@@ -299,7 +323,10 @@ class RunContext:
         if (step := self._attempt.step) is not None:
             why = f"ctx.result is inside step {step!r}, which a resume skips: return the value from the step"
             raise self._steps.refuse(NoRetry(why))
-        results.check(self._attempt.handler.returns, value)
+        try:
+            results.stored(self._attempt.handler.returns, value)
+        except NoRetry as error:
+            raise UsageError(f"ctx.result got {quoted(value)}, but {error}") from None
         self._attempt.result = (value,)
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
@@ -330,25 +357,66 @@ class RunContext:
 
     def _submit(self, jobs: Sequence[NewJob], *, awaited: bool) -> Work[list[JobRef]]:
         """Stores jobs: all or none in the open transaction, and otherwise batch by batch."""
-        block, refs = self._attempt.block, []
-        if (own := block is None) and self._attempt.pending.writes:
+        refs: list[JobRef] = []
+        joined = self._attempt.block or default.open_transaction(self)
+        with self._submitting(self._pools.store, jobs, joined) as request:
+            if joined is None:
+                for batch in in_batches(jobs):
+                    refs += yield from self._request(self._fenced(request(batch)), awaited=awaited)
+            elif jobs:
+                txn = request(jobs, own_transaction=False)
+                refs = yield joined.arun(txn) if awaited else joined.run(txn)
+        return [ref.typed(job.returns) for ref, job in zip(refs, jobs, strict=True)]
+
+    def _block_on(self, store: Store) -> Block | None:
+        """The open block that the requests of a `Client` join, as those of `ctx` do."""
+        return block if (block := self._attempt.block) and default.is_store_of(self, store, self._pools.store) else None
+
+    @contextmanager
+    def _submitting(
+        self, store: Store, jobs: Sequence[NewJob], connection: object | None
+    ) -> Iterator[Callable[..., Transaction[list[JobRef]]]]:
+        """Surrounds each submit of the handler, through `ctx` or any `Client`. Returns a function that makes the request for a batch."""
+        attempt, in_block = self._attempt, self._is_of_block(connection)
+        own = in_block or (connection is None and default.is_store_of(self, store, self._pools.store))
+        if own and not in_block and attempt.pending.writes and not attempt.over:
             raise Refused(
-                f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
+                f"the job would be stored before the pending writes of run {attempt.run.key}: "
                 "use ctx.follow, which stores it together with them, or submit it first"
             )
-        self._note_submit(block and block.connection)
-        self._note_effect(block and block.connection)
+        self._note_submit(connection)
+        self._note_effect(connection)
         self._note_successors(jobs)
-        store = self._pools.store
-        for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
-            txn = all_or_none(submit_jobs(store, batch, own_transaction=own))
-            txn = with_signals(store, txn, [(self._whole.run.key, job) for job in batch], self.fence)
-            if block is None:
-                refs += yield from self._request(self._fenced(txn), awaited=awaited)
-            else:
-                txn = undone_if_refused(txn) if len(jobs) > 1 or jobs[0].needs else txn
-                refs += yield block.arun(txn) if awaited else block.run(txn)
-        return refs
+        calls = {job.id: call_of(job) for job in jobs if not (in_block or job.is_idempotent)}
+        with self._numbered(store, calls) as receipts:
+
+            def request(batch: Sequence[NewJob], **how: bool) -> Transaction[list[JobRef]]:
+                txn = submit_once(store, batch, receipts, **how)
+                txn = with_signals(store, txn, [(attempt.run.key, job) for job in batch], self.fence) if own else txn
+                return undone_if_refused(txn) if in_block and (len(batch) > 1 or batch[0].needs) else txn
+
+            yield request
+
+    @contextmanager
+    def _signalling(
+        self, store: Store, send: Transaction[Signalled], call: object, connection: object | None
+    ) -> Iterator[Transaction[Signalled]]:
+        """Surrounds each signal without a key. Returns the request to send instead."""
+        with self._numbered(store, {} if self._is_of_block(connection) else {new_job_id(): call}) as receipts:
+            yield signal_once(store, send, receipts)
+
+    def _numbered(self, store: Store, calls: Mapping[str, object]) -> AbstractContextManager[Receipts | None]:
+        """A block needs no receipts, because it commits only once. A task that has outlived the attempt may serve other runs."""
+        return self._repeats.numbered(self._attempt, store, calls) if calls and not self._whole.over else nullcontext()
+
+    @property
+    def _repeats(self) -> Repeats:
+        with TURN:
+            self._own_repeats = self._own_repeats or Repeats()
+        return self._own_repeats
+
+    def _snoozes(self) -> None:
+        self._repeats.start_afresh(self._whole, self._pools)
 
     def _note_successors(self, jobs: Sequence[NewJob]) -> None:
         if jobs and self._own_steps:
@@ -415,7 +483,7 @@ class RunContext:
             return False
         from rota.sched.store.common.wrong_connection import driver_of  # noqa: PLC0415 - it loads SQLAlchemy
 
-        return driver_of(connection) is driver_of(block.connection)
+        return connection is block or driver_of(connection) is driver_of(block.connection)
 
     def _join_steps(self, *, last: bool = False) -> None:
         """Lets the effects of an `except` block count as outside the steps, even above the first step of a resume.
@@ -462,6 +530,7 @@ class RunContext:
 
     @property
     def last_checkpoint(self) -> Any:
+        use_checkpoint(self._attempt)
         return None if self._attempt.checkpoint is None else json.loads(self._attempt.checkpoint)
 
     def _checkpoint(self, value: Any, *, awaited: bool) -> Work[None]:
@@ -469,12 +538,8 @@ class RunContext:
         self._check_in_time()
         if block := attempt.block:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
             block.replace_checkpoint(text)
-        elif attempt.pending:
-            raise Refused(
-                f"the checkpoint would be stored before the pending writes and jobs of run {attempt.run.key}: commit writes with "
-                "ctx.transaction(checkpoint=...), and call ctx.follow and ctx.add_members after the last checkpoint"
-            )
         else:
+            refuse_checkpoint_if_pending(attempt)
             end = attempt.end("checkpoint", result=text, waits=True)
             settle = self._pools.store.settle([end]) if attempt.step is None else attempt.keep_checkpoint(text)
             if (yield from self._request(settle, awaited=awaited)):

@@ -142,6 +142,8 @@ class Executor:
         The store rejects later writes of these handlers. A new thread replaces each stuck one.
         """
         now = time.monotonic()
+        for attempt in [a for a in self._tasks if a.lingered and a not in self._cancelled_at]:
+            self.abandon(attempt)
         for attempt in [*self._called.copy(), *(a for a in self._tasks if not a.isolated)]:
             error = None if attempt.phase == "given_up" else self._overdue(attempt, now - PATIENCE)
             with self._giving_up:
@@ -160,7 +162,9 @@ class Executor:
         """Returns the error of an attempt that should have ended `before`. None if it still has time."""
         if attempt.timeout and attempt.started and attempt.started + attempt.timeout < before:
             return attempt.timed_out()
-        return asyncio.CancelledError() if self._cancelled_at.get(attempt, before) < before else None
+        return (
+            asyncio.CancelledError() if self._cancelled_at.get(attempt, attempt.lingered or before) < before else None
+        )
 
     def _where(self, attempt: Attempt) -> TracebackType | None:
         """Returns the place at which a handler is stuck."""

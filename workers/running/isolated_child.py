@@ -31,11 +31,12 @@ from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
 from rota.sched.store import open_store
+from rota.sched.store.transaction import run_now
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import IDLE_SECONDS, Pools
 from rota.workers.commits.group_commit import end_alone
-from rota.workers.held_ends import outlast_here
+from rota.workers.commits.left_code import outlast
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory
 from rota.workers.processes.worker_processes import begin_as_child
@@ -63,7 +64,7 @@ if TYPE_CHECKING:
 
 LENGTH = struct.Struct(">I")
 """The length of a JSON message in bytes, which precedes the message."""
-REPORTED = ("commit", "result_stored", "superseded", "progress", "renewed")
+REPORTED = ("commit", "lingered", "superseded", "progress", "renewed")
 """The fields of an attempt that are reported to the worker as soon as they change, because the process may die at any time."""
 
 
@@ -198,11 +199,11 @@ class _Child:
         error = attempt.handler_ended(error)
         jitter = CHANCE.random()
         end = judge(attempt, value, error, jitter, time.monotonic() - attempt.began)
-        outlast = partial(self._outlast, attempt, failed=error is not None)
+        wait_for_rest = partial(self._outlast, attempt, failed=error is not None)
         if attempt.handler.is_async:  # what it has left needs the loop
-            event_loop.run_in(self._loop, asyncio.to_thread(outlast))
+            event_loop.run_in(self._loop, asyncio.to_thread(wait_for_rest))
         else:
-            outlast()
+            wait_for_rest()
         end = end_alone(self._pools, attempt, end, jitter)
         attempt.report = None  # a thread that the handler left behind may still use the context
         release(error)
@@ -213,7 +214,7 @@ class _Child:
     def _outlast(self, attempt: Attempt, *, failed: bool) -> None:
         if works_for(attempt, failed=failed):
             self._send({"handler ended": True})
-            outlast_here(attempt, self._pools, failed=failed)
+            run_now(outlast(attempt, self._pools, failed=failed))
 
     def _call(self, attempt: Attempt) -> Any:
         value = RunContext(attempt, self._pools).invoke()  # no lease: a worker that is declared dead kills this process

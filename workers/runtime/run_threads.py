@@ -179,6 +179,11 @@ class RunThread(Executor):
         if sync := imported("asgiref.sync"):
             vars(sync.SyncToAsync.threadlocal).clear()
 
+    def free(self) -> None:
+        """Ends the reservation, from any thread."""
+        self.reserved = None
+        self._calls.put(_Call(lambda: None))
+
     def _help(self) -> None:
         self.serve()
         _close_django()

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import json
+import threading
 import time
 from contextlib import suppress
 from contextvars import copy_context
@@ -27,16 +28,17 @@ from rota.sched.store.transaction import run_now
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.commits.transaction import TURN, refuse_if_over
-from rota.workers.runtime.run_threads import SERVING
+from rota.workers.runtime.outlasting import outlasting
 from rota.workers.steps.step_failures import StepStoppedError
 from rota.workers.steps.step_state import IN_STEP, StepState
-from rota.workers.steps.tasks.branches import LOOK_SECONDS, outlasting
+from rota.workers.steps.tasks.branches import LOOK_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rota.sched.base.ids import RunKey
     from rota.sched.handlers.annotations import Conversion
+    from rota.sched.model.attempts import End
     from rota.sched.store.transaction import Steps as Statements
     from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempts.attempt import Commit, Halt
@@ -94,16 +96,14 @@ class StepAttempt:
     """An attempt as one step sees it. The attributes in `__slots__` are the step's own, and all others are the attempt's.
 
     awaited: the step ends in the event loop.
-    step_end: the report for the store with the step's result. It is set once the function has returned.
-    close_block: commits or rolls back the step's `ctx.transaction()`. That transaction stays open after the function
-        has exited its `with` block, so that it commits together with the step's result.
+    thread: the thread that calls the function.
     halt: set if Rota has refused a call inside the function, so that the step must not be stored.
     cancels: `Call.cancelled` at its begin.
     """
 
     __slots__ = (
-        *("awaited", "block", "call", "checkpoint", "close_block", "commit", "halt", "in_doubt", "pending", "pools"),
-        *("cancels", "step", "step_end", "steps", "whole"),
+        *("awaited", "block", "call", "checkpoint", "commit", "early_jobs", "halt", "in_doubt", "pending", "pools"),
+        *("cancels", "step", "stored_end", "steps", "thread", "whole"),
     )
 
     def __init__(self, steps: StepState, call: Call, checkpoint: str | None) -> None:
@@ -112,8 +112,8 @@ class StepAttempt:
         self.commit: Commit = "none"
         self.in_doubt = self.awaited = False
         self.block: Any = None
-        self.close_block: Any = None
-        self.step_end: Any = None
+        self.early_jobs: int | None = None
+        self.stored_end: End | None = None
         self.halt: Halt | None = None
 
     @property
@@ -133,25 +133,6 @@ class StepAttempt:
             return {} if (yield from keep.steps()) else {self.run.key: Standing(None)}
 
         return keep.with_steps(statements)
-
-    def close_later(self, close: Callable[[BaseException | None], None]) -> None:
-        """Takes over a sync transaction. An async step closes it in the thread that has opened it, if that still runs."""
-        if not self.awaited:
-            self.close_block = close
-            return
-        if thread := getattr(SERVING, "thread", None):
-            thread.reserved = self
-
-        def close_and_free(error: BaseException | None) -> None:
-            try:
-                close(error)
-            except StopIteration as stop:  # a future cannot carry it, and would never end
-                raise RuntimeError("an on_commit function has raised StopIteration") from stop
-            finally:
-                if thread:
-                    thread.reserved = None
-
-        self.close_block = partial(_in_thread, close_and_free, thread=thread)
 
     def perform(self, function: Function, *, awaited: bool) -> Work[str]:
         """Calls the function and commits. Returns the result as JSON text, or nothing if the store already had one.
@@ -179,7 +160,7 @@ class StepAttempt:
             return not self.call.settling
 
     def _perform(self, function: Function, invoke: Callable[[], Any], *, may_await: bool = False) -> Work[Any]:
-        began = time.monotonic()
+        began, self.thread = time.monotonic(), threading.get_ident()
         try:
             try:
                 value = invoke()
@@ -194,21 +175,21 @@ class StepAttempt:
                 raise
             self._refuse_strays(None)
             text = self._dumped(function, value)
-            if self.block is not None and self.close_block is None:
+            if self.block is not None and not self.block.ended:
                 self._refuse(
                     f"step {self.step!r} has returned while a ctx.transaction() was still open: leave it first"
                 )
             ended = time.monotonic()
             while not self._take_turn(ended):
                 yield (asyncio.sleep if self.awaited else time.sleep)(LOOK_SECONDS / 5)
-            self.step_end = self.steps.end_of(self.call, text, time.monotonic() - began)
+            end = self.steps.end_of(self.call, text, time.monotonic() - began)
         except BaseException as error:
             with TURN:
                 self.commit = "confirmed"  # so a thread that is still inside a block rolls it back
-            if self.close_block is not None and not isinstance(error, GeneratorExit):
-                yield self._close(error)
+            if self.block is not None and self.block.ended and not isinstance(error, GeneratorExit):
+                yield self.block.finish(error, awaited=self.awaited)
             raise
-        return text if (yield from self._commit()) else ""
+        return text if (yield from self._commit(end)) else ""
 
     def _take_turn(self, ended: float) -> bool:
         """Lets the commit begin. Returns False while a timeout or the winner of a race may be about to cancel the step."""
@@ -224,9 +205,6 @@ class StepAttempt:
             call.writes = writes
             self.steps.take_turn(call)
         return True
-
-    def _close(self, error: BaseException | None) -> Any:
-        return outlasting(self.close_block(error)) if self.awaited else self.close_block(error)
 
     def _refuse(self, why: str, cause: BaseException | None = None) -> None:
         error = NoRetry(why)
@@ -257,21 +235,22 @@ class StepAttempt:
             self._refuse(f"the result of step {self.step!r} cannot be stored: {error}", error)
             raise
 
-    def _commit(self) -> Work[bool]:
+    def _commit(self, end: End) -> Work[bool]:
         """Commits the step. Returns False if the store already had it.
 
         If the commit gets no answer, the attempt is marked `in_doubt`, and can store nothing more. Only the next
         attempt can know whether the step is stored.
         """
+        block = self.block
         try:
-            if self.close_block is not None:
-                yield self._close(None)
+            if block is not None:
+                yield block.finish(end, awaited=self.awaited)
                 return True
-            store = partial(self.pools.step_commits.store, self, self.step_end)
+            store = partial(self.pools.step_commits.store, self, end)
             new: bool = yield outlasting(_in_thread(store)) if self.awaited else store()
         except BaseException as error:
             self.whole.in_doubt |= self.in_doubt or self.commit == "sent"
-            if self.close_block and self.completed and isinstance(error, Exception):  # from Django's `on_commit`
+            if block and self.completed and isinstance(error, Exception):  # from Django's `on_commit`
                 self.steps.refuse(error)  # the step is stored, so the handler must not take it for failed
             raise
         return new
@@ -289,5 +268,5 @@ for _name in {*dir(Attempt)} - {*dir(StepAttempt)}:
         _share(_name)
 
 
-def _in_thread(function: Callable[..., Any], *args: Any, thread: Any = None) -> asyncio.Future[Any]:
-    return asyncio.get_running_loop().run_in_executor(thread, copy_context().run, function, *args)
+def _in_thread(function: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
+    return asyncio.get_running_loop().run_in_executor(None, copy_context().run, function, *args)

@@ -25,9 +25,10 @@ from rota.workers.attempts.attempt import FailedStep, Halt
 from rota.workers.attempts.judge_attempt import judge, off_path
 from rota.workers.commits.step_commits import StepCommits
 from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
+from rota.workers.runtime.outlasting import outlasting
 from rota.workers.steps.replay.step_doubts import Doubts
 from rota.workers.steps.step_failures import Failures
-from rota.workers.steps.tasks.branches import LOOK_SECONDS, outlasting
+from rota.workers.steps.tasks.branches import LOOK_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

@@ -310,7 +310,7 @@ class Steps(StepState):
             if outer is not None and outer.whole is attempt:
                 why = "it is inside another step: call it from the handler"
             elif attempt.block is not None:
-                why = "a ctx.transaction() is open: end it first, or open it inside the step's function"
+                why = "a ctx.transaction() is open until the handler returns: move it into a step's function, or below the last step"
             elif attempt.pending:
                 why = "a ctx.write or ctx.follow outside the steps is pending, which each resume would record again"
                 why += ": move it into a step, or below the last one"

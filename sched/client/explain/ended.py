@@ -148,8 +148,6 @@ def _ended(run: Row, status: StatusView, *, final: bool) -> Finding:
     if run["outcome"] != "succeeded":
         facts = say("ended_because" if run["reason"] else "ended", run=run)
         return Finding(run["outcome"], facts + (say("discarded") if run["outcome"] == "discarded" else ()) + end)
-    if run.get("late_result") == "pending":
-        return Finding("succeeded", say("committed", run=run), do("show", target=run_id(run)))
     facts = say("succeeded", run=run, took=(run["begun_at"], run["ended_at"]))
     if run.get("errors"):
         facts += say("last_attempt")

@@ -171,7 +171,6 @@ FACTS = {
     "ended_because": "{run:The} ended at {run[ended_at]:time}: {run[reason]}.",
     "discarded": "A discarded run cannot be redriven.",
     "last_run": "No other run is planned.",
-    "committed": "{run:The} has committed at {run[ended_at]:time}, but its handler is still working.",
     "succeeded": "{run:The} began at {run[begun_at]:time} and took {took:span}.",
     "last_attempt": "That counts only its last attempt or resume.",
     "late_restarted": "It was due at {run[due_at]:time}, and had to start again: `rota show {run:id}` says why.",

@@ -67,7 +67,7 @@ class Called(NamedTuple):
     failure: the place and the `outcome_text` of the first child that has not succeeded, once all have ended.
     late: its timeout has passed.
     stop: it has failed for good, and the parent has to stop its jobs first.
-    awaited: a job that the parent has to wait for: one that works after its commit, or one that a dead child's redrive needs.
+    awaited: a job that the parent has to wait for, because a dead child's redrive needs it.
     now: the store's time, if a job is awaited.
     """
 
@@ -99,7 +99,7 @@ def decide_call(store: Calling, key: RunKey, fence: int, calls: Calls) -> Steps[
         tied = any(job.key is not None or job.needs for job in calls.jobs)
         row = row._replace(call_id=(yield from _start(store, key, calls.jobs)), tied=tied)
     row, call_id, late = row._replace(signals=[]), str(row.call_id), wait.over or str(row.until) <= now
-    found, busy = None, (yield from _working_on(store, call_id)) if late else None  # before its result is read
+    found = None
     if late or not ((stored is None and calls.jobs) or (yield from store.still_open([call_id]))):
         found = yield from _outcomes(store, row, calls, late=late)
         if found is None and not late:  # a dead child was redriven
@@ -108,8 +108,6 @@ def decide_call(store: Calling, key: RunKey, fence: int, calls: Calls) -> Steps[
     row = row._replace(timed_out=row.timed_out or (late and any(state == "cancelled" for _, state, _ in failed)))
     done = Called(row, late=late, stop=late) if found is None else None
     done = done or (yield from _failure(store, Called(row, late=late, now=now), calls, failed))
-    if (late or failed) and (not done or done.failure) and (busy := busy or (yield from _working_on(store, call_id))):
-        done = Called(row, late=late, awaited=busy, now=now)
     if done:
         if row != stored:
             yield from store.write_wait(key, row, renews=False)
@@ -123,12 +121,6 @@ def decide_call(store: Calling, key: RunKey, fence: int, calls: Calls) -> Steps[
         key, row := row._replace(ended_at=now, turn=wait.turn, result=result), renews=wait.renews
     )
     return Called(row)
-
-
-def _working_on(store: Calling, call_id: str) -> Steps[str | None]:
-    """A job of a call whose handler still works after its transaction has completed it. No cancel can stop that."""
-    ended = yield from rows_of(store, "history", list((yield from left_of(store, call_id, ["succeeded"]))))
-    return next((run["job_id"] for run in ended if run["late_result"] == "pending"), None)
 
 
 def _failure(

@@ -88,8 +88,6 @@ def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | New
             yield from store.note_runner(job, former)
         else:
             yield from discard_if_blocking(store, former, None, Cancel(*replacing(job.id)).why)
-    elif former is not None and job.order_key is not None:  # the code after its `ctx.transaction()` may yet fail
-        yield from store.note_replaced(former, job.id)
     before = yield from store.runner(job)
     if before is None or not (yield from store.has_future(before)):
         return job

@@ -28,8 +28,9 @@ from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import when_from_json
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
+    from rota.sched.base.ids import RunKey
     from rota.sched.model.steps import Unread
     from rota.sched.store.transaction import Steps
 
@@ -47,6 +48,12 @@ class Starting(StartSignals, Protocol):
 
     def write_key(self, job: NewJob) -> Steps[None]:
         """Gives a locked key to a job."""
+
+    def read_receipt(self, run: RunKey, key: str) -> Steps[str | None]:
+        """The value of one of a run's receipts (`run_receipts.py`)."""
+
+    def keep_receipts(self, run: RunKey, values: Mapping[str, str], *, replace: bool) -> Steps[dict[str, str]]:
+        """Locks receipts of a run, and stores the missing ones, or all with `replace`. Returns their values by key."""
 
     def key_is_locked(self, job: NewJob) -> Steps[bool]:
         """Whether another transaction has locked the key of a job."""

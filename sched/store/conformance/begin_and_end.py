@@ -7,7 +7,7 @@ the store accepts writes only with the run's current fence. A *sweep* declares w
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Literal
 
 import pytest
 from rota.sched.base.errors import Superseded
@@ -66,39 +66,6 @@ def test_a_finished_run_has_one_row_in_history(house: House) -> None:
         {"sum": 3},
     ]
     assert house.standing(begun.key).state is None
-
-
-@pytest.mark.parametrize(("text", "result"), [("1", 1), (NO_RESULT, None)])
-def test_a_late_result_is_pending_until_it_comes_or_its_worker_is_gone(house: House, text: str, result: object) -> None:
-    runs = [house.started() for _ in range(2)]
-    (_, _, _, first), (scheduler, worker, _, _) = runs
-
-    def shown() -> list[tuple[object, object]]:
-        rows = [house.shown(begun.key.job_id).history[0] for *_, begun in runs]
-        return [(row["result"], row["late_result"]) for row in rows]
-
-    house.run(house.store.settle([End(begun.key, begun.fence, "succeeded", result=NO_RESULT) for *_, begun in runs]))
-    assert shown() == [(None, "pending")] * 2
-    house.run(house.store.settle([End(first.key, first.fence, "completed", result=text)]))
-    house.lose(scheduler, worker)
-    assert shown() == [(result, None), (None, "lost")]
-
-
-def test_a_late_result_of_a_completed_run_is_added_once(house: House) -> None:
-    *_, begun = house.started()
-
-    def add(**fields: Any) -> dict[str, Any]:
-        late = End(begun.key, begun.fence, "completed", result="1", error='{"after_commit": true}')
-        assert house.run(house.store.settle([late._replace(**fields)])) == {}
-        past = house.shown(begun.key.job_id).history
-        return past[0] if past else {}
-
-    assert add() == {}, "the run has not ended yet"
-    house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
-    assert add(fence=begun.fence + 1)["result"] is None
-    for _ in range(2):
-        past = add()
-        assert (past["outcome"], past["result"], len(past["errors"])) == ("succeeded", 1, 1)
 
 
 def test_a_finish_under_another_fence_writes_nothing(house: House) -> None:
@@ -383,3 +350,11 @@ def test_every_interruption_leaves_its_reason(house: House) -> None:
     assert house.lose(scheduler, worker).deaths
     (dead,) = house.shown(job_id).dead
     assert [each["type"] for each in dead["errors"]] == ["AnswerLost", "WorkerLost", "MessageLost", "WorkerLost"]
+
+
+def test_a_result_that_a_worker_of_0_6_still_owes_is_pending_until_that_worker_is_gone(house: House) -> None:
+    scheduler, worker, _, begun = house.started()
+    house.run(house.store.settle([End(begun.key, begun.fence, "succeeded", result=NO_RESULT)]))
+    assert house.shown(begun.key.job_id).history[0]["late_result"] == "pending"
+    house.lose(scheduler, worker)
+    assert house.shown(begun.key.job_id).history[0]["late_result"] == "lost"

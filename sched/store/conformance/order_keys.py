@@ -13,7 +13,7 @@ from rota.sched.model.policy import Policy
 from rota.sched.store.common.order import keeping_order, place_in_line
 from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.conformance.capabilities import _require
-from rota.sched.store.optional import OrderKeys, SqlConnections
+from rota.sched.store.optional import OrderKeys
 from rota.sched.store.transaction import Transaction
 from rota.sched.timing.schedule import Once
 
@@ -221,23 +221,6 @@ def test_a_job_that_continues_the_running_one_comes_next(house: House) -> None:
     assert line.begin() == [1]
     line.submit(2, continues=line.ids[1])
     assert (line.begin(), line.after(1), line.after(2)) == ([], [2], [3])
-
-
-def test_the_next_job_waits_for_the_code_after_a_transaction(house: House) -> None:
-    """If the worker is lost during that code, only the sweep frees the line."""
-    _require(house, SqlConnections)
-    line = _Line(house)
-    line.submit(1, 2, 3, 4)
-    assert (line.begin(), line.after(1, goes_on=True)) == ([1], [])
-    house.recover(line.scheduler)
-    assert (line.begin(), line.after(1, "completed")) == ([], [2])
-    line.end(2, goes_on=True)
-    assert line.after(2, "completed", reason="late", error='{"after_commit": true}', failed_after_commit=True) == []
-    line.discard(2)
-    assert (line.begin(), line.after(3, goes_on=True)) == ([3], [])
-    line.lose_worker()
-    house.recover(line.scheduler)
-    assert line.begin() == [4]
 
 
 def test_a_sweep_deletes_only_empty_lines_and_their_keys_work_again(house: House) -> None:

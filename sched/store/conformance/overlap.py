@@ -466,14 +466,3 @@ def test_catchup_and_missed_survive_retries_and_redrives(house: House) -> None:
     (again,) = house.claim(scheduler)
     (begun,) = house.begin(worker, again)
     assert (begun.catchup, begun.missed) == (True, 4)
-
-
-@pytest.mark.parametrize("overlap", ["skip", "wait", "cancel_other"])
-def test_the_code_after_a_transaction_counts_as_the_previous_run(house: House, overlap: Any) -> None:
-    line = _Line(house, overlap)
-    house.run(house.store.settle([End(line.key, line.begun.fence, "succeeded", goes_on=True, waits=True)]))
-    assert [line.tick(), line.tick(), line.tick(), house.claim(line.scheduler)] == [[], [], [], []]
-    assert (line.states(), house.future(line.job.id)["held"]) == ([], overlap != "skip")
-    house.run(house.store.settle([End(line.key, line.begun.fence, "completed")]))
-    assert len(house.claim(line.scheduler)) == (overlap != "skip")
-    assert len(line.tick()) == (overlap != "wait")

@@ -11,8 +11,6 @@ import pytest
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.job import JobRef
-from rota.sched.model.limits import Limit
-from rota.sched.store.conformance.limits import _Gate
 from rota.sched.timing.schedule import after
 
 if TYPE_CHECKING:
@@ -134,27 +132,3 @@ def test_each_later_job_of_the_key_waits_for_the_running_one(house: House, betwe
     assert key.jobs_that_begin() == []
     key.end("succeeded")
     assert key.jobs_that_begin() == [third.id]
-
-
-@pytest.mark.parametrize("then", ["returns", "raises", "its worker is lost"])
-@pytest.mark.parametrize("waits_for", ["replacement", "limit"])
-def test_a_handler_that_goes_on_after_its_transaction_keeps_others_waiting(
-    house: House, waits_for: str, then: str
-) -> None:
-    if waits_for == "limit":
-        _Gate(house, Limit("imports", running=1))
-    key = _Key(house)
-    new = key.replace() if waits_for == "replacement" else house.job()
-    if waits_for == "limit":
-        house.submit(new)
-    end = End(key.attempt.key, key.attempt.fence, "succeeded", waits=True)
-    assert house.run(house.store.settle([end._replace(goes_on=True)])) == {}
-    assert key.jobs_that_begin() == []
-    if then == "its worker is lost":
-        house.lose(key.scheduler, key.worker)
-        key.worker = house.join("worker")
-    else:
-        house.run(
-            house.store.settle([end._replace(kind="completed", reason="x", failed_after_commit=then == "raises")])
-        )
-    assert key.jobs_that_begin() == [new.id]

@@ -343,10 +343,7 @@ NEEDS_NOTE = "!needs "
 """The prefix of a notification that jobs have begun to wait for other jobs (`needs`). The waiting jobs' ids follow."""
 
 UNFINISHED = f"(h.result = '{NO_RESULT}' or h.goes_on)"
-"""SQL that is true if a `ctx.transaction()` has written row `h` of history, but the handler's result is missing.
-
-The worker adds it when the handler returns.
-"""
+"""SQL that is true if a worker of 0.6 has committed row `h` of history before its handler had ended. This release never does."""
 RESULT_MAY_COME = "(select m.state from rota.member m where m.id = owner) = 'live'"
 """SQL that is true if the worker that wrote a row of history is live, and so can still add the handler's result."""
 

@@ -59,6 +59,7 @@ if TYPE_CHECKING:
         on_conflict,
         order,
         rates,
+        receipts,
         redrive,
         start_signals,
         steps,
@@ -88,6 +89,7 @@ else:  # a submit needs none of these parts, so each loads on first use
     on_conflict = Part("rota.sched.store.postgres.jobs.on_conflict")
     order = Part("rota.sched.store.postgres.jobs.order")
     rates = Part("rota.sched.store.postgres.jobs.rates")
+    receipts = Part("rota.sched.store.postgres.jobs.receipts")
     redrive = Part("rota.sched.store.postgres.jobs.redrive")
     start_signals = Part("rota.sched.store.postgres.jobs.start_signals")
     steps = Part("rota.sched.store.postgres.jobs.steps")
@@ -274,6 +276,8 @@ class PostgresStore(Base):
 
     read_key = staticmethod(start_signals.read_key)
     write_key = staticmethod(start_signals.write_key)
+    read_receipt = staticmethod(receipts.read_receipt)
+    keep_receipts = staticmethod(receipts.keep_receipts)
     key_is_locked = staticmethod(start_signals.key_is_locked)
     unread_signals = staticmethod(start_signals.unread_signals)
     pass_signals = staticmethod(start_signals.pass_signals)

@@ -34,14 +34,13 @@ GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(~t.queue.c.paused)
 """The queues that are not paused, each with its cap on runs that are published but have not begun."""
 
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED)
-_GOES_ON = _j.id.in_(sa.select(_r.job_id).where(t.GOES_ON))
-FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE, ~_GOES_ON)
+FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
 """Schedules that have waited for their runs to end (`job.held`), and can continue. Backfilled runs do not count."""
 
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
 _COUNTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
-_SLOTS = sa.union_all(*(_COUNTS.where(_r.limits.is_not(None), each) for each in (_PUBLISHED, t.GOES_ON)))
+_SLOTS = _COUNTS.where(_r.limits.is_not(None), _PUBLISHED)
 _GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
 _GROUPS_IN = _GROUPS.where(_r.limits.in_(KEYS))
 _ANY_HELD = sa.select(_r.state).where(_r.state == "held").limit(1)
@@ -65,7 +64,7 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
     }
     under_way = _r.state.in_(states_that(is_under_way)) | (_r.ended_at.is_(None) & _r.begun_at.is_not(None))
     of_jobs = sa.select(_r.job_id, sa.case((_r.state == "held", _r.limits))).where(_r.job_id.in_(ids))
-    busy = yield Query(of_jobs.where(sa.or_(_PUBLISHED, under_way, t.GOES_ON)))
+    busy = yield Query(of_jobs.where(sa.or_(_PUBLISHED, under_way)))
     # The attempt of a replaced job may have ended before the replacement was committed.
     if replaced := (yield from replacements({job for job, _ in busy})):
         runs = yield from store.lock_free_runs(_r.job_id.in_(replaced), _r.state.in_(states_that(is_pending)))

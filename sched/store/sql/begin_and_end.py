@@ -151,7 +151,7 @@ def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
             runs[end.key] = (yield from fallen_asleep(after, end, now)) if end.sleeps else after
             if end.kind == "checkpoint":
                 yield from _keep_checkpoint(end.key, str(end.result))
-        elif end.kind not in {"completed", "pardon"}:
+        elif end.kind != "pardon":
             refused.append(end.key)
     runs |= yield from without_stopped(runs.values(), now)
     yield from store.write(run for key, run in runs.items() if run != before[key])

@@ -38,18 +38,15 @@ _LIVE = (_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
 _SINCE = sa.case((t.asleep(_r), _r.scheduled_for), else_=_r.claimed_at).label("since")
 _OWN = sa.select(_r.scheduled_for, _r.state, _SINCE).where(*_LIVE, ~t.BACKFILLED).order_by(_r.scheduled_for)
 _ANY_BACKFILLED = sa.select(_r.job_id).where(*_LIVE, t.BACKFILLED).limit(1)
-_GOING_ON = sa.select(_r.job_id, _r.backfill, _r.state, _SINCE).where(t.GOES_ON)
 
 
 def _alive(job_id: str) -> Steps[tuple[int, Beside | None]]:
     """The arguments `live` and `beside` of `TickPlan.add`.
 
-    `live` counts the schedule's live runs, without backfilled ones. `beside` is None unless it has backfilled ones. A run
-    counts until its handler has ended, also after its `ctx.transaction()`.
+    `live` counts the schedule's live runs, without backfilled ones. `beside` is None unless it has backfilled ones.
     """
-    going_on = [run for run in (yield Query(_GOING_ON)) if run.job_id == job_id]
-    own = [*(yield Query(_OWN, {"job": job_id})), *(run for run in going_on if run.backfill is None)]
-    if all(run.backfill is None for run in going_on) and not (yield Query(_ANY_BACKFILLED, {"job": job_id})):
+    own = yield Query(_OWN, {"job": job_id})
+    if not (yield Query(_ANY_BACKFILLED, {"job": job_id})):
         return len(own), None
     admitted = [datetime.fromisoformat(run.since) for run in own if run.state != "held"]
     return len(own), Beside(min(admitted, default=None))

@@ -16,6 +16,7 @@ from rota.sched.store.sql.clock_changes import follow_clock
 from rota.sched.store.sql.events import drop_excess
 from rota.sched.store.sql.find_job import living
 from rota.sched.store.sql.overdue import check_expected
+from rota.sched.store.sql.receipts import tick_of
 from rota.sched.store.sql.tables import LIVE_OR_DEAD
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -138,12 +139,15 @@ def _forget_with_jobs(table: sa.Table, *where: sa.ColumnElement[bool]) -> Steps[
 def _forget_keys(now: str) -> Steps[None]:
     """Deletes the keys that have expired, except those whose job is still there."""
     k, old = t.key.c, shifted(now, -KEY_RECHECK_SECONDS)
-    expired = yield Query(sa.select(k.id, k.job_id).where(k.until < old).with_for_update(skip_locked=True))
-    for some in portions((key, job_id) for key, job_id in expired):
-        there = yield from living([job_id for _, job_id in some])
-        if kept := [key for key, job_id in some if job_id in there]:
+    expired = yield Query(sa.select(k.id, k.job_id, k.request).where(k.until < old).with_for_update(skip_locked=True))
+    runs = sa.select(t.run.c.job_id, t.run.c.scheduled_for).where(LIVE_OR_DEAD)
+    for some in portions((key, job_id, tick_of(request)) for key, job_id, request in expired):
+        jobs = [job_id for _, job_id, _ in some]
+        there = {(job_id, None) for job_id in (yield from living(jobs))}
+        there |= set(map(tuple, (yield Query(runs.where(t.run.c.job_id.in_(jobs))))))  # for the receipts of runs
+        if kept := [key for key, *its in some if tuple(its) in there]:
             yield Query(sa.update(t.key).where(k.id.in_(kept)).values(until=now))
-        if gone := [key for key, job_id in some if job_id not in there]:
+        if gone := [key for key, *its in some if tuple(its) not in there]:
             yield Query(Delete(t.key).where(t.key.c.id.in_(gone)))
 
 

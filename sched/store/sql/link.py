@@ -127,8 +127,8 @@ _FORBIDDEN = 1290
 """MySQL's error for a statement that an option of the server forbids, such as `--read-only`."""
 
 
-_WRITERS: set[tuple[str | None, int]] = set()
-"""The SQLite file and the thread id of each transaction that a handler or caller has open."""
+_WRITERS: dict[int, tuple[str | None, int]] = {}
+"""The SQLite file and the thread id of each transaction that a handler or caller has open, by the id of its connection."""
 
 
 def note_writers(engine: sa.Engine) -> None:
@@ -137,11 +137,11 @@ def note_writers(engine: sa.Engine) -> None:
     A link then raises an error, instead of waiting for a transaction of its own thread.
     """
 
-    def begin(_: sa.Connection) -> None:
-        _WRITERS.add((engine.url.database, threading.get_ident()))
+    def begin(connection: sa.Connection) -> None:
+        _WRITERS[id(connection)] = engine.url.database, threading.get_ident()
 
-    def end(_: sa.Connection) -> None:
-        _WRITERS.discard((engine.url.database, threading.get_ident()))
+    def end(connection: sa.Connection) -> None:
+        _WRITERS.pop(id(connection), None)
 
     for event, listener in (("begin", begin), ("commit", end), ("rollback", end)):
         sa.event.listen(engine, event, listener)
@@ -185,7 +185,7 @@ class Link:
         """The driver's connection under `_connection`, if SQLAlchemy's pool does not own it."""
 
     def run(self, txn: Transaction[T]) -> T:
-        if (self._engine.url.database, threading.get_ident()) in _WRITERS:
+        if not txn.reads and (self._engine.url.database, threading.get_ident()) in _WRITERS.copy().values():
             raise UsageError(
                 "this thread has a transaction open in the SQLite store, which would block a second connection: "
                 "pass its connection along, or make this call outside the transaction"

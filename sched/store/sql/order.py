@@ -70,7 +70,6 @@ def _heads() -> sa.Executable:
         (sa.or_(t.job_waits_for("turn"), t.run_waits_for("turn")), "behind"),
         (_j.id.is_not(None), "scheduled"),
         (_r.ended_at.is_(None) | (_r.state == "dead"), t.shown_state(_r)),
-        (t.GOES_ON, "running"),
     )
     due = sa.func.coalesce(sa.func.nullif(_j.next_run_at, t.BEHIND), _j.scheduled_for, _r.due_at)
     since = sa.case(
@@ -142,13 +141,9 @@ def lock_first_waiter(key: str) -> Steps[int | None]:
 
 
 def after_ends(runs: Sequence[Run]) -> Steps[None]:
-    """Removes runs from their lines, if both the run and its handler have ended.
-
-    A `ctx.transaction()` ends the run before its handler returns, and `goes_on` is true in between. In the Postgres
-    store, the trigger `leave_line` does this work.
-    """
+    """Removes ended runs from their lines. In the Postgres store, the trigger `leave_line` does this work."""
     for dead in (False, True):
-        if ids := [run.job_id for run in runs if not (run.live or run.goes_on) and (run.state == "dead") is dead]:
+        if ids := [run.job_id for run in runs if not run.live and (run.state == "dead") is dead]:
             yield from _leave(ids, dead=dead)
 
 

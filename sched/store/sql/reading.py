@@ -356,11 +356,7 @@ def _ended(c: Any) -> sa.ColumnElement[bool]:
 
 
 def _late_result(c: Any) -> sa.Label[Any]:
-    """The column `late_result` of ended runs with the columns `c`.
-
-    `ctx.transaction()` ends a run before its handler returns. The result is `pending` until then, and `lost` if the
-    worker is gone without having stored it.
-    """
+    """The column `late_result` of ended runs with the columns `c`."""
     worker = sa.select(t.member.c.state).where(t.member.c.id == c.owner).scalar_subquery()
     due = c.result == NO_RESULT
     return sa.case(((due | c.goes_on) & (worker == "live"), "pending"), (due, "lost")).label("late_result")

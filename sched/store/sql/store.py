@@ -37,6 +37,7 @@ from rota.sched.store.sql import (
     order,
     overdue,
     reading,
+    receipts,
     redrive,
     start_signals,
     steps,
@@ -252,6 +253,8 @@ class SqlStore(Base):
 
     read_key = start_signals.read_key
     write_key = start_signals.write_key
+    read_receipt = staticmethod(receipts.read_receipt)
+    keep_receipts = receipts.keep_receipts
     key_is_locked = staticmethod(start_signals.key_is_locked)
     unread_signals = staticmethod(start_signals.unread_signals)
     pass_signals = start_signals.pass_signals

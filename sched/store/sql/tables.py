@@ -311,7 +311,7 @@ RUN = [run.c[name] for name in Run._fields]
 BACKFILLED = run.c.backfill.is_not(None)
 LIVE_OR_DEAD = sa.or_(run.c.ended_at.is_(None), run.c.state == "dead")
 GOES_ON = (run.c.goes_on == sa.true()) & sa.exists().where(member.c.id == run.c.owner, member.c.state == "live")
-"""Whether a handler is still running, although its `ctx.transaction()` has completed its run."""
+"""Whether a worker of 0.6 has completed a run whose handler is still running. This release never does."""
 
 
 def of_run(table: sa.Table, key: RunKey) -> sa.ColumnElement[bool]:

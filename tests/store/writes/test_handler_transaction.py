@@ -9,12 +9,14 @@ import psycopg
 import pytest
 import sqlalchemy as sa
 from rota import App, Submission
-from rota.sched.base.errors import Conflict, Refused, Superseded, Unreachable
+from rota.sched.base.errors import Conflict, Refused, Superseded, Unreachable, UsageError
 from rota.sched.member.heartbeat import Trust, now
-from rota.sched.model.request import JSON_LIMIT
+from rota.sched.model.steps import VALUE_LIMIT
+from rota.sched.store.transaction import run_awaited
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import Pools
+from rota.workers.commits.ended_blocks import conclude
 from rota.workers.running.context import RunContext
 from sqlalchemy.ext.asyncio import AsyncConnection
 
@@ -36,7 +38,7 @@ async def context(house):
     house.sql("create table effect (key text)")
     *_, begun = house.started()
     job = DeliveredRun(None, None, begun.key, "mail", 0.0)
-    attempt = Attempt(job, begun._replace(args='{"n": 1}'), send, 0.0)
+    attempt = Attempt(job, begun._replace(args='{"n": 1}'), send, 0.0, awaited=True)
     trust = Trust(15)
     trust.renewed(now())
     pools = Pools(house.store, 2)
@@ -47,6 +49,12 @@ async def context(house):
 
 
 async def write(ctx, form, after=None):
+    """As `block`, in a handler that then returns."""
+    await block(ctx, form, after)
+    await run_awaited(conclude(ctx._whole, None, None, awaited=True))
+
+
+async def block(ctx, form, after=None):
     """Writes one effect in the given form of transaction, and then calls `after(connection)` inside it."""
     raw, statement = form.endswith("raw"), INSERT if form.endswith("raw") else sa.text(INSERT)
     if form.startswith("async"):
@@ -97,13 +105,11 @@ async def test_writes_and_completion_commit_together(house, form):
 
 
 @FORMS
-async def test_a_result_that_is_too_large_is_dropped(house, form):
+async def test_a_result_that_is_too_large_rolls_the_block_back(house, form):
     async with context(house) as (ctx, _):
-        await write(ctx, form, lambda _: ctx.result("x" * JSON_LIMIT))
-        assert effects(house) == 1
-        (past,) = house.shown(ctx.job_id).history
-        assert (past["outcome"], past["result"]) == ("succeeded", None)
-        assert past["reason"] == f"the result was not stored: it has {JSON_LIMIT + 2} bytes, the limit is {JSON_LIMIT}"
+        with pytest.raises(UsageError, match=f"it has {VALUE_LIMIT + 2} bytes, the limit is {VALUE_LIMIT}"):
+            await write(ctx, form, lambda _: ctx.result("x" * VALUE_LIMIT))
+        assert (effects(house), house.shown(ctx.job_id).state) == (0, "running")
 
 
 @FORMS
@@ -218,17 +224,15 @@ async def test_only_a_lost_commit_response_leaves_the_outcome_unknown(house, for
         with pytest.raises(Unreachable):
             await write(ctx, form)
         assert (attempt.commit, effects(house)) == ("sent", 1)
-        attempt.run = attempt.run._replace(fence=attempt.run.fence + 1)
-        with pytest.raises(Superseded):
-            await write(ctx, form)
-        assert attempt.commit == "none"
 
 
 async def test_a_run_can_have_only_one_transaction(house):
-    async with context(house) as (ctx, _):
-        await write(ctx, "sync")
-        with pytest.raises(Refused, match="completed by an earlier transaction"):
-            await write(ctx, "sync")
+    async with context(house) as (ctx, attempt):
+        await block(ctx, "sync")
+        with pytest.raises(Refused, match="opens a second transaction block") as raised:
+            await block(ctx, "sync")
+        await run_awaited(conclude(attempt, None, raised.value, awaited=True))
+        assert (effects(house), judge(attempt, None, raised.value, 0.0).kind) == (0, "dead")
 
 
 async def test_all_attempts_of_a_run_have_the_same_idempotency_key(house):

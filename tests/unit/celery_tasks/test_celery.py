@@ -1,8 +1,6 @@
 """Celery's tasks in a sandbox: what is sent, how it runs, and what the result backend hears. Processes are in tests/integration."""
 
-import asyncio
 import math
-import sys
 import time
 import uuid
 from contextlib import contextmanager, nullcontext, suppress
@@ -28,7 +26,6 @@ from rota.sched.client.explain import explain
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.testing import Sandbox
-from rota.workers.running.adapters import AdaptedRun
 from sqlalchemy import text
 
 from tests.unit.submits.test_sizes import repeated
@@ -777,17 +774,17 @@ def test_a_task_that_is_cancelled_in_its_attempt_sends_no_job_that_continues_it(
     assert (box.client.get(result.id).state, list(box.client.runs(queue="other"))) == ("cancelled", [])
 
 
-def test_a_cancelled_task_that_has_committed_and_replaces_itself_with_a_chain_is_revoked(celery, start):
+def test_a_cancelled_task_that_replaces_itself_commits_no_block(celery, start):
     @celery.task(bind=True, shared=False)
     def count(self, n):
         box.client.cancel(self.request.id)
         with rota.current_run().transaction():
-            pass
+            celery.note.delay("in the block")
         return self.replace(count.si(1) | count.si(2))
 
-    box, result = start(), count.delay(0)
-    box.advance("1m")
-    assert result.state == "REVOKED"
+    box = start()
+    count.delay(0)
+    assert ([run.outcome for run in box.advance("1m")], noted(celery)) == (["cancelled"], [])
 
 
 @contextmanager
@@ -797,7 +794,6 @@ def dying_after_commit():
 
     def commit_and_die(*args, **options):
         commit(*args, **options)
-        AdaptedRun(rota.current_run()).reopen()
         raise rota.Snooze(1)
 
     with mock.patch.object(commits, "commit", side_effect=commit_and_die) as died:
@@ -805,14 +801,10 @@ def dying_after_commit():
     assert died.call_count == 1
 
 
-@pytest.mark.parametrize("change", ["cancel", "pause"])
-def test_a_job_that_continues_a_task_is_stored_together_with_its_cancel_or_pause(celery, start, change):
+def test_a_job_that_continues_a_task_is_stored_together_with_its_pause(celery, start):
     @celery.task(bind=True, shared=False, acks_late=True)
     def count(self):
-        getattr(box.client, change)(self.request.id)
-        if change == "cancel":
-            with rota.current_run().transaction():
-                pass
+        box.client.pause(self.request.id)
         return self.replace(celery.note.si("shipped"))
 
     box = start()
@@ -820,7 +812,7 @@ def test_a_job_that_continues_a_task_is_stored_together_with_its_cancel_or_pause
     with dying_after_commit():
         box.advance("1d")
     waiting = [job["paused"] for job in box.client.jobs(handler="shop-note")]
-    assert (noted(celery), waiting) == ([], [True] * (change == "pause"))
+    assert (noted(celery), waiting) == ([], [True])
 
 
 @pytest.mark.parametrize(("cancelled", "notes"), [(True, []), (False, [1, 2, "next"])])
@@ -1208,19 +1200,16 @@ def test_a_repeated_task_sends_a_task_whose_id_an_earlier_one_has_had(celery, st
 
 
 @pytest.mark.parametrize("late", [False, True])
-@pytest.mark.parametrize("then", ["returns", "exits", "is lost", "raises", "retries"])
-def test_the_own_transaction_of_a_task_takes_effect_once_and_its_chain_goes_on_unless_it_fails(
-    celery, start, late, then
-):
+@pytest.mark.parametrize("then", ["returns", "is lost", "raises", "retries"])
+def test_the_own_transaction_of_a_task_commits_with_its_result_and_its_chain_or_not_at_all(celery, start, late, then):
     @celery.task(bind=True, shared=False, acks_late=late)
     def charge(self):
         with rota.current_run().transaction() as connection:
             connection.execute(text("insert into charge values (1)"))
-            rota.current_run().result("receipt")
         if then == "retries":
             raise self.retry(countdown=1)
-        if then in {"exits", "raises"}:
-            raise SystemExit if then == "exits" else ValueError
+        if then == "raises":
+            raise ValueError
         return "receipt"
 
     box = start()
@@ -1230,9 +1219,11 @@ def test_the_own_transaction_of_a_task_takes_effect_once_and_its_chain_goes_on_u
     if then == "is lost":
         box.kill_worker()
     box.advance("5m")
-    assert noted(celery) == ["errback" if then in {"raises", "retries"} else "receipt"]
+    failed = then in {"raises", "retries"}
+    assert noted(celery) == ["errback" if failed else "receipt"]
+    assert ["self.retry() comes after" in run["reason"] for run in box.client.dead()] == [then == "retries"] * failed
     with box.transaction() as connection:
-        assert connection.execute(text("select id from charge")).all() == [(1,)]
+        assert connection.execute(text("select id from charge")).all() == [(1,)] * (not failed)
 
 
 def test_a_write_commits_before_the_result_and_with_the_next_step(celery, start):
@@ -1316,7 +1307,7 @@ def test_a_result_and_its_chord_outlive_a_death_right_after_the_commit_of_a_writ
         ("follow", "chain"),
         ("block", "replace"),
         ("block", "chain"),
-        ("block", "retry"),
+        ("block", "ignore"),
     ],
 )
 def test_a_death_after_the_commit_of_a_task_that_did_not_return_makes_up_no_result(celery, start, effect, end):
@@ -1328,8 +1319,6 @@ def test_a_death_after_the_commit_of_a_task_that_did_not_return_makes_up_no_resu
             rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
         if end == "ignore":
             raise Ignore
-        if end == "retry":
-            raise self.retry(args=[2], countdown=60)
         later = count.si(2).set(countdown=60)
         return self.replace(later if end == "replace" else count.si(1) | later)
 
@@ -1342,39 +1331,13 @@ def test_a_death_after_the_commit_of_a_task_that_did_not_return_makes_up_no_resu
     assert (list(box.client.runs()), list(box.client.dead())) == ([], [])
 
 
-@pytest.mark.parametrize("hook", ["on_failure", "on_retry", "errback"])
-def test_a_death_after_the_commit_of_a_hook_makes_no_success_of_a_failed_task(celery, start, hook):
-    def audit(*_):
-        try:
-            {}["missing"]
-        except KeyError:
-            with rota.current_run().transaction():
-                pass
-        raise SystemExit
-
-    @celery.task(bind=True, shared=False, acks_late=True, **{hook: audit})
-    def charge(self):
-        raise self.retry() if hook == "on_retry" else ValueError
-
-    @celery.task(shared=False)
-    def errback(request, error, traceback):
-        celery.note("errback")
-        if hook == "errback":
-            audit()
-
-    box = start()
-    result = charge.apply_async(link=celery.note.si("shipped"), link_error=errback.s())
-    box.advance("5m")
-    assert (noted(celery), result.state, box.client.get(result.id).state) == (["errback"], "FAILURE", "dead")
-    assert list(box.client.redrive(result.id).kinds.values()) == ["took_effect"]
-
-
 @pytest.mark.parametrize("end", ["failure", "retry", "reject"])
-def test_a_block_in_a_hook_commits_no_write_of_a_task_that_has_not_succeeded(celery, start, end):
+def test_a_block_in_a_hook_is_refused_and_commits_no_write_of_a_task_that_has_not_succeeded(celery, start, end):
     def audit(sender, **_):
         if sender.name == charge.name and not audited:
-            with rota.current_run().transaction():
-                audited.append(1)
+            with pytest.raises(rota.Refused, match="write in the task itself"), rota.current_run().transaction():
+                pass
+            audited.append(1)
 
     @celery.task(bind=True, shared=False, ignore_result=True)
     def charge(self, n):
@@ -1394,7 +1357,7 @@ def test_a_block_in_a_hook_commits_no_write_of_a_task_that_has_not_succeeded(cel
 
 
 @pytest.mark.parametrize(
-    ("end", "notes"), [("return", ["first", "second"]), ("death", ["first"]), ("rollback", ["first", "second"])]
+    ("end", "notes"), [("return", ["first", "second"]), ("failure", ["first"]), ("rollback", ["first", "second"])]
 )
 def test_a_block_commits_a_write_together_with_the_tasks_that_were_sent_since(celery, start, end, notes):
     @celery.task(shared=False, acks_late=True)
@@ -1404,35 +1367,14 @@ def test_a_block_commits_a_write_together_with_the_tasks_that_were_sent_since(ce
         with suppress(KeyError), rota.current_run().transaction():
             if end == "rollback":
                 raise KeyError
-        if end == "death":
-            raise SystemExit
         celery.note.apply_async(["second"], order_key="one")
+        if end == "failure":
+            raise ValueError
 
     box = start()
     charge.delay()
     box.advance("5m")
     assert [args[0] for args, _ in celery.calls] == notes
-
-
-@pytest.mark.parametrize("dies_in", ["task", "hook"])
-def test_a_task_that_is_sent_after_an_async_block_does_not_overtake_a_deferred_one(celery, start, dies_in):
-    async def block(ctx):
-        async with ctx.transaction():
-            pass
-
-    @celery.task(shared=False, on_success=lambda *_: sys.exit())
-    def charge():
-        rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
-        celery.note.apply_async(["first"], order_key="one")
-        asyncio.run(block(rota.current_run()))
-        celery.note.apply_async(["second"], order_key="one")
-        if dies_in == "task":
-            sys.exit()
-
-    box = start()
-    charge.apply_async(link=celery.note.si("next").set(order_key="one"))
-    box.advance("5m")
-    assert [args[0] for args, _ in celery.calls] == ["first", "second", "next"]
 
 
 @pytest.mark.parametrize("invalid_in", ["chain", "group", "chord"])
@@ -1478,28 +1420,11 @@ def test_the_ignore_result_of_a_call_leaves_the_result_for_jobs_that_need_it(cel
     assert box.client.wait(result.id) == 3
 
 
-def test_a_task_that_a_block_has_stored_is_no_longer_held_back(celery, start):
-    @celery.task(shared=False)
-    def charge():
-        rota.current_run().follow(Call("shop-add", {"x": 1, "y": 2}, "celery"))
-        sent = celery.note.apply_async(["revoked"], countdown=60)
-        with rota.current_run().transaction():
-            pass
-        sent.revoke()
-
-    box, result = start(), charge.delay()
-    box.advance("5m")
-    assert (result.state, noted(celery)) == ("SUCCESS", [])
-
-
 def test_a_task_of_a_hook_does_not_overtake_those_that_the_failed_task_has_sent_after_a_write(celery, start):
     def send(text):
         celery.note.apply_async([text], order_key="one")
 
     def on_failure(*_):
-        with suppress(KeyError), rota.current_run().transaction():
-            send("rolled back")
-            raise KeyError
         send("second")
 
     @celery.task(shared=False, on_failure=on_failure)
@@ -1527,20 +1452,6 @@ def test_an_eager_call_under_the_id_of_its_caller_neither_discards_nor_commits(c
     charge.delay()
     box.advance("1m")
     assert celery.calls == [((), {"text": "followed"})] * (fails == "call")
-
-
-def test_the_commit_of_a_hook_makes_no_success_of_an_expected_error(celery, start):
-    def audit(*_):
-        with rota.current_run().transaction():
-            pass
-
-    @celery.task(shared=False, throws=(KeyError,), on_failure=audit)
-    def charge():
-        raise KeyError
-
-    box, result = start(), charge.delay()
-    box.advance("5m")
-    assert box.client.get(result.id).state == "cancelled"
 
 
 def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(celery, start):

@@ -14,7 +14,7 @@ from rota.sched.base.storable import clean, clean_json
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import Retry, policy
-from rota.sched.model.request import JSON_LIMIT
+from rota.sched.model.steps import VALUE_LIMIT
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import describe, judge
 
@@ -68,7 +68,7 @@ def test_a_recursive_result_is_dropped():
 @pytest.mark.parametrize("letter", ["x", "é"])
 def test_a_result_over_the_size_limit_is_dropped(letter):
     size = len(letter.encode())
-    fits = letter * ((JSON_LIMIT - 2) // size)
+    fits = letter * ((VALUE_LIMIT - 2) // size)
     assert judge(an_attempt(), fits, None, 0).result is not None
     verdict = judge(an_attempt(), fits + letter, None, 0)
     assert verdict.result is None

@@ -26,7 +26,7 @@ from rota.workers.runtime.left_tasks import variables_of
 from rota.workers.steps.tasks.task_tree import Tree
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterator
+    from collections.abc import Collection, Iterator
     from types import FrameType
 
     from rota.sched.store.transaction import Work
@@ -170,23 +170,6 @@ async def hops() -> None:
 async def in_branch(work: Work[T]) -> T:
     """Awaits `work` in a coroutine of this module, so that `_is_of_client` is false for a task that runs it."""
     return await run_awaited(work)
-
-
-async def outlasting(work: Awaitable[T], abandon: Callable[[], bool] = lambda: False) -> T:
-    """Awaits a request whose outcome has to be known. A cancel takes effect afterwards, unless `abandon` returns True."""
-    future, cancel = asyncio.ensure_future(work), None
-    while not future.done():
-        try:
-            await asyncio.wait([future])
-        except asyncio.CancelledError as error:
-            if abandon():
-                future.cancel()
-                raise
-            cancel = error
-    if cancel is not None:
-        future.exception()
-        raise cancel
-    return future.result()
 
 
 def own_tree(ctx: Any, loop: asyncio.AbstractEventLoop) -> Tree:

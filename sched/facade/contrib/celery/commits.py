@@ -11,7 +11,7 @@ import base64
 import json
 import logging
 from contextlib import suppress
-from functools import cache, wraps
+from functools import cache, partial, wraps
 from typing import TYPE_CHECKING, Any
 
 from celery import states
@@ -26,58 +26,41 @@ from rota.sched.client import default
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.celery_tasks import SUCCEEDED
 from rota.sched.model.inheritance import ENVELOPE
-from rota.sched.model.request import JSON_LIMIT
+from rota.workers.commits.ended_blocks import rolled_back_by
 from rota.workers.running.adapters import AdaptedRun
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
-    from contextlib import AbstractContextManager
 
     from rota.sched.base.ids import RunKey
 
 log = logging.getLogger("rota.celery")
+IN_HOOK = "write in the task itself, or let the hook use a connection of its own"
 
 
 def commit(
-    block: Callable[[], AbstractContextManager[object]],
-    batch: Sequence[sending.Sent],
-    then: Callable[[], None] = lambda: None,
-    *,
-    repeated: bool = False,
+    sender: sending.Sender, batch: Sequence[sending.Sent], result: str = "", then: Callable[[], None] = lambda: None
 ) -> None:
-    """Commits a run's pending writes, the jobs for `batch` and the requests of `then` in one transaction, which `block` opens.
+    """Commits a task's block and pending writes, the jobs for `batch` and the requests of `then` in one transaction.
 
-    Pending writes are those that the task has recorded with `ctx.write` or `ctx.follow`. Unlike `ctx.follow`, this
-    function does not limit the number of jobs.
+    result: the task's encoded result. Without one, the task has raised Ignore, or continues as another job.
     """
+    run, text = (
+        AdaptedRun(sender.ctx),
+        json.dumps({ENVELOPE: {"result": result, "sent": bool(result), "ignored": not result}}),
+    )
 
-    def once() -> None:
-        with block():
-            sending.submit(batch, repeated=repeated)
-            then()
+    def submit() -> None:
+        sending.submit(batch, repeated=sender.repeats)
+        then()
 
-    sending.despite_outage(once)
-
-
-def checkpoint(sender: sending.Sender, backend: Any) -> str:
-    """Returns the checkpoint to commit with a task's writes: the encoded result, and whether the next steps were sent.
-
-    If the task has not returned yet, the result is the value given to `ctx.result`. Raises EncodeError if the backend
-    cannot encode the result.
-    """
-    (value,) = sender.kept or sender.attempt.result or (None,)
-    result = base64.b64encode(ensure_bytes(backend.encode(backend.prepare_value(value)))).decode()
-    if len(result) > JSON_LIMIT - 100:
-        log.warning("task %s loses its large result if its process dies right after the commit", sender.task_id)
-        result = ""
-    done = {"result": result, "sent": sender.result is not None, "ignored": sender.ignored}
-    if not sender.ignored and (sender.raised or (sender.own and sender.result is None)):  # as in on_failure or on_retry
-        done["failure"], sender.hook_commits = {"heard": sender.failing}, True
-    return json.dumps({ENVELOPE: done})
+    once = partial(run.commit, text, submit)
+    once() if run.attempt.block else sending.despite_outage(once)  # an outage loses the writes of a block
+    run.close(IN_HOOK)
 
 
 def committed(text: str | None) -> dict[str, Any] | None:
-    """Parses a checkpoint that `checkpoint` has written.
+    """Parses a checkpoint that `commit` has written.
 
     Returns None if there is none, or if the task has stored its own.
     """
@@ -152,14 +135,14 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
             if sender.attempt.lost:
                 return
             sender.result = (result,)
-            sender.kept = (result if store_result or getattr(request, "chord", None) else None,)
-            if sender.pending:
+            if sender.uncommitted:
+                kept = result if store_result or getattr(request, "chord", None) else None
+                encoded = base64.b64encode(ensure_bytes(backend.encode(backend.prepare_value(kept)))).decode()
                 # The deferred messages include a chain's next steps, which a failed commit must not start.
                 later, sender.later = sender.later, []
-                commit(sender.ctx.transaction, later)
+                commit(sender, later, encoded)
                 sender.resumes = True
-            elif sender.later:  # after an async block. A recovery sends nothing once the success is stored
-                sender.store_deferred()()
+            AdaptedRun(sender.ctx).close(IN_HOOK)
         mark_as_done(task_id, result, request, store_result, **more)
         if sender:
             sender.resumes = False
@@ -168,10 +151,9 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
     def failure(task_id: str, exc: BaseException, *args: Any, **more: Any) -> None:
         if sender := _sender_of(task_id, more.get("request")):
             attempt = sender.attempt
-            sender.resumes |= attempt.commit == "sent" and isinstance(exc, Unreachable)
+            sender.resumes |= attempt.in_doubt and isinstance(exc, Unreachable)
             if sender.resumes or attempt.lost or attempt.superseded:
                 return
-            sender.failing = True
         mark_as_failure(task_id, exc, *args, **more)
         if sender:
             sender.heard = True
@@ -181,21 +163,29 @@ def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
 
 @cache
 def _watch_tracer() -> None:
-    """Notes that a task has raised before Celery calls its hooks, whose transaction would commit the task's pending writes."""
+    """Ends a task's transaction when the task has raised, before Celery calls its hooks and closes Django's connections."""
 
-    def watched(handle: Callable[..., Any], *, discards: bool) -> Callable[..., Any]:
+    def watched(handle: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(handle)
-        def handle_after_note(info: Any, task: Any, request: Any, *args: Any, **more: Any) -> Any:
-            if sender := _sender_of(request.id, request):
-                sender.raised = True
-                if discards and sender.pending:
-                    AdaptedRun(sender.ctx).discard_pending()
-            return handle(info, task, request, *args, **more)
+        def handle_after_end(info: Any, task: Any, request: Any, *args: Any, **more: Any) -> Any:
+            if (sender := _sender_of(request.id, request)) is None:
+                return handle(info, task, request, *args, **more)
+            refused = info.state == states.RETRY and sender.attempt.block is not None
+            if info.state == states.IGNORED:
+                sender.on_ignore()
+            AdaptedRun(sender.ctx).close(IN_HOOK)
+            if not refused:
+                return handle(info, task, request, *args, **more)
+            try:
+                raise rolled_back_by("self.retry()") from getattr(info.retval, "exc", None)
+            except NoRetry as error:
+                sender.own, info.state, info.retval = [], states.FAILURE, error
+                return handle(info, task, request, *args, **more | {"call_errbacks": True})
 
-        return handle_after_note
+        return handle_after_end
 
     for name in ("handle_error_state", "handle_reject", "handle_ignore"):
-        setattr(TraceInfo, name, watched(getattr(TraceInfo, name), discards=name != "handle_ignore"))
+        setattr(TraceInfo, name, watched(getattr(TraceInfo, name)))
 
 
 def _sender_of(task_id: str, request: Any) -> sending.Sender | None:

@@ -143,7 +143,7 @@ class Taken:
         attempt, request = self.ticket.attempt, self.request
         if end is not None and end.kind == "retry" and request and request.id in state.revoked:
             request.revoked()  # Celery would report the revoke only when the retry is due
-        if end is not None and (end.kind == "completed" or not (self.requeued or self._revoked)):
+        if end is not None and not (self.requeued or self._revoked):
             self.end(end)
         elif self._revoked:
             self.end(end if end and end.kind == "succeeded" else ends.discarded(attempt))

@@ -103,14 +103,21 @@ def run(task: Any, ctx: Any) -> Any:
 def _run(task: Any, ctx: Any, traced: Traced) -> Any:
     adapted = AdaptedRun(ctx)
     sender = Sender(ctx, adapted.attempt, traced.args[2])
-    if (done := commits.committed(sender.attempt.checkpoint)) and (failure := done.get("failure")):
+    if (done := commits.committed(sender.attempt.checkpoint)) and (failure := done.get("failure")):  # from 0.6
         lost = NoRetry(
             "its process was lost after a commit that followed the task's exception: check its effects, and send it again"
         )
-        adapted.complete()
         raise ends.reported(lost) if failure["heard"] else lost
     attempt, before = sender.attempt, SENDER.set(sender)
-    adapted.defer_completion(partial(commits.checkpoint, sender, task.backend))
+    errors: list[Exception] = []
+
+    def on_ignore() -> None:
+        try:
+            _continue_as_others(sender, adapted)
+        except Exception as error:  # noqa: BLE001 - Celery would report it as the task's failure
+            errors.append(error)
+
+    sender.on_ignore = on_ignore
     adapted.join_blocks(sender.store_deferred)
     commits.watch(task.backend)
     try:
@@ -123,50 +130,37 @@ def _run(task: Any, ctx: Any, traced: Traced) -> Any:
         traced.outcome = 1, ExceptionInfo(), 0.0
     except BaseException as error:
         traced.escaped = error
-        if not attempt.completed:
+        if not _has_committed(sender):
             raise
-        adapted.reopen()
         raise Snooze(REQUEUE_SECONDS) from error
     finally:
         SENDER.reset(before)
-    try:
-        return _end(task, sender, adapted, traced.outcome)
-    except BaseException:
-        # If the task's writes have committed, the run must not be repeated. So store it as succeeded. The worker then
-        # adds this error to it, as for any handler that fails after its commit.
-        if attempt.completed:
-            adapted.complete()
-        raise
+    if errors:
+        raise errors[0]
+    return _end(task, sender, adapted, traced.outcome)
 
 
 def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any]) -> Any:
     attempt, (failed, value, _) = sender.attempt, outcome
     error = ends.error_of(value) if failed else None
     if error is not None and sender.resumes and not isinstance(error, Ignore):
-        adapted.reopen()
         raise Unreachable(f"the task may have committed, so the next attempt finishes the run: {error!r}") from error
-    if failed and not isinstance(error, Ignore) and sender.pending:
-        adapted.discard_pending()  # as in Celery, the messages of a failed task are still sent
+    adapted.close(commits.IN_HOOK)  # as in Celery, the messages of a failed task are still sent
     retries = sender.own if isinstance(error, Retry) else []
     again = next((sent for sent in retries if is_next_attempt(task, attempt, sender.request, sent)), None)
-    sender.ignored = isinstance(error, Ignore | Retry) and again is None
-    if sender.ignored:
-        _end_if_cancelled(sender, adapted)
-    _send_rest(
-        sender, adapted, [each for each in sender.own if each is not again], succeeds=sender.ignored or not failed
-    )
+    if isinstance(error, Retry) and again is None:
+        _continue_as_others(sender, adapted)
+    else:
+        _send_rest(sender, adapted, [each for each in sender.own if each is not again], continues=False)
     if again is not None:
         raise retry_as_attempt(task, again) from getattr(error, "exc", None)
     if error is not None and not isinstance(error, Ignore | Retry):
         if sender.heard and isinstance(error, task.throws):
-            if sender.hook_commits:
-                adapted.reopen()
             raise Cancel(f"{EXPECTED} {type(error).__name__}: {error}") from error
         final = (
             NoRetry(f"the task failed with {type(error).__name__}: {error}") if isinstance(error, _SIGNALS) else error
         )
         raise ends.reported(final) if sender.heard or isinstance(error, Reject) else final
-    adapted.reopen()  # a task's commit does not complete the run, so the worker has to store the outcome
     if isinstance(error, Retry):
         return f"retried as another job, with the key {sending.key_of(sender.task_id)} or that key and #2"
     if error is not None:
@@ -174,45 +168,31 @@ def _end(task: Any, sender: Sender, adapted: AdaptedRun, outcome: Sequence[Any])
     return None if task.ignore_result or sender.result is None else for_history(sender.result[0], value)
 
 
-def _end_if_cancelled(sender: Sender, adapted: AdaptedRun) -> None:
-    """Stops a cancelled task before it continues as another job. One that has committed continues, and that job is revoked."""
+def _continue_as_others(sender: Sender, adapted: AdaptedRun) -> None:
+    """Ends a task that has no result, because it has raised Ignore, or continues as other jobs. A cancelled task does not continue."""
     continues = sender.own or any(map(sender.is_continued_by, sender.later))
-    if (
-        continues
-        and not _has_committed(sender)
-        and (why := sending.despite_outage(partial(cancels.cancel_reason, sender.ctx.job_id)))
-    ):
-        adapted.discard_pending()
+    if continues and (why := sending.despite_outage(partial(cancels.cancel_reason, sender.ctx.job_id))):
+        adapted.close(commits.IN_HOOK)
         sender.later = [sent for sent in sender.later if not sender.is_continued_by(sent)]
-        _send_rest(sender, adapted, [], succeeds=False)
+        _send_rest(sender, adapted, [], continues=False)
         raise Cancel(why)
+    _send_rest(sender, adapted, sender.own, continues=True)
 
 
 def _has_committed(sender: Sender) -> bool:
-    return bool(sender.attempt.completed or commits.committed(sender.attempt.checkpoint))
+    return bool(commits.committed(sender.attempt.checkpoint))
 
 
-def _needs_one_commit(sender: Sender, adapted: AdaptedRun) -> bool:
-    """Whether the jobs that continue a task have to commit together with something else.
-
-    A pause or cancel has to reach them before they can start. And a task that has committed needs a new checkpoint, or
-    else the next attempt after a crash would continue its chain, too.
-    """
-    if lacks(adapted.pools.store, SqlConnections):
-        return False
-    return _has_committed(sender) or sending.despite_outage(partial(cancels.is_stopped, sender.ctx.job_id))
-
-
-def _send_rest(sender: Sender, adapted: AdaptedRun, own: Sequence[Sent], *, succeeds: bool) -> None:
-    """Stores the deferred messages of a task that has ended. `succeeds` says whether its run will count as succeeded."""
+def _send_rest(sender: Sender, adapted: AdaptedRun, own: Sequence[Sent], *, continues: bool) -> None:
+    """Stores the deferred messages of a task that has ended. If it `continues` as other jobs, its run will count as succeeded."""
     job_id, own = sender.ctx.job_id, [*filter(sender.is_continued_by, sender.later), *own]
     rest = [*(sent for sent in sender.later if not sender.is_continued_by(sent)), *own]
-    sender.later = []
+    sender.later, sender.own = [], []
     pass_on = partial(cancels.pass_on_changes, job_id, own) if own else lambda: None
-    if sender.pending:
-        commits.commit(sender.ctx.transaction, rest, pass_on)
-    elif own and succeeds and _needs_one_commit(sender, adapted):
-        commits.commit(adapted.own_transaction, rest, pass_on, repeated=sender.repeats)
+    can_commit = own and continues and not lacks(adapted.pools.store, SqlConnections)
+    # A pause or cancel has to reach the new jobs before they can start.
+    if sender.uncommitted or (can_commit and sending.despite_outage(partial(cancels.is_stopped, job_id))):
+        commits.commit(sender, rest, then=pass_on)
     elif rest:
         sending.submit(rest, repeated=sender.repeats)
     sending.despite_outage(pass_on)  # a pause or cancel may have come meanwhile
@@ -256,5 +236,5 @@ def for_history(value: Any, text: str | None) -> Any:
         with suppress(UsageError, TypeError, ValueError, RecursionError):
             if least_size(value, _LONGEST_RESULT) <= _LONGEST_RESULT and len(json.dumps(value)) <= _LONGEST_RESULT:
                 check_json(value, "result")
-                return value
+                return json.loads(json.dumps(value))
     return clean(text or "")

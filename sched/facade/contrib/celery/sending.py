@@ -12,7 +12,7 @@ import logging
 import threading
 import time
 from collections import Counter, deque
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -108,13 +108,9 @@ class Sender:
     own: the deferred messages that have the task's own id: its retry, or its replacement.
     later: the messages that were deferred because the task had uncommitted writes, or because they replace it.
     result: the task's return value, in a tuple. None until the task has returned.
-    kept: like `result`, but the value is None if Celery ignores the result.
     resumes: the task's writes may have committed, so another attempt has to finish the run if this one fails.
-    raised: the task has raised an exception, which may be Retry, Reject or Ignore. Only its hooks still run.
-    failing: Celery has begun to report the task's failure, and may be calling its errbacks.
-    hook_commits: a transaction has come after the task's failure or retry, so it is not the task's success.
     heard: the result backend has stored the task's failure.
-    ignored: the task has raised Ignore, or continues as another job. So this job has no result, and does not continue its chain.
+    on_ignore: stores the task's writes and deferred messages, if it raises Ignore.
     """
 
     ctx: Any
@@ -124,13 +120,9 @@ class Sender:
     later: list[Sent] = field(default_factory=list)
     sends: Counter[str] = field(default_factory=Counter)
     result: tuple[Any] | None = None
-    kept: tuple[Any] | None = None
     resumes: bool = False
-    raised: bool = False
-    failing: bool = False
-    hook_commits: bool = False
     heard: bool = False
-    ignored: bool = False
+    on_ignore: Callable[[], None] = lambda: None
 
     @property
     def task_id(self) -> str:
@@ -139,7 +131,12 @@ class Sender:
     @property
     def pending(self) -> bool:
         """Whether the task has called `ctx.write` or `ctx.follow`, and those writes wait for the task to end."""
-        return bool(self.attempt.pending) and self.attempt.block is None and not self.attempt.completed
+        return bool(self.attempt.pending) and self.attempt.block is None
+
+    @property
+    def uncommitted(self) -> bool:
+        """Whether the task has pending writes, or a block that waits for the task to end."""
+        return self.pending or bool(self.attempt.block and self.attempt.block.ended)
 
     @property
     def repeats(self) -> bool:
@@ -153,19 +150,17 @@ class Sender:
         replaces = self.result is None and sent.nesting > (self.request.get(_NESTING) or 0)
         return sent.task_id == self.task_id or replaces
 
-    def store_deferred(self) -> Callable[[], None]:
-        """Stores the deferred messages, except those that continue the task.
-
-        A block may roll back, so they stay in `later` until the caller calls the returned function.
-        """
+    def store_deferred(self, block: ExitStack | None = None) -> None:
+        """Stores the deferred messages, except those that continue the task. If their `block` rolls back, they are deferred again."""
         if deferred := [sent for sent in self.later if not self.is_continued_by(sent)]:
             submit(deferred, repeated=self.repeats)
+            self.later = [sent for sent in self.later if self.is_continued_by(sent)]
 
-        def forget() -> None:
-            stored = set(map(id, deferred))
-            self.later = [sent for sent in self.later if id(sent) not in stored]
+        def defer_again(failed: object, *_: object) -> None:
+            self.later[:0] = deferred if failed else []
 
-        return forget
+        if block is not None:
+            block.push(defer_again)
 
     def in_its_place(self, sent: Sent) -> Sent:
         """Lets the job that continues this task keep the task's position among the jobs of its order key.
@@ -217,7 +212,7 @@ def send(*batch: Sent) -> None:
     else:
         # The writes of the deferred messages are discarded or committed by now, and these messages have to come first.
         if sender.later and not any(transaction()):
-            sender.store_deferred()()
+            sender.store_deferred()
         _submit_even_if_lost(others, sender)
     sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
 
@@ -301,7 +296,7 @@ def despite_outage(send_once: Callable[[], T]) -> T:
                 return send_once()
         except Unreachable as error:
             in_task = (attempt := _attempt()) and attempt.handler.hosted and not attempt.over
-            if not in_task or attempt.commit == "sent" or any(transaction()) or time.monotonic() > deadline:
+            if not in_task or attempt.in_doubt or any(transaction()) or time.monotonic() > deadline:
                 raise
             if not pause:
                 log.warning("a task waits for the store, to send its messages or commit its writes: %s", error)

@@ -35,6 +35,5 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         connection_created.connect(handler_transaction.watch)
         for connection in connections.all(initialized_only=True):
             handler_transaction.watch(connection=connection)
-        default.use_framework(
-            submitting.submit_call, submitting.asubmit_call, submitting.joins, clients.of_project, submitting.depth
-        )
+        submits = submitting.submit_call, submitting.asubmit_call
+        default.use_framework(default.Framework(*submits, submitting.joined, clients.of_store, submitting.depth))

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from asgiref.sync import sync_to_async
 from django.db import connections
 from rota.contrib.django import borrowed, config, submitting
+from rota.sched.client import plans
 from rota.sched.client.client import Client
 from rota.sched.client.default import Clients
 from rota.sched.store import open_store
@@ -30,8 +31,9 @@ def _joining(request: Callable[..., Any]) -> Any:
     """
 
     @wraps(request)
-    def run(client: Client, /, *args: Any, connection: object | None = None, **options: Any) -> Any:
-        alias = None if connection is not None else submitting.alias_to_join()
+    def run(client: _JoiningClient, /, *args: Any, connection: object | None = None, **options: Any) -> Any:
+        chosen = plans.joining(client.store, connection) is not None
+        alias = None if chosen else submitting.alias_to_join(client.alias)
         if alias is None or not (connections[alias].in_atomic_block or borrowed.in_transaction(connections[alias])):
             return request(client, *args, connection=connection, **options)
         with borrowed.driver(alias) as own:
@@ -41,6 +43,7 @@ def _joining(request: Callable[..., Any]) -> Any:
 
 
 class _JoiningClient(Client):
+    alias: str | None
     submit, submit_many, update, cancel, signal = (
         _joining(getattr(Client, name)) for name in ("submit", "submit_many", "update", "cancel", "signal")
     )
@@ -74,17 +77,19 @@ class InOrmThread(ThreadedLink):
         return await sync_to_async(self._link.run)(txn)
 
 
-def of_project() -> Clients:
-    """Returns the project's default clients, sync and async."""
-    alias = config.store_alias()
-    return _open(config.store_url(alias), alias if alias and config.is_for_tests(alias) else None)
+def of_store(own: str | None) -> Clients:
+    """Returns the default clients, sync and async, of an app that names this store, or none."""
+    alias = config.store_alias() if own is None else config.alias_of_own(own)
+    for_tests = alias is not None and config.is_for_tests(alias)
+    return _open(config.store_url(alias) if own is None or for_tests else own, alias, for_tests=for_tests)
 
 
 @cache
-def _open(url: str, for_tests: str | None) -> Clients:
-    clients = Clients.of(_JoiningClient(open_store(url)))
-    if for_tests:
-        link = _InTests(clients.blocking.store, for_tests)
+def _open(url: str, alias: str | None, *, for_tests: bool) -> Clients:
+    (client := _JoiningClient(open_store(url))).alias = alias
+    clients = Clients.of(client)
+    if alias and for_tests:
+        link = _InTests(client.store, alias)
         clients.blocking._link, clients.awaited._link = link, InOrmThread(link)  # noqa: SLF001 - its own clients
         clients.blocking._commits = clients.awaited._commits = None  # noqa: SLF001 - each thread has its own transaction
     return clients

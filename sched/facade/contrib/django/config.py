@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import fields
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -122,6 +123,15 @@ def store_url(alias: str | None) -> str:
     if store is None:
         raise UsageError(f'the NAME of Django\'s database {alias!r} is empty or in memory: set it, or ROTA["STORE"]')
     return store
+
+
+def alias_of_own(store: str) -> str | None:
+    """The alias of the database that an `App` names as its store. None if Django does not surely have that database."""
+    if (named := named_store()) is not None and _place(named) == _place(store):
+        return store_alias()
+    with suppress(UsageError):
+        return _alias_of(store)
+    return None
 
 
 def is_file_of(alias: str, store: str) -> bool:

@@ -7,9 +7,8 @@ its user, its settings and its types.
 from __future__ import annotations
 
 import inspect
-import logging
 import re
-import warnings
+import threading
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
@@ -21,6 +20,7 @@ from rota.contrib.django import borrowed, config
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import NotMigrated, Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.exceptions import FinalRefusal
 from rota.sched.model.sql_text import SqlText
 from rota.sched.store import user_writes
 from rota.sched.store.common.connection_limit import refusal_in, refused
@@ -30,13 +30,14 @@ from rota.sched.store.postgres.connections.find_commit import ending
 from rota.workers.commits.transaction import HandlerTransaction
 from rota.workers.running.adapters import AdaptedRun
 from rota.workers.running.context import RunContext
-from rota.workers.runtime.run_threads import SERVING
+from rota.workers.runtime.run_threads import SERVING, RunThread
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from contextlib import AbstractContextManager
 
     from rota.sched.handlers.context import Context
+    from rota.sched.model.attempts import End
     from rota.sched.store.transaction import Transaction, Work
     from rota.sched.store.user_writes import Write
     from rota.workers.attempts.attempt import Block
@@ -65,7 +66,7 @@ def atomic(first: Any = None, /, *, using: str | None = None, checkpoint: Any = 
             with atomic():
                 Account.objects.filter(id=account_id).update(cents=F("cents") + cents)
 
-    Outside a run, for example when a test calls the handler, it is a plain `transaction.atomic`.
+    In a run, the transaction commits when the handler or step returns, unless it has a `checkpoint`. Outside a run, for example when a test calls the handler, it is a plain `transaction.atomic`.
 
     Args:
         first: the context of the run. Only a thread that the handler has started needs it.
@@ -74,7 +75,7 @@ def atomic(first: Any = None, /, *, using: str | None = None, checkpoint: Any = 
 
     Raises:
         Superseded: the run was taken from this attempt, so nothing was committed.
-        Refused: the run is already completed, another transaction is open, or this one was marked for rollback.
+        Refused: another transaction is open, or this one was marked for rollback.
         UsageError: the database is not the store of this worker.
     """
     if isinstance(first, str):
@@ -163,14 +164,38 @@ class DjangoTransaction(HandlerTransaction):
                 "atomic() needs Rota's tables in Django's database, but Rota has a database of its own: "
                 'remove ROTA["STORE"] and ROTA_STORE, or use transaction.atomic() and make the writes safe to repeat'
             )
-        step = run.attempt.step
-        if step is not None and checkpoint is ... and run.attempt.awaited and not getattr(SERVING, "thread", None):
-            raise UsageError(
-                f"atomic() in the async step {step!r} needs a thread that lasts until the step's commit: call its function "
-                "with sync_to_async(function), or give that function itself to ctx.astep"
-            )
         self.database = connections[alias]
         self._callbacks: list[Any] = []
+        self._caller = getattr(run.attempt, "thread", None) or run.thread
+        self._served: RunThread | None = None
+        self._taken = False
+
+    def _wait_for_return(self) -> None:
+        """Any thread may finish the transaction. Its own thread keeps the connection only if it lasts as long as the run."""
+        super()._wait_for_return()
+        self.database.inc_thread_sharing()
+        self._served = getattr(SERVING, "thread", None)
+        if self._served and self._attempt.step is not None and self._attempt.awaited:
+            self._served.reserved = self._attempt
+        elif not self._served and threading.get_ident() != self._caller and not self._in_test:
+            self._taken = True
+            del connections[self.database.alias]
+
+    def _finish_now(self, outcome: End | BaseException) -> None:
+        alias = self.database.alias
+        own, connections[alias] = connections[alias], self.database
+        try:
+            super()._finish_now(outcome)
+        finally:
+            connections[alias] = own
+            if self._taken:
+                self.database.close()
+            self.database.dec_thread_sharing()
+            if self._served and self._served.reserved is self._attempt:
+                self._served.free()
+
+    def _driver(self) -> Any:
+        return self.database.connection
 
     def _committed(self) -> None:
         """Runs the `on_commit` callbacks.
@@ -182,7 +207,7 @@ class DjangoTransaction(HandlerTransaction):
             self.database.run_and_clear_commit_hooks()
 
     def _begin(self) -> Work[None]:
-        yield from self._pools.line.take_turn(self._attempt, self._connect_django, awaited=False)
+        yield from self.pools.line.take_turn(self._attempt, self._connect_django, awaited=False)
         self._enter_block()
         self._connection = yield self.database.connection
 
@@ -203,9 +228,9 @@ class DjangoTransaction(HandlerTransaction):
                 f"atomic() is inside another transaction on {self.database.alias!r}, whose rollback would undo the run's "
                 "completion: make it the outermost block, and use transaction.atomic() inside it"
             )
-        in_test = self.database.in_atomic_block
+        self._in_test = self.database.in_atomic_block
         self._endings.enter_context(borrowed.write_transaction(self.database))
-        if not in_test:
+        if not self._in_test:
             self._endings.callback(self._hold_callbacks)
 
     def _hold_callbacks(self) -> None:
@@ -223,7 +248,7 @@ class DjangoTransaction(HandlerTransaction):
 
         In another database, the completion would not find its run, and the run would start again for ever.
         """
-        pools, alias = self._pools, self.database.alias
+        pools, alias = self.pools, self.database.alias
         if alias in _CHECKED.setdefault(pools, set()):
             return
         found = None
@@ -240,7 +265,7 @@ class DjangoTransaction(HandlerTransaction):
     def drive(self, txn: Transaction[Any]) -> Any:
         self.database.validate_thread_sharing()
         with self.database.wrap_database_errors:
-            return self._pools.store.run_on(self.database.connection, replace(txn, last=not self._takes_calls))
+            return self.pools.store.run_on(self.database.connection, replace(txn, last=not self._takes_calls))
 
     def _execute(self, runs: list[list[Write]]) -> None:
         execute(self.database, *runs)
@@ -284,16 +309,12 @@ class SandboxTransaction(DjangoTransaction):
 
 
 # The rest of this module inspects Django's statements while a handler has a transaction open. It refuses a commit or
-# rollback in SQL, and warns of writes on other connections.
-
-log = logging.getLogger("rota.django")
+# rollback in SQL, and writes on other connections.
 
 _WRITE = re.compile(
     r"(\s|--.*|/\*(?s:.*?)\*/)*+(insert|update|delete|merge|replace|truncate|with\b(?s:.*)\b(insert|(?<!for )(?<!key )update|delete))\b",
     re.IGNORECASE,
 )
-_REPORTED: set[tuple[str, str]] = set()
-"""The handlers and databases for which this process has logged a warning."""
 
 
 def watch(*, connection: Any, **_: Any) -> None:
@@ -312,24 +333,20 @@ def _look(execute: Callable[..., Any], sql: Any, params: Any, many: bool, contex
         if own is context["connection"]:
             if command := ending(sql):
                 raise forbidden(command)
-        elif _WRITE.match(sql):
-            _warn(ctx, context["connection"].alias, own)
+            block.savepoints.note(sql)
+        elif block.has_caller and _WRITE.match(sql):
+            raise _escaping(ctx, context["connection"].alias, own)
     return execute(sql, params, many, context)
 
 
-def _warn(ctx: Context, alias: str, own: Any) -> None:
+def _escaping(ctx: Context, alias: str, own: Any) -> Refused:
     if own is None:
         block, remedy = "ctx.transaction()", "use rota.contrib.django.atomic() in its place"
     elif own.alias == alias:
         block, remedy = "the atomic() of another thread", "write in the thread of the block"
     else:
         block, remedy = f"atomic() on {own.alias!r}", "move the write out of the block, and make it safe to repeat"
-    text = (
-        f"handler {ctx.handler} writes to Django's database {alias!r} inside {block}, but on another connection. "
-        f"The write does not commit with the run's completion, and can happen twice: {remedy}"
+    return FinalRefusal(
+        f"handler {ctx.handler} writes to Django's database {alias!r} inside {block}, but on another connection, so the write "
+        f"would survive a rollback and could happen twice: {remedy}"
     )
-    if in_sandbox(ctx):  # test runners hide the logs of tests that pass
-        warnings.warn(text, RuntimeWarning, stacklevel=1)
-    elif (ctx.handler, alias) not in _REPORTED:
-        _REPORTED.add((ctx.handler, alias))
-        log.warning("%s", text)

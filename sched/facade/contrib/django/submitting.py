@@ -16,6 +16,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.client import default
 from rota.sched.handlers.context import CURRENT, REPORTING
 from rota.sched.model.policy import given
+from rota.sched.store.transaction import Joined
 from rota.sched.timing.schedule import Once
 from rota.workers.running.adapters import AdaptedRun
 
@@ -72,15 +73,15 @@ def submit(
 
 def submit_call(call: Call, when: When, **options: Any) -> JobRef:
     """Implements `call.submit()` in a Django project."""
-    return _store(call, when, alias_to_join(), options)
+    return _store(call, when, alias_to_join(config.store_alias()), options)
 
 
-def alias_to_join() -> str | None:
-    """Returns the alias of the database that is Rota's store, or None.
+def alias_to_join(alias: str | None) -> str | None:
+    """Returns its argument, the alias of the database that is the store of a job.
 
     Raises UsageError if transactions are open only on other databases, because the job would survive their rollback.
     """
-    alias, open_ = config.store_alias(), _open_transactions()
+    open_ = _open_transactions()
     if open_ and alias not in open_:
         raise _apart(open_[0])
     for other in set(open_) - {alias}:
@@ -98,14 +99,22 @@ async def asubmit_call(call: Call, when: When, **options: Any) -> JobRef:
     return await sync_to_async(submit_call)(call, when, **options)
 
 
-def joins(ctx: Context) -> bool:
-    """Whether a handler's submits should join a plain `transaction.atomic` that it has open, as a view's submits do.
+class _PlainAtomic(Joined):
+    def __init__(self, store: Store) -> None:
+        self._store, self._alias = store, str(alias_to_join(config.store_alias()))
 
-    False if the run was taken from this attempt, as after its worker was declared dead. The submit then goes through
-    the run's context, which refuses it.
+    def run(self, txn: Transaction[T]) -> T:
+        with borrowed.driver(self._alias) as connection:
+            return self._store.run_on(connection, txn)
+
+
+def joined(ctx: Context) -> Joined | None:
+    """The plain `transaction.atomic` that a handler has open.
+
+    None if the run was taken from this attempt, as after its worker was declared dead. The context then refuses the submit.
     """
-    plain = open_transaction(ctx) is None and bool(_open_transactions()) and not in_sandbox(ctx)
-    return plain and not AdaptedRun(ctx).attempt.lost
+    run = AdaptedRun(ctx)
+    return _PlainAtomic(run.pools.store) if _open_transactions() and not (in_sandbox(ctx) or run.attempt.lost) else None
 
 
 def depth() -> int:
@@ -139,9 +148,9 @@ def task_options(
 def enqueue(call: Call, when: When, options: Options) -> JobRef:
     """Submits a task. If Rota has a database of its own, the task is stored at once, as in Django's other backends."""
     ctx, options = None if REPORTING.get() else CURRENT.get(), {**_TASK_OPTIONS.get({}), **options}
-    if default.sandbox_of(None) is not None or (ctx is not None and not joins(ctx)):
+    if default.sandbox_of(None) is not None or (ctx is not None and config.store_alias()):
         return default.submit(call, when, None, options)
-    return _store(call, when, config.store_alias() and alias_to_join(), options)
+    return _store(call, when, (alias := config.store_alias()) and alias_to_join(alias), options)
 
 
 def read(request: Callable[[Store], Transaction[T]]) -> T:

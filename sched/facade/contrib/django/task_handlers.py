@@ -83,6 +83,7 @@ def _run(ctx: RunContext, task: Any, alias: str) -> Any:
         context = [base.TaskContext(task_result=result)] if task.takes_context else []
         value = _storable(run, task.call(*context, *result.args, **result.kwargs))
     except BaseException as error:
+        run.roll_back(error)  # before the receivers, whose writes may use the same connection
         cause = error.__cause__ if isinstance(error, _UnstorableError) else error
         path = f"{type(cause).__module__}.{type(cause).__qualname__}"
         vars(error)[DETAILS] = {"class": path, "worker": str(row["owner"]), "begun_at": row["begun_at"]}
@@ -106,9 +107,8 @@ class _UnstorableError(NoRetry):
 def _storable(run: AdaptedRun, value: Any) -> Any:
     try:
         value = value if results.far_too_large(value) else normalize_json(value)
-        if reason := run.why_not_storable(value):
-            raise ValueError(reason)  # noqa: TRY301 - as the errors of `normalize_json`
-    except (TypeError, ValueError, RecursionError) as error:
+        results.stored(run.attempt.handler.returns, value)
+    except (TypeError, ValueError, RecursionError, NoRetry) as error:
         raise _UnstorableError(f"the task has returned a value that cannot be stored: {error}") from error
     return value
 

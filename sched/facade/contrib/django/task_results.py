@@ -16,6 +16,7 @@ from django.conf import settings
 from django.utils import timezone
 from rota.contrib.django.tasks_api import base
 from rota.sched.base.ids import name_of_path
+from rota.sched.handlers.context import current_run
 from rota.sched.model.job import Call
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
@@ -44,7 +45,9 @@ def remember(task: Any) -> str:
 def call_of(result: Any, queue: str) -> Call:
     """Returns the Rota call for a task that is being enqueued."""
     task = result.task
-    facts = {"enqueued_at": aware(result.enqueued_at).isoformat(), "backend": result.backend}
+    facts = {"backend": result.backend}
+    if task.run_after is not None or current_run() is None:  # a retry of the caller has to make an equal call
+        facts["enqueued_at"] = aware(result.enqueued_at).isoformat()
     if task.run_after is not None:
         facts["run_after"] = aware(task.run_after).isoformat()
     if queue != task.queue_name:
@@ -122,7 +125,7 @@ def result_of(task: Any, row: Row, backend: str) -> Any:
 
 
 def _status(row: Row) -> Any:
-    if row.get("late_result") == "pending":  # atomic() has committed, and the task has not returned yet
+    if row.get("late_result") == "pending":  # a worker of 0.6 has yet to store the result
         return _STATUS.RUNNING
     if row.get("outcome") == "succeeded":
         return _STATUS.FAILED if row["reason"] or row.get("late_result") else _STATUS.SUCCESSFUL

@@ -79,7 +79,8 @@ class Sandbox(testing.Sandbox):
         for owner, name, wrapper in (
             (self._store, "submit", self._record),
             (self._store, "change", self._change),
-            (self._store, "add_signal", self._signal),
+            (self._store, "add_signal", self._statements),
+            (self._store, "keep_receipts", self._statements),
             (self._database, "savepoint", self._save),
             (self._store, "execute_writes", self._write),
             (self._database, "savepoint_rollback", self._roll_back),
@@ -132,8 +133,8 @@ class Sandbox(testing.Sandbox):
         """
         return self._record(request, target, change) if isinstance(change, Update | Cancel) else request(target, change)
 
-    def _signal(self, add: Callable[..., Steps[str]], *args: Any) -> Steps[str]:
-        return self._record(Transaction, "signal", partial(add, *args), pinned=False).steps()
+    def _statements(self, steps: Callable[..., Steps[Any]], *args: Any, **options: Any) -> Steps[Any]:
+        return self._record(Transaction, "recorded", partial(steps, *args, **options), pinned=False).steps()
 
     def _save(self, save: Callable[[], str]) -> str:
         self._savepoints[name := save()] = len(self._uncommitted)

@@ -10,7 +10,8 @@ them can die at any point.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, cast
 
 from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember
 from rota.sched.store.common.find_job import find_job
@@ -21,6 +22,7 @@ from rota.sched.store.transaction import Steps, transaction
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
+    from rota.sched.model.job import ResultType
     from rota.sched.model.needs import Branch, Failure, OpenEdge
     from rota.sched.store.protocol import AsyncLink
     from rota.sched.store.views import Row
@@ -281,15 +283,30 @@ def _forget(store: Waiting) -> Steps[bool]:
 
 @transaction(pinned=True, reads=True)
 def members(
-    store: Waiting, job: str, after: Place | None, *, results: bool = True
+    store: Waiting,
+    job: str,
+    after: Place | None,
+    *,
+    results: bool = True,
+    typed: Mapping[str, ResultType] | None = None,
 ) -> Steps[tuple[list[BatchMember], Place | None]]:
-    """A page of the members of a job, and the key after which the next page begins. Raises NotFound for an unknown job."""
+    """A page of the members of a job, and the key after which the next page begins. Raises NotFound for an unknown job.
+
+    typed: the handlers whose results are to be converted.
+    """
     if after is None:
         after = ((yield from find_job(store, job)), *START[1:])
     most = RESULT_PAGE if results else PAGE
     rows = yield from store.member_rows(after, most, results=results)
     rest = (after[0], rows[-1][0], rows[-1][1]) if len(rows) == most else None
-    return [BatchMember.stored(*row[1:]) for row in rows], rest
+    page = [BatchMember.stored(*row[1:]) for row in rows]
+    if typed and (ids := [row[1] for row in rows if row[4] is not None]):
+        from rota.sched.store.views import Filter  # noqa: PLC0415 - a process that only submits does not need it
+
+        ended = yield from cast("Any", store).rows("history", Filter(jobs=ids, limit=None))
+        types = {row["job_id"]: typed.get(row["handler"]) for row in ended}
+        page = [replace(each, _returns=types.get(each.job_id)) for each in page]
+    return page, rest
 
 
 class Tally:

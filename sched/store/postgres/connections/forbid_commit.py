@@ -77,6 +77,7 @@ def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
             raise exc.DBAPIError.instance(None, None, error, psycopg.Error) from error
     finally:
         del _HOLDERS[driver]
+        driver.savepoints = None
 
 
 def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
@@ -168,6 +169,8 @@ class _Checking:
             text = _text(query, connection)
             if command := (_ending if len(text) < _LONG else ending)(text):
                 raise forbidden(command)
+            if connection.savepoints:
+                connection.savepoints.note(text)
         return query
 
     def execute(self, query: Any, *args: Any, **options: Any) -> Any:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import math
 import time
+from contextlib import asynccontextmanager, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
@@ -22,7 +23,7 @@ from rota.sched.store.common.forbid_commit import forbidden
 from rota.sched.store.postgres.connections.backends import IDENTIFY, Backend
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
     from psycopg.pq.abc import PGresult
     from rota.sched.watchdog import Watch
@@ -73,6 +74,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
     """The backend that the connection has outside of `begin_lent`'s transactions."""
     sealed = False
     """Whether only Rota may end the open transaction (`forbid_commit.py`)."""
+    savepoints: Any = None
+    """The `Savepoints` of the handler's block, if the handler has this connection itself."""
     is_left: Callable[[psycopg.BaseConnection[Any]], bool] | None = None
     suspect: Callable[[], None] | None = None
     watch: Watch | None = None
@@ -220,6 +223,9 @@ class _Waiting(psycopg.BaseConnection[Any]):
             if (yield waiting.Wait.R):
                 self.pgconn.consume_input()
 
+    def _nested(self, *, rolls_back: bool) -> Any:
+        return self.savepoints.nested(rolls_back=rolls_back) if self.savepoints else nullcontext()
+
     def _has_to(self, method: str) -> bool:
         """Whether there is a transaction to end.
 
@@ -241,6 +247,15 @@ class _Waiting(psycopg.BaseConnection[Any]):
 
 class Connection(_Waiting, psycopg.Connection[Any]):
     """A synchronous connection."""
+
+    @contextmanager
+    def transaction(
+        self,
+        savepoint_name: str | None = None,
+        force_rollback: bool = False,  # noqa: FBT001, FBT002 - as inherited
+    ) -> Iterator[psycopg.Transaction]:
+        with super().transaction(savepoint_name, force_rollback) as own, self._nested(rolls_back=force_rollback):
+            yield own
 
     def commit(self) -> None:
         if self._has_to("commit"):
@@ -269,6 +284,16 @@ class AsyncConnection(_Waiting, psycopg.AsyncConnection[Any]):
         results = await self.wait(self.ask(statements.encode()))
         if results[-1].error_message:
             raise errors.error_from_result(results[-1], encoding=self.info.encoding)
+
+    @asynccontextmanager
+    async def transaction(
+        self,
+        savepoint_name: str | None = None,
+        force_rollback: bool = False,  # noqa: FBT001, FBT002 - as inherited
+    ) -> AsyncIterator[psycopg.AsyncTransaction]:
+        async with super().transaction(savepoint_name, force_rollback) as own:
+            with self._nested(rolls_back=force_rollback):
+                yield own
 
     async def commit(self) -> None:
         if self._has_to("commit"):

@@ -28,7 +28,6 @@ from rota.sched.store.postgres.fragments import (
     IS_HELD,
     LIVE_MEMBER,
     NOT_HELD,
-    RESULT_MAY_COME,
     SAME_RUN,
     array,
     gates,
@@ -39,7 +38,7 @@ from rota.sched.store.postgres.fragments import (
 )
 from rota.sched.store.postgres.jobs.held import hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
-from rota.sched.store.postgres.jobs.overlap import GOING_ON, NO_OWN_RUN
+from rota.sched.store.postgres.jobs.overlap import NO_OWN_RUN
 from rota.sched.store.transaction import Query, Steps, first_value
 
 if TYPE_CHECKING:
@@ -51,10 +50,8 @@ if TYPE_CHECKING:
 # Counts the slots in use. `ready_at` is the time at which a scheduler is to publish a run. A run that has one takes no
 # slot: it is held, or waits to be published again.
 SLOTS = f"""
-select limits, running, count(*)::int, {tick("max(claimed_at)")} from (
-  select limits, state = 'running' as running, claimed_at from rota.run
-  where limits is not null and {NOT_HELD} and ready_at is null and {state_that(takes_slot)}
-  union all select limits, true, claimed_at from rota.going_on where {RESULT_MAY_COME}) r
+select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
+where limits is not null and {NOT_HELD} and ready_at is null and {state_that(takes_slot)}
 group by 1, 2
 """
 
@@ -129,9 +126,6 @@ where x.id in (select id from locked) or not exists (select from rota.job j wher
 BUSY_JOBS = f"""
 select job_id::text, case when state = 'held' then limits end from rota.run
 where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or begun_at is not null or state = 'waiting' and ready_at is null)
-union select x.id::text, null from unnest(%(ids)s::uuid[]) x(id)
-where (select goes_on and {RESULT_MAY_COME} from rota.history h where h.job_id = x.id order by ended_at desc limit 1)
-union select job_id::text, null from {GOING_ON} g where job_id = any(%(ids)s::uuid[])
 """
 
 

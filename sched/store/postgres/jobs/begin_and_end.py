@@ -7,30 +7,26 @@ checkpoint, step or progress.
 
 from __future__ import annotations
 
-import json
 from collections import defaultdict
 from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
-from rota.sched.base.ids import RunKey, partition_of
+from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import FEW
-from rota.sched.model.attempts import KEPT, NO_RESULT, Begins, Begun, End, Standing
+from rota.sched.model.attempts import KEPT, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
 from rota.sched.model.limits.pace import MOMENT
-from rota.sched.model.policy import to_columns
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
 from rota.sched.model.states import SUSPECT_LOSSES, is_idle
 from rota.sched.model.ways import CHECKED_AGAIN
 from rota.sched.store.common.needs.graph import cancel_children
-from rota.sched.store.postgres.create_history_days import TODAY_TABLE
 from rota.sched.store.postgres.fragments import (
     DEAD,
     DEATH,
     DIED_AGAIN,
     DURABLE,
-    FAILED_AFTER_COMMIT,
     FREE,
     IDLE,
     LIVE_MEMBER,
@@ -38,7 +34,6 @@ from rota.sched.store.postgres.fragments import (
     PENDING,
     SAME_RUN,
     SLOT_NOTE,
-    UNFINISHED,
     WAKE_CHANNEL,
     array,
     columns,
@@ -186,16 +181,16 @@ def _finish(free: str) -> str:
 with gone as (
   delete from rota.run r
   using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[],
-    %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[], %(going)s::boolean[], %(orders)s::text[])
-    with ordinality x(id, tick, xfence, outcome, reason, result, error, goes_on, result_order, n)
+    %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[], %(orders)s::text[])
+    with ordinality x(id, tick, xfence, outcome, reason, result, error, result_order, n)
   where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
-  returning r.*, x.outcome, x.reason, x.result, x.error, x.goes_on, x.result_order, x.n
+  returning r.*, x.outcome, x.reason, x.result, x.error, x.result_order, x.n
 ),
 past as (
-  insert into rota.history ({PAST}, ended_at, outcome, reason, errors, result, goes_on, result_order)
+  insert into rota.history ({PAST}, ended_at, outcome, reason, errors, result, result_order)
   select {PAST}, clock_timestamp(), outcome,
     case when outcome = 'cancelled' then coalesce(cancel_reason, reason) else reason end, {with_error("errors", "error")}, result,
-    goes_on is true, result_order
+    result_order
   from gone where outcome <> 'dead'
 ),
 died as (
@@ -272,11 +267,8 @@ with gone as (
   delete from rota.run where job_id = %s and scheduled_for = %s and fence = %s and state = 'running' returning *
 ),
 past as (
-  insert into rota.history ({PAST}, errors, ended_at, outcome, reason, result, goes_on, result_order)
-  select {PAST}, errors, clock_timestamp(), 'succeeded', %s, %s::jsonb, %s, %s from gone returning goes_on
-),
-kept as (
-  insert into rota.going_on select fence, owner, limits, claimed_at from gone, past where limits is not null and goes_on
+  insert into rota.history ({PAST}, errors, ended_at, outcome, result, result_order)
+  select {PAST}, errors, clock_timestamp(), 'succeeded', %s::jsonb, %s from gone
 )
 select 1, limits from gone where {DURABLE}
 """
@@ -291,52 +283,6 @@ from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[]) x(i
 where {SAME_RUN} and r.losses > 0 and r.fence is distinct from x.xfence
 """
 
-_ITS_ROW = "h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick and h.fence = x.xfence"
-_STOPS = f"delete from rota.going_on g using x where g.fence = x.xfence returning pg_notify('{WAKE_CHANNEL}', case when strpos(g.limits, '{JOB}') = 0 then '{SLOT_NOTE}' end)"
-"""Frees the slots of the runs `x`, whose handlers have ended after their `ctx.transaction()`."""
-
-
-def _append_to(table: str) -> str:
-    """SQL that adds *late ends* to their rows in a table of history.
-
-    A handler's `ctx.transaction()` has already written the row. The late end has what the handler returned or raised
-    afterwards. A repetition adds no second error. The statement returns the positions of the ends that have no row in
-    the table.
-    """
-    return f"""
-with x as (
-  select * from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
-    %(errors)s::jsonb[], %(orders)s::text[]) with ordinality x(id, tick, xfence, reason, result, error, result_order, n)
-), freed as ({_STOPS}), done as (
-update {table} h set goes_on = false, reason = coalesce(h.reason, x.reason), result_order = coalesce(h.result_order, x.result_order),
-  result = coalesce(nullif(h.result, '{NO_RESULT}'), nullif(x.result, '{NO_RESULT}')),
-  errors = {with_error("h.errors", "x.error")}
-from x where {_ITS_ROW} and h.outcome = 'succeeded'
-  and ({UNFINISHED} or h.reason is null and x.reason is not null or h.result is null and x.result <> '{NO_RESULT}'
-    or x.error is not null and not {FAILED_AFTER_COMMIT})
-returning n)
-select n from x where n not in (select n from done) and (select true from {table} h where {_ITS_ROW} limit 1) is null
-"""
-
-
-FAIL_AFTER_COMMIT = f"""
-with x as (select %(error)s::jsonb as error, %(fence)s::bigint as xfence), freed as ({_STOPS}),
-gone as (
-  delete from rota.history where job_id = %(id)s and scheduled_for = %(tick)s
-    and fence = %(fence)s and outcome = 'succeeded' returning *
-)
-insert into rota.dead ({PAST}, policy, app, predecessor, reported_death, reported_handler, part, died_at, reason, errors)
-select {PAST}, %(policy)s::jsonb, %(app)s, %(predecessor)s::uuid, %(reported_death)s, %(reported_handler)s,
-  %(part)s, clock_timestamp(), %(reason)s, {with_error("gone.errors", "x.error")}
-from gone, x
-{DIED_AGAIN}
-"""
-"""Moves a run from history to `dead`, because its handler failed after its transaction had committed.
-
-A repetition finds no row.
-"""
-
-
 _STATEMENTS = {
     **dict.fromkeys(("succeeded", "dead", "cancelled"), FINISH),
     **dict.fromkeys(("retry", "snooze", "release"), RETURN),
@@ -345,7 +291,7 @@ _STATEMENTS = {
     "progress": REPORT,
     "pardon": UNDO_LOSS,
 }
-"""The statement for each kind of end, except `completed`, which adds to a row in a day's history (`_append`).
+"""The statement for each kind of end.
 
 A `pardon` says that a worker which was declared dead had not crashed, so its loss does not count against the run.
 """
@@ -425,7 +371,7 @@ def settle(store: Base, ends: Sequence[End]) -> Transaction[dict[RunKey, Standin
 
 def _settle_any(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
     if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
-        rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result, end.goes_on, order_of(end.result)))
+        rows = yield Query(COMPLETE, (*end.key, end.fence, end.result, order_of(end.result)))
         yield from _notify(rows)
         return {} if rows else (yield from _standings([end.key]))[0]
     dropped: list[RunKey] = []
@@ -499,19 +445,8 @@ def _settle(ends: Iterable[End], dropped: list[RunKey] | None = None) -> Steps[d
     """dropped: receives the runs that have ended instead of going on, because they were cancelled or replaced meanwhile."""
     dropped = [] if dropped is None else dropped
     batches: defaultdict[str, list[End]] = defaultdict(list)
-    late = []
     for end in sorted(ends, key=attrgetter("key")):  # the order in which rows are locked
-        if end.kind != "completed":
-            batches[_STATEMENTS[end.kind]].append(end)
-        elif end.failed_after_commit:
-            job_id, at = end.key
-            policy = to_columns(json.loads(end.policy or "{}"))
-            yield Query(
-                FAIL_AFTER_COMMIT, {**end._asdict(), **policy, "id": job_id, "tick": at, "part": partition_of(job_id)}
-            )
-        else:
-            late.append(end)
-    yield from _append(late)
+        batches[_STATEMENTS[end.kind]].append(end)
     if undone := batches.pop(UNDO_LOSS, None):
         yield Query(UNDO_LOSS, _ends(undone))
     missing: dict[RunKey, End] = {}
@@ -541,19 +476,6 @@ def _notify(rows: Iterable[tuple[int, str | None]]) -> Steps[None]:
         yield Query(f"notify {WAKE_CHANNEL}, '{SLOT_NOTE}'")
 
 
-def _append(late: list[End]) -> Steps[None]:
-    """Adds to history what handlers returned or raised after their `ctx.transaction()` had completed the run.
-
-    Nearly all rows are in today's table. Only a handler that continues past midnight costs a search of all days.
-    """
-    if late:
-        ((table,),) = yield Query(TODAY_TABLE)
-        if table:
-            late = [late[n - 1] for (n,) in (yield Query(_append_to(table), _ends(late)))]
-    if late:
-        yield Query(_append_to("rota.history"), _ends(late))
-
-
 def _standings(keys: list[RunKey]) -> Steps[tuple[dict[RunKey, Standing], list[RunKey]]]:
     """The current state of runs, and the runs that are too late to begin."""
     rows = yield Query(STANDINGS, _keys(keys))
@@ -573,7 +495,7 @@ def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
 
 def _ends(ends: Sequence[End]) -> dict[str, Any]:
     keys, fences, kinds, reasons, results, errors, seconds, redispatch, *rest = zip(*ends, strict=True)
-    *_, going, numbers, _, turns, after_turns, tasks = rest
+    *_, numbers, _, turns, after_turns, tasks = rest
     timed = {
         "seconds": seconds,
         "redispatch": redispatch,
@@ -590,7 +512,6 @@ def _ends(ends: Sequence[End]) -> dict[str, Any]:
         "orders": sparse([*map(order_of, results)]) if any(results) and kinds[0] not in {"step", "progress"} else None,
         "errors": sparse(errors),
         "tasks": sparse(tasks),
-        "going": array(going) if any(going) else None,
     } | (
         {name: array(each) for name, each in timed.items()} if _STATEMENTS.get(kinds[0]) in (RETURN, KEEP_STEP) else {}
     )

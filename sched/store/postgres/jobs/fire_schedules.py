@@ -48,7 +48,7 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.postgres.jobs.admission import admit
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
-from rota.sched.store.postgres.jobs.overlap import GOING_ON, NO_OWN_RUN
+from rota.sched.store.postgres.jobs.overlap import NO_OWN_RUN
 from rota.sched.store.postgres.jobs.pacing import POLL_SECONDS
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
@@ -85,10 +85,7 @@ ALIVE_JOBS = f"""
 select id, count(*) filter (where own)::int, bool_or(not own), min(since) filter (where own) from (
   select job_id::text as id, backfill is null as own,
     case when {state_that(is_admitted)} then case when {ASLEEP} then scheduled_for else claimed_at end end as since
-  from rota.run where job_id = any(%(ids)s::uuid[])
-  union all select job_id::text, (
-    select backfill from rota.history h where h.job_id = g.job_id and goes_on order by ended_at desc limit 1) is null, claimed_at
-  from {GOING_ON} g where job_id = any(%(ids)s::uuid[])) r
+  from rota.run where job_id = any(%(ids)s::uuid[])) r
 group by 1
 """
 OWN_RUNS = (

@@ -157,7 +157,6 @@ cross join lateral ({_FIRST}) p cross join lateral (
     coalesce(paused_at, {NOTED.format("r", "paused_at")}),
     case when ready_at is not null then queue end from rota.run r where job_id = p.job_id
   union all select 'dead', due_at, died_at, null, queue from rota.dead where job_id = p.job_id
-  union all select 'running', due_at, begun_at, null, queue from rota.history where job_id = p.job_id and goes_on and {RESULT_MAY_COME}
   limit 1) x(state, due_at, since, paused_at, queue)
 """
 

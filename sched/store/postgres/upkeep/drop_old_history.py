@@ -16,7 +16,8 @@ from rota.sched.base.errors import RotaError
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.postgres.create_history_days import AHEAD, ATTACHED, DAY, TABLES, make_days, older_than
-from rota.sched.store.postgres.fragments import RESULT_MAY_COME, tick
+from rota.sched.store.postgres.fragments import tick
+from rota.sched.store.postgres.jobs.receipts import OF_RUN
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -29,10 +30,14 @@ KEYS_AT_ONCE = 5_000
 
 FORGET_MEMBERS = "delete from rota.member where state <> 'live' and ended_at < clock_timestamp() - interval '2 days'"
 
-_NEEDED = """coalesce((select true from rota.job j where j.id = k.job_id),
+# The receipt of a run (`receipts.py`) does not last for the life of a schedule.
+_ITS_RUN = f"job_id = k.job_id and k.scope = concat('{OF_RUN}', job_id, '@', {tick('scheduled_for')}) limit 1"
+_NEEDED = f"""case when starts_with(k.scope, '{OF_RUN}')
+  then coalesce((select true from rota.run where {_ITS_RUN}), (select true from rota.dead where {_ITS_RUN}), false)
+  else coalesce((select true from rota.job j where j.id = k.job_id),
     (select true from rota.run r where r.job_id = k.job_id limit 1),
     (select true from rota.dead d where d.job_id = k.job_id limit 1),
-    (select true from rota.order_place p where p.job_id = k.job_id), false)"""
+    (select true from rota.order_place p where p.job_id = k.job_id), false) end"""
 FORGET_KEYS = f"""
 with old as materialized (
   select ctid as place, {_NEEDED} as needed
@@ -55,7 +60,7 @@ where not exists (select from rota.run where {_SAME_TICK}) and not exists (selec
     or exists (select from rota.history where {_SAME_TICK} and outcome = 'succeeded' and ended_at > now() - interval '1 hour'))
 """
 FORGET_PROGRESS = "delete from rota.run_progress k where not exists (select from rota.run r where r.job_id = k.job_id and r.fence = k.fence)"
-FORGET_GOING_ON = f"delete from rota.going_on where ({RESULT_MAY_COME}) is not true"
+
 FORGET_WITH_JOBS = [
     f"delete from rota.{table} where ctid = any(array(select ctid from rota.{table} k where {old}not {_NEEDED} for update skip locked))"
     for table, old in (
@@ -133,7 +138,7 @@ def _forget() -> Steps[int]:
 
     Returns the number of keys that it has checked.
     """
-    for statement in (FORGET_CHECKPOINTS, FORGET_PROGRESS, FORGET_GOING_ON, *FORGET_WITH_JOBS, FORGET_MEMBERS):
+    for statement in (FORGET_CHECKPOINTS, FORGET_PROGRESS, *FORGET_WITH_JOBS, FORGET_MEMBERS):
         yield Query(statement)
     return len((yield Query(FORGET_KEYS, [KEYS_AT_ONCE])))
 

@@ -1,0 +1,91 @@
+"""Keeps a retry from repeating the submits and signals of a handler.
+
+Each leaves a *receipt*: a row among the idempotency keys, which has the id of the job, and lasts while the handler's run
+is live or dead. A store without start signals keeps no receipts.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.model.job import JobRef, NewJob
+from rota.sched.model.steps import Signalled
+from rota.sched.store.common.submit import all_or_none, submit_jobs
+from rota.sched.store.optional import StartSignals, lacks
+from rota.sched.store.transaction import Steps, Transaction, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rota.sched.base.ids import RunKey
+
+SNOOZE = "snooze"
+"""The key of the receipt that has the fence of a run's latest snooze. It is part of the keys of the run's other receipts."""
+
+
+class Receipts(NamedTuple):
+    """The receipts of one request of a handler.
+
+    texts: for the id of each job that it submits or signals, a text that is the same in each attempt.
+    first: the run has had no earlier attempt.
+    """
+
+    run: RunKey
+    texts: Mapping[str, str]
+    first: bool
+
+    def keys(self, store: Any, ids: Sequence[str]) -> Steps[dict[str, str]]:
+        snooze = "" if self.first else (yield from store.read_receipt(self.run, SNOOZE)) or ""
+        return {each: hashlib.sha256(f"{snooze} {self.texts[each]}".encode()).hexdigest() for each in ids}
+
+
+def submit_once(
+    store: Any, jobs: Sequence[NewJob], receipts: Receipts | None, **how: bool
+) -> Transaction[list[JobRef]]:
+    """Stores all jobs or none, except those that an earlier attempt has stored."""
+    submit = all_or_none(submit_jobs(store, jobs, **how))
+    if (
+        receipts is None
+        or lacks(store, StartSignals)
+        or not (ids := [job.id for job in jobs if job.id in receipts.texts])
+    ):
+        return submit
+
+    def steps() -> Steps[list[JobRef]]:
+        keys = yield from receipts.keys(store, ids)
+        kept = yield from store.keep_receipts(receipts.run, {key: each for each, key in keys.items()}, replace=False)
+        refs = {each: JobRef(kept[key], duplicate=True) for each, key in keys.items() if kept[key] != each}
+        if new := [job for job in jobs if job.id not in refs]:
+            stored = yield from (all_or_none(submit_jobs(store, new, **how)) if refs else submit).steps()
+            answers = {job.id: ref for job, ref in zip(new, stored, strict=True)}
+            if others := {keys[each]: ref.id for each, ref in answers.items() if each in keys and ref.id != each}:
+                yield from store.keep_receipts(receipts.run, others, replace=True)
+            refs |= answers
+        return [refs[job.id] for job in jobs]
+
+    return replace(submit, steps=steps, single=False)
+
+
+def signal_once(store: Any, send: Transaction[Signalled], receipts: Receipts | None) -> Transaction[Signalled]:
+    """Sends a signal, unless an earlier attempt has."""
+    if receipts is None or lacks(store, StartSignals):
+        return send
+
+    def steps() -> Steps[Signalled]:
+        ((own, key),) = (yield from receipts.keys(store, [*receipts.texts])).items()
+        if (job := (yield from store.keep_receipts(receipts.run, {key: own}, replace=False))[key]) != own:
+            return Signalled(job, duplicate=True)
+        sent = yield from send.steps()
+        yield from store.keep_receipts(receipts.run, {key: sent.job_id}, replace=True)
+        return sent
+
+    return replace(send, steps=steps, single=False)
+
+
+@transaction(pinned=True)
+def start_afresh(store: Any, run: RunKey, fence: int) -> Steps[None]:
+    """Makes the receipts of a run so far void."""
+    if not lacks(store, StartSignals):
+        yield from store.keep_receipts(run, {SNOOZE: str(fence)}, replace=True)

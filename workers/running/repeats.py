@@ -1,0 +1,67 @@
+"""Recognizes the submits and signals that an earlier attempt of a run has made (`sched/store/common/run_receipts.py`)."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from contextlib import closing, contextmanager
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.model.job import NewJob
+from rota.sched.model.request import canonical
+from rota.sched.store.common.run_receipts import Receipts, start_afresh
+from rota.sched.timing.schedule import Once
+from rota.workers.commits.transaction import TURN
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from rota.sched.store.protocol import Store
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.commits.connection_pools import Pools
+
+
+def call_of(job: NewJob) -> list[Any]:
+    """The values that make two submits equal. The time of a one-off job is not among them, because it often comes from the clock."""
+    schedule = None if isinstance(job.when, Once) else job.when.to_json()
+    members = [call_of(each) if isinstance(each, NewJob) else str(each) for each in job.needs]
+    signal = job.signal and [job.signal.name, json.loads(job.signal.value)]
+    return [job.handler, json.loads(job.args), job.queue, job.tenant, job.key, job.order_key, schedule, members, signal]
+
+
+class Repeats:
+    """Counts the equal calls of one attempt, because the second of them is not a repetition of the first."""
+
+    def __init__(self) -> None:
+        self._counts: Counter[int] = Counter()
+        self._stores: dict[str, Store] = {}
+
+    @contextmanager
+    def numbered(self, attempt: Attempt, store: Store, calls: Mapping[str, object]) -> Iterator[Receipts]:
+        """Names the receipts of calls, which come by their ids. If the request fails, its repetition gets the same names."""
+        # Code that comes before the first use of the checkpoint runs in each attempt.
+        checkpoint = None if attempt.early_jobs is None else attempt.checkpoint and json.loads(attempt.checkpoint)
+        place = canonical([attempt.step, checkpoint])
+        texts = {each: place + canonical(call) for each, call in calls.items()}
+        with TURN:
+            self._stores[store.masked_url] = store
+            for each, text in texts.items():
+                self._counts[hash(text)] += 1
+                texts[each] = f"{self._counts[hash(text)]} {text}"
+        try:
+            yield Receipts(attempt.run.key, texts, first=not (attempt.run.returned or attempt.run.redrives))
+        except BaseException:
+            with TURN:
+                self._counts.subtract(hash(text.partition(" ")[2]) for text in texts.values())
+            raise
+
+    def start_afresh(self, attempt: Attempt, pools: Pools) -> None:
+        """Lets the attempt after a snooze make the same calls again."""
+        stores = {**self._stores, pools.store.masked_url: pools.store} if attempt.run.returned else self._stores
+        for url, store in stores.items():
+            request = start_afresh(store, attempt.run.key, attempt.run.fence)
+            if url == pools.store.masked_url:
+                pools.run(request)
+            else:
+                with closing(store.link("client")) as link:
+                    link.run(request)
