@@ -130,6 +130,28 @@ def test_a_store_of_its_own_gets_jobs_only_outside_transactions(tmp_path):
         assert [job["args"] for job in client.jobs()] == [{"text": "kept"}]
 
 
+@pytest.mark.parametrize("same", [True, False])
+def test_an_app_that_names_its_store_does_not_bypass_djangos_transaction(empty, tmp_path, same):
+    empty.manage("migrate")
+    store = empty.store if same else f"sqlite:///{tmp_path}/own.db"
+    code = f"""
+import rota
+from django.db import transaction
+app = rota.App("own", store={store!r})
+app.client.store.migrate()
+note = app.handler(name="note")(lambda text: None)
+with transaction.atomic():
+    note.call("lost").submit()
+    app.client.submit(note.call("lost"))
+    transaction.set_rollback(True)
+note.call("kept").submit()
+"""
+    output = empty.manage("shell", "-c", code, code=0 if same else 1)
+    with Client.open(store) as client:
+        assert [job["args"]["text"] for job in client.jobs()] == ["kept"] * same
+    assert same or "transaction.on_commit" in output
+
+
 @pytest.mark.parametrize(
     ("setting", "remedy"),
     [
@@ -364,9 +386,12 @@ def test_each_step_commits_with_its_checkpoint(till):
 
 
 def test_a_callback_that_fails_does_not_repeat_the_run(till):
-    with pytest.raises(RunFailed, match="after its transaction had completed it, with ZeroDivisionError"):
-        run(till, "callback_fails")
-    assert till.entries() == ["once"]
+    run(till, "callback_fails")
+    assert (till.entries(), "one of its on_commit functions has failed" in till.log.read_text()) == (["once"], True)
+
+
+def test_the_code_after_a_block_commits_and_rolls_back_with_it(till):
+    assert (run(till, "fails_after_its_block"), till.entries()) == (2, ["after the block", "in the block"])
 
 
 @pytest.mark.tier("core")
@@ -388,11 +413,11 @@ def test_a_block_that_cannot_commit_leaves_nothing_and_fails_the_run(till, how, 
     assert till.entries() == []
 
 
-def test_a_write_that_escapes_is_logged_once(till):
-    alias = "default" if till.url else "other"  # in SQLite, a second writer would wait for the first
-    for _ in range(2):
+@pytest.mark.parametrize("alias", ["default", "other"])
+def test_a_write_that_would_escape_its_block_is_refused(till, alias):
+    with pytest.raises(RunFailed, match=f"handler escapes writes to Django's database '{alias}'"):
         run(till, "escapes", alias=alias)
-    assert till.log.read_text().count(f"handler escapes writes to Django's database '{alias}'") == 1
+    assert till.entries() == []
 
 
 ENQUEUE = """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import psycopg
 import pytest
@@ -15,6 +15,7 @@ from rota.sched.model.steps import VALUE_LIMIT
 from rota.sched.store.transaction import run_awaited
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits import ended_blocks
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.commits.ended_blocks import conclude
 from rota.workers.running.context import RunContext
@@ -258,3 +259,42 @@ async def test_many_jobs_of_which_one_is_refused_leave_nothing_in_the_transactio
         house.submit(house.job(key="taken"))
         await write(ctx, form, asubmit if form.startswith("async") else submit)
     assert (house.stored(), effects(house)) == (1, 1)
+
+
+@FORMS
+async def test_a_handler_that_waits_for_its_own_lock_after_its_block_is_freed_and_dead(house, form, monkeypatch):
+    monkeypatch.setattr(ended_blocks, "LINGER_SECONDS", 0)
+    async with context(house) as (ctx, attempt):
+        await block(ctx, form)
+        house.sql("begin; lock table effect; commit")
+        with pytest.raises((Refused, Unreachable)) as raised:
+            await run_awaited(conclude(attempt, None, None, awaited=True))
+        verdict = judge(attempt, None, raised.value, 0.0)
+        assert (verdict.kind, "ctx.follow" in verdict.reason, effects(house)) == ("dead", True, 0)
+
+
+@pytest.mark.parametrize("form", ["sync raw", "async raw"])
+async def test_no_call_survives_the_rollback_of_a_savepoint_of_the_driver(house, form):
+    def in_savepoints(connection):
+        with connection.transaction():
+            ctx.write(INSERT)
+        with connection.transaction():
+            ctx.write(INSERT)
+            raise psycopg.Rollback
+        connection.execute("savepoint mine")
+        ctx.follow(send.call(2))
+        connection.execute("rollback to mine")
+
+    async def in_async_savepoints(connection):
+        async with connection.transaction():
+            ctx.write(INSERT)
+        with suppress(KeyError):
+            async with connection.transaction():
+                ctx.write(INSERT)
+                raise KeyError
+        async with connection.transaction(force_rollback=True):
+            ctx.follow(send.call(2))
+
+    async with context(house) as (ctx, _):
+        await write(ctx, form, in_savepoints if form == "sync raw" else in_async_savepoints)
+        assert (effects(house), house.stored()) == (2, 0)

@@ -4,7 +4,7 @@ from contextvars import ContextVar
 
 from rota import App
 
-app = App("till", inherit_tenant=True)
+app = App("till")
 REGION = ContextVar("region", default=None)
 
 

@@ -63,13 +63,17 @@ def everything(ctx) -> None:
         transaction.on_commit(lambda: note.call("on commit").submit())
         with suppress(ValueError), transaction.atomic():
             note.call("lost with the savepoint").submit()
+            ctx.follow(note.call("lost with the savepoint"))
+            ctx.write(INSERT, {"text": "lost with the savepoint"})
             raise ValueError
 
 
 @app.handler(retry=ONCE)
-def plain_transactions() -> None:
+def plain_transactions(ctx) -> None:
     with suppress(ValueError), transaction.atomic():
         note.call("lost with the transaction").submit()
+        ctx.submit(note.call("lost with the transaction"))
+        app.client.submit(note.call("lost with the transaction"))
         raise ValueError
     with transaction.atomic():
         note.call("committed").submit()
@@ -91,6 +95,16 @@ def in_steps(ctx) -> None:
             write(f"step {step}")
             if (step, ctx.attempt) == (1, 1):
                 raise ValueError
+
+
+@app.handler(retry=AGAIN)
+def fails_after_its_block(ctx) -> int:
+    with atomic():
+        write("in the block")
+    write("after the block")
+    if ctx.attempt == 1:
+        raise ValueError
+    return Entry.objects.count()
 
 
 @app.handler(retry=AGAIN)
@@ -127,7 +141,7 @@ def misuse(ctx, how: str) -> None:
 def escapes(ctx, alias: str) -> None:
     with ctx.transaction() if alias == "default" else atomic():
         Entry.objects.using(alias).count()
-        Entry.objects.using(alias).create(text="escaped")
+        Entry.objects.using(alias).create(text="lost")
 
 
 @app.handler(retry=ONCE)

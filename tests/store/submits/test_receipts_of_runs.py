@@ -1,0 +1,44 @@
+"""The receipts of a handler's submits on every store. tests/unit/submits/test_repeated_submits.py has the rules."""
+
+import asyncio
+
+import pytest
+from rota import after, every
+from rota.sched.model.attempts import End
+from rota.sched.model.job import KEY_RECHECK_SECONDS, KEY_SECONDS
+
+from tests.store.stores import on_every_store
+from tests.store.writes.test_writes import Worker, send
+
+pytestmark = pytest.mark.tier("core")
+
+
+@on_every_store
+async def test_a_receipt_holds_until_a_snooze_and_lasts_as_long_as_its_run_but_not_its_schedule(place):
+    worker, house = Worker(place), place.house
+    assert not worker.running.done()
+    house.submit(house.job(when=every(3600), name="hourly"))
+    house.bed.pass_time(3601)
+    scheduler = house.join()
+    (run,) = house.begin(house.join("worker"), *house.claim(scheduler))
+
+    def submit():
+        ctx = worker.context(run._replace(returned=True))
+        return ctx, [ref.id for ref in ctx.submit_many([(send.call(1), after("300d"))] * 2)]
+
+    async def pass_a_week():
+        house.bed.pass_time(KEY_SECONDS + KEY_RECHECK_SECONDS + 1)
+        await asyncio.to_thread(house.keep_house)
+
+    def receipts():
+        return place.sql(f"select count(*) from {'rota.key' if place.store.dialect == 'postgresql' else 'rota_key'}")
+
+    ctx, first = submit()
+    assert (len(set(first)), submit()[1]) == (2, first)
+    ctx._snoozes()
+    _, second = submit()
+    await pass_a_week()
+    assert (set(first) & set(second), submit()[1], receipts()) == (set(), second, [5])
+    house.run(house.store.settle([End(run.key, run.fence, "succeeded")]))
+    await pass_a_week()
+    assert receipts() == [0]
