@@ -145,7 +145,7 @@ def revive_kept_out(world: World, run: Run, target: str | None = None) -> None:
     job, holder = run.job, world.model.holders[run.job.key]
     world.say(f"redrive {run}, whose key {holder} has")
     in_front = job in world.model.ahead(holder)  # their order key keeps the two apart, so the holder keeps the key
-    if not world.client.redrive(target or job.id):
+    if not world.client.redrive(target or job.id, still_wanted=job.may_be_undone):
         expect(holder.alive and not in_front, f"{job} stays dead, although {holder} has ended or is behind it")
         return
     expect(in_front or not holder.alive, f"{job} is alive again, next to {holder}")
@@ -160,7 +160,11 @@ def revive_kept_out(world: World, run: Run, target: str | None = None) -> None:
 
 def revive(world: World, run: Run, from_step: str | None = None, target: str | None = None) -> None:
     world.say(f"redrive {run}" + (f" from step {from_step}" if from_step else ""))
-    world.client.redrive(target or run.job.id + (run.tick and f"@{run.tick}"), from_step=from_step)
+    world.client.redrive(
+        target or run.job.id + (run.tick and f"@{run.tick}"),
+        from_step=from_step,
+        still_wanted=bool(from_step) or run.job.may_be_undone,
+    )
     if run.job.replaced:
         return
     run.state, run.job.paused = "pending", run.job.paused and run.job.recurring
