@@ -49,7 +49,7 @@ def export(client: Client, day: str | None, out: str | None, *, days: bool, forc
     """Export a day of history to a file.
 
     The file has gzipped JSON lines, one for each run that ended on that day and matches the filters. Dead runs are not part of
-    history. Filters need --out.
+    history. Filters need --out. Only you can read the file, because it has the arguments and results with their secrets.
     """
     if days == (day is not None):
         raise UsageError("give --day, or --list to see the available days")
@@ -127,7 +127,7 @@ def _write(client: Client, day: str, which: Mapping[str, Any], sink: BinaryIO) -
 
 @contextmanager
 def _whole_file(path: Path, *, force: bool) -> Iterator[BinaryIO]:
-    """Opens a file that appears under its name only when it is complete. After an error, no file is left.
+    """Opens a file that appears under its name only when it is complete, and that only its owner can read. After an error, no file is left.
 
     Raises Refused if the file cannot be written, or if it exists and `force` is False.
     """
@@ -137,7 +137,7 @@ def _whole_file(path: Path, *, force: bool) -> Iterator[BinaryIO]:
             raise Refused(f"{path} is a folder: give --out the name of a file")
         if path.exists() and not force:
             raise Refused(f"{path} already exists: give --force to replace it, or another --out")
-        with part.open("xb") as sink:
+        with open(part, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as sink:
             try:
                 yield sink
                 sink.flush()

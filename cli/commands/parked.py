@@ -13,11 +13,13 @@ from rota.cli.common import add_group, command
 from rota.cli.options import BROKER, STORE, count, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.masks import mask_text
 from rota.sched.broker import open_broker, parked
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
+    from rota.cli.render.output import Columns
     from rota.sched.broker.parked import Parked
     from rota.sched.broker.protocol import Publisher
 
@@ -48,9 +50,14 @@ def list_(reason: str | None, limit: int | None, *, body: bool, **links: Any) ->
     The oldest message comes first. A message without a time, which RabbitMQ has parked itself, has no fixed place.
     """
     columns: output.Columns = {"ID": "id", "TYPE": "type", "QUEUE": "queue", "PARKED AT (UTC)": "parked_at"}
-    columns = {**columns, "BYTES": "size", "REASON": "reason", **({"BODY": "body"} if body else {})}
+    shown: Columns = {
+        **columns,
+        "BYTES": "size",
+        "REASON": "reason",
+        **({"BODY": lambda row: mask_text(row["body"])} if body else {}),
+    }
     empty = "no parked message has this reason" if reason else "nothing is parked"
-    output.listing(asyncio.run(_rows(links, reason or "", limit or 100, body=body)), columns, empty)
+    output.listing(asyncio.run(_rows(links, reason or "", limit or 100, body=body)), shown, empty)
 
 
 @command("rota parked replay order-7", "rota parked replay --reason 'queue mail'", options=CHOSEN, group=group)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TextIO
 
 from rota.sched.base.durations import rough_text
 from rota.sched.base.ids import short
+from rota.sched.base.masks import mask_json
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -202,8 +203,8 @@ def cut(text: str, most: int) -> str:
 
 
 def brief(value: object, most: int = 200) -> str:
-    """The beginning of a JSON value."""
-    return cut(json.dumps(own_first(value), ensure_ascii=False), most)
+    """The beginning of a JSON value, without its secrets."""
+    return mask_json(own_first(value), most)
 
 
 def own_first(value: Any) -> Any:

@@ -14,6 +14,7 @@ from markupsafe import Markup
 from rota.cli.render import output, rows, steps
 from rota.sched.base.durations import count_text, duration_text, rough_text, seconds_between
 from rota.sched.base.ids import short
+from rota.sched.base.masks import has_secret, mask_json
 from rota.sched.base.sizes import LARGE
 from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
@@ -153,15 +154,16 @@ def lasted(run: Row, now: str) -> str:
 
 
 def as_json(value: Any) -> str:
-    """A JSON value on several lines. Of a large one, only the beginning."""
-    text = json.dumps(output.own_first(value), ensure_ascii=False, indent=2)
+    """A JSON value on several lines. Of a large one, only the beginning. One with secrets has one line, as the masks need it."""
+    value = output.own_first(value)
+    text = mask_json(value) if has_secret(value) else json.dumps(value, ensure_ascii=False, indent=2)
     return text if len(text) <= LARGE else f"{text[:LARGE]}…\n`rota show --json` prints the rest."
 
 
 def arguments(row: Row) -> str:
     """The arguments of a job or run on several lines. For a Celery task that hides them, the text in their place."""
     shown = shown_args(row)
-    return output.cut(shown, LARGE) if isinstance(shown, str) else as_json(shown)
+    return rows.arguments(row, LARGE) if isinstance(shown, str) else as_json(shown)
 
 
 def _tolerant(filter_: Callable[..., Any]) -> Callable[..., Any]:

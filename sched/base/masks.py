@@ -1,12 +1,15 @@
-"""Removes secrets from URLs and free text."""
+"""Removes secrets from URLs, free text and JSON values."""
 
 from __future__ import annotations
 
+import json
 import re
 from typing import TYPE_CHECKING
 
+from rota.sched.base.errors import UsageError
+
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
 _HIDDEN = "***"
 _SECRET_FIELD = re.compile(
@@ -112,6 +115,30 @@ def mask_text(text: str) -> str:
     return text
 
 
+def mask_json(value: object, most: int | None = None) -> str:
+    """A JSON value on one line for people, without its secrets. With `most`, its beginning, which ends in an ellipsis."""
+    text = json.dumps(value, ensure_ascii=False, default=str)
+    shown = mask_text(text if most is None else text[: most + _BEYOND])
+    whole = most is None or (len(shown) <= most and len(text) <= most + _BEYOND)
+    return shown if whole else f"{shown[: (most or 0) - 1]}…"
+
+
+def has_secret(value: object) -> bool:
+    return mask_json(value) != json.dumps(value, ensure_ascii=False, default=str)
+
+
+def refuse_masks(new: Mapping[str, object], stored: Mapping[str, object]) -> None:
+    """Raises UsageError if someone has copied a masked argument, which would overwrite its secret."""
+    for name, value in new.items():
+        if _HIDDEN in str(value) and value != stored.get(name) and has_secret({name: stored.get(name)}):
+            raise UsageError(
+                f"argument {name} contains {_HIDDEN}, which only stands for its secret: give the real value, which "
+                "`rota show --json` prints, or change only the other arguments"
+            )
+
+
+_BEYOND = 10_000
+"""The characters after a cut that the masks still read, because a pattern may need the end of a secret."""
 _HINT = re.compile(
     r"://|sig|pass|pw|mongo|sqlcmd|zip|login|secret|token|cred|auth|session|key|cookie|identified|mysql|mariadb|curl|bearer|eyj|k_|gh._|hub_|glpat|xox|aiza|sk-|jwt|whsec|docker|redis|appid|jdbc|@tcp|@unix|└"
 )

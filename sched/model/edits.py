@@ -7,7 +7,6 @@ rejected.
 
 from __future__ import annotations
 
-import json
 from dataclasses import dataclass, field, fields, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 from rota.sched.base.arguments import check_count, check_flags, check_text
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey, check_name, new_job_id, short, split_run
+from rota.sched.base.masks import mask_json
 from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, LEFT_OUT, for_record
 from rota.sched.base.storable import loads, same
 from rota.sched.model import request as requests
@@ -437,7 +437,4 @@ def _difference(name: str, before: Any, after: Any) -> str:
 
 
 def _brief(value: Any) -> str:
-    if value is None:
-        return "the default"
-    text = json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= 80 else text[:79] + "…"
+    return "the default" if value is None else mask_json(value, 80)

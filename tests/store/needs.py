@@ -296,6 +296,22 @@ def test_a_replacement_ends_the_members_that_exist_only_for_the_batch(batches: B
     assert batches.start() == ["c"]
 
 
+@pytest.mark.parametrize("replacements", [1, 2])
+def test_the_members_of_a_replacement_wait_for_all_running_old_ones(batches: Batches, replacements: int) -> None:
+    batches.submit("a", "b", key="k")
+    assert batches.start() == ["a", "b"]
+    for n in reversed(range(replacements)):
+        inner = Submission(_call("merge"), needs=[_call(f"e{n}")])
+        batches.submit(_call(f"c{n}"), _call(f"d{n}"), inner, key="k", on_conflict="replace")
+        assert batches.start() == []
+    batches.end("a")
+    assert batches.start() == []
+    held = next(batches.client.runs(state="held"))
+    assert batches.client.explain(held["job_id"])[0].remedy == f"rota explain {batches.id_of('b')}"
+    batches.end("b", "retry", redispatch=True)
+    assert sorted(batches.start()) == ["c0", "d0", "e0"]
+
+
 def test_a_redriven_member_is_shown_and_cancelled_although_its_death_was_noted(batches: Batches) -> None:
     last = batches.submit("a", "b", "c", regardless=True)
     batches.start()

@@ -143,7 +143,7 @@ def _limit(run: Row, cause: Row) -> Finding:
     if limit == "replaced" and cause.get("ended"):
         return Finding("due", say("replaced_has_ended", run=run), do("status"))
     if limit == "replaced":
-        before = stored_field(run["policy"], "after")
+        before = cause.get("job")
         remedy = do("explain", target=before) if before else do("list_running")
         return Finding("replaces", say("replaces", run=run), remedy)
     facts = say("held", limit=limit, run=run, why=cause["why"])

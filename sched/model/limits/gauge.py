@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from rota.sched.model.limits import JOB, StoredLimit, key_text, rate_text
 from rota.sched.model.limits.circuit import KEY_ROW, NEVER, Circuit, circuit_of, key_row
-from rota.sched.model.limits.gates import SWEPT
+from rota.sched.model.limits.gates import SWEPT, barrier_owner
 from rota.sched.model.limits.groups import gates_in, queue_in
 
 if TYPE_CHECKING:
@@ -211,7 +211,8 @@ def measure(
     for group in groups:
         for name, key in gates_in(group.limits):
             if name not in gauges:  # a job's ban on overlapping runs, or a limit that was removed
-                gauges[name] = Gauge(StoredLimit(name, code={"running": 1} if name.startswith(JOB) else {}), now)
+                single = name.startswith(JOB) and not barrier_owner(name.removeprefix(JOB))
+                gauges[name] = Gauge(StoredLimit(name, code={"running": 1} if single else {}), now)
             gauges[name].holds(key, group.since)
     for slot in slots:
         for name, key in gates_in(slot.limits):

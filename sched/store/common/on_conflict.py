@@ -11,6 +11,8 @@ then block the end of the running attempt. Instead, it stores two facts in separ
   over.
 - The job is the *runner* of the key. Each new job of the key waits until that job has ended (`Policy.after`).
 
+If members or children of the replaced job are running, the new job and its members wait for all of these (`barrier_of`).
+
 With `on_conflict="keep"`, a dead job loses its key to the next job. A redrive gives the key back (`redrive.py`).
 """
 
@@ -19,9 +21,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Protocol, cast
 
+from rota.sched.base.errors import Refused
 from rota.sched.base.ids import IdRange
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, replacing
+from rota.sched.model.limits.gates import barrier_of
 from rota.sched.store.common.changes import Changing, discard_if_blocking
 from rota.sched.store.common.debounce import with_deadline
 from rota.sched.store.common.needs.graph import Edges, parts_of, pass_on_end
@@ -91,9 +95,44 @@ def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | New
     elif former is not None and job.order_key is not None:  # the code after its `ctx.transaction()` may yet fail
         yield from store.note_replaced(former, job.id)
     before = yield from store.runner(job)
+    if former is not None and (yield from _waits_for_parts(store, former, job.id, before)):
+        return job._replace(policy=replace(job.policy, after=barrier_of(job.id)))
     if before is None or not (yield from store.has_future(before)):
         return job
     return job._replace(policy=replace(job.policy, after=before))
+
+
+def _waits_for_parts(store: Keys, former: str, replacement: str, runner: str | None) -> Steps[bool]:
+    """Whether members or children of a replaced job are still running, or those of a job that it had replaced itself.
+
+    If so, notes all running jobs of the key under the new replacement, where its barrier finds them.
+    """
+    noted = yield from store.replaced_by([former, replacement])
+    if not noted.keys() - {runner, former}:
+        return False
+    live = []
+    for job_id in sorted({*noted, runner or former}):
+        if (yield from store.has_future(job_id)):
+            live.append(job_id)
+            yield from store.note_replaced(job_id, replacement)
+    return bool({*live} - {runner})
+
+
+def _keeps_events(store: Keys, known: str, job: NewJob) -> Steps[bool]:
+    """Whether a replacement has to leave a dead job to its redrive. Raises Refused for a live job that it must not cancel.
+
+    Only its handler knows whether it has finished with the start signals that it has taken, so no other job may get them.
+    """
+    if not ((yield from store.has_taken_signals(known)) and (yield from store.is_there(known))):
+        return False
+    if (yield from store.replacements([known])):  # it is handing over to its successor
+        return False
+    if (yield from store.has_future(known)):
+        raise Refused(
+            f"job {known} has key {job.key!r}, and has taken signals of submits, which a replacement would lose: give this "
+            f"submit a signal, too, or run `rota cancel {known}` first"
+        )
+    return True
 
 
 def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None]:
@@ -132,9 +171,9 @@ def _free(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | str | N
         return None
     if known == job.id or (job.on_conflict == "keep" and (yield from store.has_future(known))):
         return JobRef(known, duplicate=True)
-    if job.on_conflict == "replace":
+    if replaces := job.on_conflict == "replace" and not (yield from _keeps_events(store, known, job)):
         yield from _replace(store, known, job.id)
     else:
         yield from store.note_former(job, known)
     yield from store.free_key(job)
-    return known if job.on_conflict == "replace" else None
+    return known if replaces else None

@@ -105,6 +105,8 @@ def submit_with_signal(store: Any, job: NewJob, submit: Submit) -> Steps[JobRef 
             return Conflict(f"signal_key {signal.key!r} belongs to another signal for key {job.key!r}: use another one")
         return JobRef(known[0], duplicate=known[0] != job.id)
     former = yield from store.lock_key(job)
+    if job.on_conflict == "replace" and former and (yield from _has_events(store, former)):
+        job = job._replace(on_conflict="keep", max_delay=None)  # the signal follows the key once that job has ended
     for last in (False, False, True):  # the job that has the key may end meanwhile
         if isinstance(answer := (yield from submit(job)), Refused):
             return answer
@@ -123,6 +125,11 @@ def submit_with_signal(store: Any, job: NewJob, submit: Submit) -> Steps[JobRef 
         yield from store.pass_signals(former, None if after is None else ref.id, after=after or "")
     yield from store.write_key(own._replace(id=ref.id))
     return ref
+
+
+def _has_events(store: Any, job_id: str) -> Steps[bool]:
+    """Whether a job has taken start signals, and is not handing over to its successor."""
+    return (yield from store.has_taken_signals(job_id)) and not (yield from store.replacements([job_id]))
 
 
 def _start(job: NewJob) -> str:

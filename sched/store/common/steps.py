@@ -189,6 +189,8 @@ def with_signals(
             key, job = jobs[n]
             if (yield from store.first_signals(key, taken=True)) and (yield from store.lock_key(job)) == key.job_id:
                 successors.append(n)
+                if job.on_conflict == "replace" and (yield from store.has_taken_signals(key.job_id)):
+                    yield from store.note_replaced(key.job_id, job.id)  # only the job itself may give these up
         refs = yield from submit.steps()
         replaced = yield from store.replacements({jobs[n][0].job_id for n in takers})
         for n in takers:

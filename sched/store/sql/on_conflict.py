@@ -23,12 +23,17 @@ if TYPE_CHECKING:
     from rota.sched.store.sql.base import Base
 
 _FORMER = sa.select(t.former_key).where(t.former_key.c.job_id.in_(KEYS))
+_REPLACED_BY = sa.select(t.replaced_job).where(t.replaced_job.c.replacement.in_(KEYS))
 _MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(KEYS))
 
 
 def replacements(ids: Iterable[str]) -> Steps[dict[str, str]]:
     """The id of the replacement for each of these jobs that was replaced."""
     return dict((yield from in_portions(_MARKS, set(ids))))
+
+
+def replaced_by(ids: Sequence[str]) -> Steps[dict[str, str]]:
+    return dict((yield from in_portions(_REPLACED_BY, ids)))
 
 
 def without_stopped(runs: Iterable[Run], now: str) -> Steps[dict[RunKey, Run]]:

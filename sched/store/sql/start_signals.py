@@ -53,6 +53,14 @@ def unread_signals(job_id: str) -> Steps[Unread | None]:
     return None
 
 
+def has_taken_signals(store: Base, job_id: str) -> Steps[bool]:
+    own = sa.select(_g.taken_by).where(_g.job_id == job_id, _g.start.is_not(None))
+    if not (yield Query(own.limit(1))):
+        return False
+    yield from store.lock_runs(job=job_id)
+    return bool((yield Query(own.where(_g.taken_by.is_not(None)).limit(1).with_for_update(read=True))))
+
+
 def pass_signals(
     store: Base, job_id: str, successor: str | None, *, after: str = "", founders: bool = False
 ) -> Steps[None]:

@@ -85,6 +85,12 @@ def test_a_day_is_exported_completely_and_in_the_format_of_rota_runs(rota, day, 
 
 
 @pytest.mark.tier("core")
+def test_only_its_owner_can_read_an_exported_file(rota, day, tmp_path):
+    (tmp_path / "mine").touch(0o644)
+    assert rota("export", "--day", day, "--out", "mine", "--force").exit_code == 0
+    assert (tmp_path / "mine").stat().st_mode & 0o777 == 0o600
+
+
 def test_an_existing_file_is_replaced_only_with_force(rota, day, tmp_path):
     (tmp_path / "mine").write_text("mine")
     refused = rota("export", "--day", day, "--out", "mine")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from rota.sched.model.limits.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
 from rota.sched.model.limits.circuit import key_row
-from rota.sched.model.limits.gates import JOB, SWEPT
+from rota.sched.model.limits.gates import JOB, SWEPT, barrier_of, barrier_owner
 from rota.sched.model.limits.gauge import after_start
 from rota.sched.model.limits.groups import gates_in
 from rota.sched.model.limits.pace import MOMENT, TOLERANCE, rated
@@ -99,8 +99,19 @@ def may_start(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldG
     groups = yield from without_outdated(store, groups)
     jobs = sorted({job for group in groups for job in group.jobs})
     free = (yield from store.free_jobs(jobs)) if jobs else set()
+    free -= {barrier_of(owner) for owner in (yield from _running_before(store, jobs)).values()}
     begun = [group._replace(begun=True) for group in groups if group.limits in free]
     return begun + [group for group in groups if free.issuperset(group.jobs)]
+
+
+def _running_before(store: Any, afters: Iterable[str]) -> Steps[dict[str, str]]:
+    """The running jobs that keep the barriers among these closed, each with the job that has replaced it."""
+    owners = sorted(filter(None, map(barrier_owner, afters)))
+    replaced = (yield from store.replaced_by(owners)) if owners else {}
+    runs = (
+        (yield from store.rows("run", Filter(jobs=sorted(replaced), state="running", limit=None))) if replaced else ()
+    )
+    return {run["job_id"]: replaced[run["job_id"]] for run in runs}
 
 
 def next_turns(
@@ -164,6 +175,9 @@ def _name_replaced(store: Admitting, run: Row) -> Steps[None]:
     other = str(run["limits"][-1][0]).removeprefix(JOB)
     for cause in (run["waits"], *run["waits"].get("all", ())):
         if cause["limit"] == "overlap" and other != run["job_id"]:
+            other = cause["job"] = min(
+                (yield from _running_before(store, [other])), default=barrier_owner(other) or other
+            )
             running = Filter(job=other, state="running")  # in any other state, it gets no further attempt
             ended = not (yield from cast("Holding", store).rows("run", running))
             why = "has ended" if ended else "is still running"

@@ -10,7 +10,7 @@ scheduler that has seen the member's end also sees the new edges in its next sta
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import NotFound, Refused, UsageError
@@ -19,11 +19,12 @@ from rota.sched.base.sizes import divided, weight
 from rota.sched.model.access import Sender
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.job import JobRef, NewJob
+from rota.sched.model.limits.gates import barrier_of
 from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.common.needs.graph import Edges, abandoned, above, reached
 from rota.sched.store.common.order import refuse_later_members
-from rota.sched.store.optional import Needs, lacks
+from rota.sched.store.optional import FormerKeys, Needs, lacks
 from rota.sched.store.transaction import Transaction, transaction
 
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ PORTION = 1000
 """The most members that one statement stores."""
 
 
-class Submitting(Finding, Edges, Protocol):
+class Submitting(Finding, Edges, FormerKeys, Protocol):
     """The statements that a store provides for `with_members`."""
 
     def submit(
@@ -120,7 +121,15 @@ class _Submit:
         waiters, level = list[NewJob](), (yield from self._store(jobs))
         while level:
             waiters += level
-            members = [each for job in level for each in job.needs if isinstance(each, NewJob)]
+            replacing = [job.id for job in level if job.on_conflict == "replace"]
+            barred = {*(yield from self.store.replaced_by(replacing)).values()} if replacing else set()
+            members = [
+                each._replace(policy=replace(each.policy, after=after)) if after else each
+                for job in level
+                for after in [barrier_of(job.id) if job.id in barred else job.policy.after]
+                for each in job.needs
+                if isinstance(each, NewJob)
+            ]
             level = yield from self._store(members)
             for member in members:
                 if isinstance(answer := self.refs[member.id], Refused):

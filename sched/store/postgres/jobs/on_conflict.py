@@ -51,6 +51,7 @@ insert into rota.replaced_job (job_id, replacement) values (%s, %s) on conflict 
 """
 
 REPLACEMENTS = "select job_id::text, replacement::text from rota.replaced_job where job_id = any(%s::uuid[])"
+REPLACED_BY = "select job_id::text, replacement::text from rota.replaced_job where replacement = any(%s::uuid[])"
 
 NOTE_RUNNER = """
 insert into rota.key_runner (scope, key, job_id) values (%s, %s, %s) on conflict (scope, key) do update set job_id = excluded.job_id
@@ -149,6 +150,10 @@ def note_replaced(job_id: str, replacement: str) -> Steps[None]:
 
 def replacements(ids: Iterable[str]) -> Steps[dict[str, str]]:
     return dict((yield Query(REPLACEMENTS, [array(ids)])))
+
+
+def replaced_by(ids: Sequence[str]) -> Steps[dict[str, str]]:
+    return dict((yield Query(REPLACED_BY, [array(ids)])))
 
 
 def note_runner(job: NewJob, runner: str) -> Steps[None]:

@@ -1,4 +1,4 @@
-"""Prepares the schema for 0.7.
+"""An index that finds the running jobs for which a replacement has to wait.
 
 Revision ID: 0701
 Revises: 0612
