@@ -33,6 +33,7 @@ from rota.cli.options import (
 from rota.cli.render import output
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import ResultLost, RunFailed, TimedOut, UsageError
+from rota.sched.base.masks import refuse_masks
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.filters import split_pairs
@@ -268,6 +269,7 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
     if (pairs := split_pairs(definition.pop("arg") or (), "--arg")) or change["args"]:
         view, known = client.get(target), client.run(client.store.handlers())
         stored = view.job or next(iter(view.runs), {})
+        refuse_masks({**(change["args"] or {}), **new_values(pairs, {})}, stored.get("args", {}))
         change["args"] = exact(change["args"], stored.get("handler"), known)
         change["arg"] = exact(new_values(pairs, stored.get("args", {})), stored.get("handler"), known) or None
     values = given(definition)

@@ -174,6 +174,20 @@ def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None
     return text
 
 
+def barrier_of(job_id: str) -> str:
+    """The `Policy.after` of runs that wait until nothing runs any more that this job has replaced, such as the members of a batch.
+
+    A JOB gate holds one UUID. So a *barrier* is the job's id with the UUID version 8, which no job has. Any number of runs may
+    pass it together.
+    """
+    return f"{job_id[:14]}8{job_id[15:]}"
+
+
+def barrier_owner(after: str) -> str | None:
+    """The job whose barrier this is. None for the id of a job."""
+    return f"{after[:14]}7{after[15:]}" if after[14:15] == "8" else None
+
+
 def is_alone(run: Any) -> bool:
     """Whether the gates of a run say that it must not overlap others of its job."""
     return f'["{JOB}{run.job_id}"' in (run.limits or "")

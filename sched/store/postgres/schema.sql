@@ -288,6 +288,7 @@ create table rota.replaced_job (            -- jobs that `on_conflict="replace"`
   job_id uuid primary key,                  -- this job gets no further attempt
   replacement uuid not null
 );
+create index replaced_by on rota.replaced_job (replacement);
 
 create table rota.cancelled_run (           -- runs that were cancelled during an attempt; they get no further one
   job_id uuid not null,                     -- not in `run`: an update there would block that attempt, or make its transaction fail

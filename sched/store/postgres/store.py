@@ -178,6 +178,7 @@ class PostgresStore(Base):
     note_replaced = staticmethod(on_conflict.note_replaced)
     note_runner = staticmethod(on_conflict.note_runner)
     note_former = staticmethod(on_conflict.note_former)
+    replaced_by = staticmethod(on_conflict.replaced_by)
     replacements = staticmethod(on_conflict.replacements)
     key_holders = staticmethod(on_conflict.key_holders)
     lock_former_keys = staticmethod(on_conflict.lock_former_keys)
@@ -190,7 +191,7 @@ class PostgresStore(Base):
 
     claim = claim.claim
 
-    settle_ticks = staticmethod(fire_schedules.settle_ticks)
+    settle_ticks = fire_schedules.settle_ticks
     fire = fire_schedules.fire
 
     clock = staticmethod(limits.clock)
@@ -215,7 +216,7 @@ class PostgresStore(Base):
 
     begin = staticmethod(begin_and_end.begin)
     holds_suspects = True
-    settle = staticmethod(begin_and_end.settle)
+    settle = begin_and_end.settle
     holds = staticmethod(begin_and_end.holds)
     compare = staticmethod(begin_and_end.compare)
 
@@ -275,6 +276,7 @@ class PostgresStore(Base):
     read_key = staticmethod(start_signals.read_key)
     write_key = staticmethod(start_signals.write_key)
     key_is_locked = staticmethod(start_signals.key_is_locked)
+    has_taken_signals = staticmethod(start_signals.has_taken_signals)
     unread_signals = staticmethod(start_signals.unread_signals)
     pass_signals = staticmethod(start_signals.pass_signals)
     wake_run = staticmethod(start_signals.wake_run)

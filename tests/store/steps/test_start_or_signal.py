@@ -1,6 +1,7 @@
 """Submits with a `signal` or a `max_delay`, on every store."""
 
 from contextlib import suppress
+from functools import partial
 
 import pytest
 import sqlalchemy as sa
@@ -288,3 +289,36 @@ def test_the_signals_of_a_job_that_expires_go_to_the_next(shop, say):
     say("b")
     settle(shop)
     assert shop.calls == ["a", "b"]
+
+
+@on_every_store
+def test_a_replacement_loses_and_repeats_no_signal_that_the_job_has_taken(shop, say):
+    shop.most, first = 2, say("a", on_conflict="replace")
+    assert settle(shop) == ["sleep"]
+    with pytest.raises(Refused, match="has taken signals of submits"):
+        shop.client.submit(shop.app.handlers["chat"].call(), key="chat", on_conflict="replace")
+    assert [say(text, on_conflict="replace", max_delay=5).id for text in "bc"] == [first.id] * 2
+    assert (settle(shop), shop.calls) == (["succeeded", "sleep"], ["a", "b", "c"])
+
+
+@on_every_store
+@pytest.mark.parametrize("options", [{}, {"signal": None}])
+def test_a_dead_job_that_has_taken_a_signal_can_be_redriven_after_a_replacing_submit(shop, say, options):
+    first = say("poison")
+    assert settle(shop) == ["dead"]
+    assert say("b", on_conflict="replace", **options).id != first.id
+    settle(shop), settle(shop, 61)
+    assert len(shop.client.redrive(first)) == 1
+
+
+@on_every_store
+@pytest.mark.parametrize("in_step", [False, True])
+def test_a_job_that_has_taken_a_signal_hands_over_to_its_successor(shop, in_step):
+    def chat(ctx: Context):
+        shop.calls.append(ctx.wait_for("message"))
+        follow = partial(ctx.follow, shop.app.handlers["chat"].call(), key="chat", on_conflict="replace")
+        ctx.step("hand over", lambda: follow() and None) if in_step else follow()
+
+    shop.submit(chat, key="chat", on_conflict="keep", signal=("message", "a"))
+    shop.client.signal("chat", "message", "b")
+    assert (settle(shop), shop.calls) == (["succeeded", "succeeded", "sleep"], ["a", "b"])
