@@ -33,6 +33,7 @@ from rota.cli.options import (
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Unreachable, UsageError
+from rota.sched.base.masks import refuse_masks
 from rota.sched.model.dead import DeadResult
 from rota.sched.model.filters import split_pairs
 
@@ -138,9 +139,10 @@ def _selected(client: Client, runs: Sequence[str], which: dict[str, Any]) -> Ite
 def _read_for(client: Client, runs: Iterable[Any], args: dict[str, Any] | None, pairs: dict[str, str]) -> Any:
     """Reads --args and --set-arg. Their meaning depends on a run's handler and arguments, and has to be the same for all."""
     known, readings = client.run(client.store.handlers()), {}
-    kinds = {
-        (run["handler"], frozenset(name for name in pairs if isinstance(run["args"].get(name), str))) for run in runs
-    }
+    kinds, typed = set[tuple[Any, frozenset[str]]](), {**(args or {}), **new_values(pairs, {})}
+    for run in runs:
+        refuse_masks(typed, run["args"])
+        kinds.add((run["handler"], frozenset(name for name in pairs if isinstance(run["args"].get(name), str))))
     for handler, texts in kinds or {(None, frozenset())}:
         some = new_values(pairs, dict.fromkeys(texts, ""))
         reading = [exact(each, handler, known) for each in (args, some or None)]
