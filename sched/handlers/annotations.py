@@ -40,18 +40,19 @@ class Conversion:
     Raises UsageError if JSON cannot express the annotation.
 
     written: the annotation as text, for messages.
+    closed: refuse a key for which a class has no field. Otherwise `load` drops it.
     """
 
     ignored: str | None = None
     """Why a result is taken as plain JSON, although it has an annotation."""
 
-    def __init__(self, hint: Any = Any, name: str = "value", written: str = "") -> None:
+    def __init__(self, hint: Any = Any, name: str = "value", written: str = "", *, closed: bool = False) -> None:
         self._unknown = written if hint is Unknown else None
         self.converter: Converter | None = None
         if (schema := plain_schema(hint)) is None:
             from rota.sched.handlers.conversion import Converter  # noqa: PLC0415 - imports pydantic, which takes 50 ms
 
-            self.converter = Converter(hint, name)
+            self.converter = Converter(hint, name, closed=closed)
             schema = self.converter.schema
         self.schema: dict[str, Any] = schema
 

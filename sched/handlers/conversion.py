@@ -102,13 +102,14 @@ class Converter:
     definitions: the schemas to which it refers, for `$defs`. Their names begin with `name`, because two arguments can have
         different classes of the same name.
 
-    The `path` of each method is the name of the value in messages.
+    The `path` of each method is the name of the value in messages. With `closed`, an object may have only the fields of its class.
     """
 
-    def __init__(self, hint: Any, name: str) -> None:
+    def __init__(self, hint: Any, name: str, *, closed: bool = False) -> None:
+        generator = _ClosedSchema if closed else _Schema
         try:
             self._adapter: TypeAdapter[Any] = TypeAdapter(hint)
-            schema = self._adapter.json_schema(schema_generator=_Schema, ref_template=f"#/$defs/{name}.{{model}}")
+            schema = self._adapter.json_schema(schema_generator=generator, ref_template=f"#/$defs/{name}.{{model}}")
         except (UsageError, PydanticUserError, PydanticUndefinedAnnotation) as error:
             raise UsageError(f"{_name(hint)}, {_why(error)}") from error
         self.definitions = {f"{name}.{key}": _bare(each) for key, each in schema.pop("$defs", {}).items()}
@@ -319,3 +320,37 @@ class _Schema(GenerateJsonSchema):
 
     def field_title_should_be_set(self, schema: Any) -> bool:  # noqa: ARG002
         return False
+
+
+class _ClosedSchema(_Schema):
+    """Refuses the keys that pydantic would drop, unless the class sets `extra`. Newer code may have sent them as a new field."""
+
+    def model_schema(self, schema: Any) -> JsonSchemaValue:
+        return _closed(super().model_schema(schema), schema, schema["cls"].model_config)
+
+    def dataclass_schema(self, schema: Any) -> JsonSchemaValue:
+        return _closed(super().dataclass_schema(schema), schema)
+
+    def typed_dict_schema(self, schema: Any) -> JsonSchemaValue:
+        return _closed(super().typed_dict_schema(schema), schema)
+
+
+def _closed(found: JsonSchemaValue, schema: Any, config: Any = None) -> JsonSchemaValue:
+    config = config or getattr(schema.get("cls"), "__pydantic_config__", {})
+    if "properties" not in found or "additionalProperties" in found or config.get("extra"):
+        return found
+    others = {key: {} for key in _other_keys(schema) if key not in found["properties"]}
+    return {**found, "properties": found["properties"] | others, "additionalProperties": False}
+
+
+def _other_keys(schema: Any) -> Iterator[str]:
+    """The keys of a class that its JSON Schema may lack: computed fields, and further names of fields."""
+    by_name = any(schema.get("config", {}).get(option) for option in ("populate_by_name", "validate_by_name"))
+    while "schema" in schema:  # the class, and its validators
+        schema = schema["schema"]
+    yield from (each.get("alias") or each["property_name"] for each in schema.get("computed_fields", ()))
+    fields = schema.get("fields", {})
+    for name, field in fields.items() if isinstance(fields, dict) else [(each["name"], each) for each in fields]:
+        alias = field.get("validation_alias") or name
+        paths = [[alias]] if isinstance(alias, str) else alias if isinstance(alias[0], list) else [alias]
+        yield from (*(path[0] for path in paths), *[name] * by_name)

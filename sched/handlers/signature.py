@@ -177,7 +177,7 @@ class Arguments:
         if isinstance(hint, typing.ParamSpecKwargs) or "Unpack" in str(typing.get_origin(hint)):
             hint = Any  # `**more: Unpack[...]` and `**more: P.kwargs` do not annotate single values
         try:
-            self._conversions[name] = Conversion(hint, name, _as_written(parameter))
+            self._conversions[name] = Conversion(hint, name, _as_written(parameter), closed=True)
         except UsageError as error:
             if isinstance(inner := inspect.unwrap(self._function), partial) and name in inner.keywords:
                 return False

@@ -58,6 +58,17 @@ def job_texts_in_order(args: str, policy: str | None, order: str | None) -> tupl
     return _as_postgres(values[0]) if values[0] else args, _as_postgres(values[1]) if values[1] else policy
 
 
+def row_in_order(row: dict[str, Any]) -> None:
+    """Applies and removes the orders in the row of a list. Django's connections return its values as text."""
+    order, as_text = row.pop("key_order"), isinstance(row["args"], str)
+    if as_text and order:
+        row["args"], _ = job_texts_in_order(row["args"], None, order)
+    job_in_order(row["args"], row.get("policy"), order)
+    for name in ("result", "checkpoint"):
+        if own := row.pop(f"{name}_order", None):
+            row[name] = (text_in_order if as_text and isinstance(row[name], str) else in_order)(row[name], own)
+
+
 def _parsed(text: str | None) -> Any:
     """None if the text has fewer than two keys, or if Python cannot read it. Its reader reports that."""
     if text and text.count('":') > 1:

@@ -2,12 +2,15 @@
 
 import json
 
+import psycopg
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from psycopg.types.string import TextLoader
 from rota import Call, Context, DeadRun, NoRetry, after, every
 from rota.sched.base.storable import jsonb_place
 from rota.sched.store.postgres.key_order import in_order, job_order, order_of
+from rota.sched.store.views import Filter
 
 from tests.store.steps import test_children
 from tests.store.steps.test_children import settle
@@ -124,6 +127,26 @@ def test_a_call_without_dicts_stores_no_order(shop):
 
     shop.client.submit(mail.call("hi", "ann", []))
     assert shop.place.sql("select count(key_order) from rota.job")[0] == 0
+
+
+@on("postgres")
+def test_a_connection_that_returns_json_as_text_gets_it_in_order(shop):
+    @shop.app.handler
+    def echo(row):
+        return row
+
+    shop.submit(lambda: None, handler={"name": "announces"})
+    job = shop.client.submit(echo.call(ROW))
+    settle(shop)
+    with psycopg.connect(shop.place.url) as connection:
+        connection.adapters.register_loader("jsonb", TextLoader)  # as Django does
+        steps = shop.client.store.find("history", Filter(job=job.id)).steps()
+        with pytest.raises(StopIteration) as end:  # noqa: PT012 - it drives the steps
+            rows = None
+            while query := steps.send(rows):
+                rows = connection.execute(query.sql, query.params).fetchall()
+    (row,) = end.value.value.rows
+    assert (row["args"], row["result"]) == (json.dumps({"row": ROW}), json.dumps(ROW))
 
 
 JSON = st.recursive(

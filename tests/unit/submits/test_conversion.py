@@ -278,7 +278,6 @@ def changed(value, **attributes):
         (Envelope, Envelope(body=Size.SMALL)),
         (Envelope, Envelope(body=Charge(7))),
         (Rounded, Rounded(price=1.5)),
-        (Address, {"city": "Paris", "since": "2026-02-28", "street": "unknown to the class"}),
         (list[int] | tuple[int, ...], (1, 2)),
         (dict[int | str, int], {1: 1, "1": 2}),
         (list[UUID], {ID}),
@@ -288,6 +287,11 @@ def changed(value, **attributes):
 def test_a_value_that_would_arrive_as_another_class_or_with_other_content_is_refused(annotation, value):
     with pytest.raises(UsageError, match=r"argument f\.a is .*, but would reach the handler as"):
         handler_of(annotation).call(value)
+
+
+def test_a_key_for_which_the_class_has_no_field_is_refused():
+    with pytest.raises(UsageError, match=r"argument f\.a has an unknown member 'street': use only city, since"):
+        handler_of(Address).call({"city": "Paris", "since": "2026-02-28", "street": "Rue Cler"})
 
 
 @pytest.mark.parametrize("value", [date(2026, 1, 1), ID, Decimal("1.10"), Size.SMALL, timedelta(0)])

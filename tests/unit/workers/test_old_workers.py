@@ -1,14 +1,16 @@
 """A worker meets a job that newer code has submitted."""
 
+from dataclasses import dataclass
 from datetime import timedelta
 from enum import Enum
 from functools import wraps
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import pytest
-from pydantic import BaseModel
+from pydantic import AliasChoices, BaseModel, Field, computed_field
 from rota import App, Call, Retry
 from rota.testing import Sandbox
+from typing_extensions import TypedDict
 
 
 class Kind(Enum):
@@ -76,6 +78,60 @@ def test_the_hour_counts_from_the_first_worker_and_again_after_a_redrive():
         assert sandbox.advance("3m")[-1].outcome == "dead"
         sandbox.client.redrive(job.id)
         assert sandbox.advance("59m")[-1].outcome == "snooze"
+
+
+@dataclass
+class Price:
+    cents: int
+
+
+class Keys(TypedDict):
+    cents: int
+
+
+class Pair(NamedTuple):
+    cents: int
+
+
+class Model(BaseModel):
+    cents: int
+
+
+class Order(BaseModel, extra="ignore", populate_by_name=True):
+    prices: dict[str, list[Price | None]] = {}
+
+
+class Spelled(BaseModel, populate_by_name=True):
+    cents: int = Field(0, validation_alias=AliasChoices("amount", "sum"))
+
+    @computed_field
+    def euros(self) -> float:
+        return self.cents / 100
+
+
+NEW = {"cents": 1, "discount": 1}
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "outcome"),
+    [
+        *((kind, NEW, "snooze") for kind in (Price, Keys, Model, Spelled)),
+        (Pair, [1, 1], "snooze"),
+        (Order, {"prices": {"a": [None, NEW]}}, "snooze"),
+        (Order, NEW, "succeeded"),
+        (Price | dict[str, int], NEW, "succeeded"),
+        *((Spelled, {key: 1, "euros": 0.01}, "succeeded") for key in ("cents", "amount", "sum")),
+    ],
+)
+def test_a_run_with_an_unknown_field_is_left_to_a_newer_worker_unless_its_class_ignores_those(kind, value, outcome):
+    shop = App("shop")
+
+    @shop.handler
+    def pay(price: kind): ...
+
+    with Sandbox(shop) as sandbox:
+        sandbox.client.submit(Call("pay", {"price": value}, "shop"))
+        assert [run.outcome for run in sandbox.run_due()] == [outcome]
 
 
 def test_a_run_that_lacks_an_argument_is_dead_at_once():

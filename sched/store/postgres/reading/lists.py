@@ -42,7 +42,7 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.postgres.jobs.held import NOTED
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.jobs.order import heads
-from rota.sched.store.postgres.key_order import in_order, job_in_order
+from rota.sched.store.postgres.key_order import row_in_order
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
 from rota.sched.store.status import StatusView, member_state, summary
@@ -353,9 +353,7 @@ def _read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | Non
     rows = yield Query(f"select {', '.join(columns.values())} from {rest}", params)
     found = [dict(zip(columns, row, strict=True)) for row in rows]
     for row in found if "key_order" in columns else ():
-        job_in_order(row["args"], row.get("policy"), row.pop("key_order"))
-        for name in ("result", "checkpoint"):
-            in_order(row.get(name), row.pop(f"{name}_order", None))
+        row_in_order(row)
     return found
 
 
