@@ -69,10 +69,10 @@ class HeldChanges(Protocol):
     Such a run is *held*. If a store lacks these statements, users can only cancel a held run.
     """
 
-    def lock_unpublished(self, job_id: str) -> Steps[list[str]]:
-        """Locks the runs of a job that are held or wait to be published (`ready_at` is set), and returns their ticks.
+    def lock_pending(self, job_id: str) -> Steps[list[str]]:
+        """Locks the live runs of a job that are not running, and returns their ticks.
 
-        Waits for a scheduler that is starting them.
+        Waits for a scheduler or worker that is starting them.
         """
         yield from ()
         return []
@@ -530,10 +530,6 @@ class SqlConnections(Protocol):
     async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
         """The asyncio twin of `drive`."""
         raise UsageError(_NO_SQL)
-
-    def commit_checkpoint(self, end: End) -> Transaction[dict[RunKey, Standing]]:
-        """Stores a handler's checkpoint, as `settle` does, but so that `begin` still returns it after a redrive."""
-        raise UsageError("this store cannot keep a checkpoint through a redrive: leave out `checkpoint`")
 
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
         """Stores the ends of a group of runs, whose `ctx.write` statements commit together.

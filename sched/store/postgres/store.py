@@ -159,7 +159,7 @@ class PostgresStore(Base):
     write_pause = staticmethod(changes.write_pause)
 
     note_pause = staticmethod(held.note_pause)
-    lock_unpublished = staticmethod(held.lock_unpublished)
+    lock_pending = staticmethod(held.lock_pending)
     unclaim = staticmethod(held.unclaim)
     write_held = staticmethod(held.write_held)
     inherit = staticmethod(held.inherit)
@@ -217,7 +217,6 @@ class PostgresStore(Base):
     holds_suspects = True
     settle = staticmethod(begin_and_end.settle)
     holds = staticmethod(begin_and_end.holds)
-    commit_checkpoint = staticmethod(begin_and_end.commit_checkpoint)
     compare = staticmethod(begin_and_end.compare)
 
     discard = redrive.discard

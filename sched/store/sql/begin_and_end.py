@@ -14,7 +14,7 @@ from rota.sched.model.limits.groups import gates_in
 from rota.sched.model.limits.pace import MOMENT, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.model.states import SUSPECT_LOSSES
-from rota.sched.model.ways import checked_again
+from rota.sched.model.ways import CHECKED_AGAIN
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.held import hold_paused
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
     from rota.sched.store.sql.base import Base
-
-_MAY_BE_PAUSED = checked_again("pause")
 
 
 @transaction()
@@ -59,7 +57,7 @@ def begin(  # noqa: PLR0913 - as the protocol says
             unknown.append((run, dispatch))
         elif run.may_begin(dispatch, now):
             ready.append((yield from _with_checkpoint(run)))
-    paused = yield from hold_paused([run for run in ready if _may_be_paused(run)])
+    paused = yield from hold_paused([run for run in ready if any(getattr(run, name) for name in CHECKED_AGAIN)])
     runs |= paused
     apart = {run.key for run in ready if run.losses >= SUSPECT_LOSSES and not suspects and run.key not in paused}
     ready = [run for run in ready if run.key not in apart]
@@ -91,15 +89,6 @@ def _with_steps(ids: Sequence[str]) -> Steps[set[RunKey]]:
     """The runs of these jobs that have stored steps."""
     keys = sa.select(t.step.c.job_id, t.step.c.scheduled_for).where(t.step.c.job_id.in_(ids)).distinct()
     return set(map(RunKey._make, (yield Query(keys)))) if ids else set()
-
-
-def _may_be_paused(run: Run) -> bool:
-    """Whether `begin` has to check the run for a pause.
-
-    A pause is recorded on the job, or on the run itself (`paused_by`) if the job has no row any more. A redrive clears
-    `paused_by`. So if a redriven run (one with a `lineage`) has a `paused_by`, it was paused after the redrive.
-    """
-    return any(getattr(run, name) for name in _MAY_BE_PAUSED) or bool(run.lineage and run.paused_by)
 
 
 def _count_starts(store: Base, runs: Iterable[Run]) -> Steps[tuple[Collection[RunKey], dict[RunKey, float]]]:
@@ -159,25 +148,14 @@ def settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         after = runs[end.key].settled(end, now) if end.key in runs else None
         if after is not None and (end.kind != "step" or (yield from keep_step(end, now))):
             runs[end.key] = (yield from fallen_asleep(after, end, now)) if end.sleeps else after
+            if end.kind == "checkpoint":
+                yield from _keep_checkpoint(end.key, str(end.result))
         elif end.kind not in {"completed", "pardon"}:
             refused.append(end.key)
     runs |= yield from without_stopped(runs.values(), now)
     yield from store.write(run for key, run in runs.items() if run != before[key])
     standings = yield from _standings([*refused, *locked], runs | locked, now)
     return standings | {key: standings[key]._replace(locked=True) for key in locked}
-
-
-@transaction()
-def commit_checkpoint(store: Base, end: End) -> Steps[dict[RunKey, Standing]]:
-    """Like `settle` for one checkpoint, but also stores a copy that outlasts a redrive.
-
-    A changed checkpoint shows progress, so it resets the run's count of lost workers.
-    """
-    refused = yield from settle(store, [end]).steps()
-    if not refused and (yield from _keep_checkpoint(end.key, str(end.result))):
-        runs = yield from store.runs_of([end.key])
-        yield from store.write(run._replace(losses=0) for run in runs.values() if run.losses)
-    return refused
 
 
 @transaction()
@@ -208,17 +186,16 @@ def _standings(keys: Collection[RunKey], runs: dict[RunKey, Run], now: str) -> S
     }
 
 
-def _keep_checkpoint(key: RunKey, text: str) -> Steps[bool]:
-    """Stores the checkpoint of a locked run. Returns whether it differs from the one before."""
-    if rows := (yield Query(sa.select(t.run_checkpoint.c.value).where(t.of_run(t.run_checkpoint, key)))):
+def _keep_checkpoint(key: RunKey, text: str) -> Steps[None]:
+    """Stores a copy of a locked run's checkpoint, for a redrive or a backfill."""
+    if (yield Query(sa.select(t.run_checkpoint.c.job_id).where(t.of_run(t.run_checkpoint, key)))):
         yield Query(sa.update(t.run_checkpoint).where(t.of_run(t.run_checkpoint, key)).values(value=text))
     else:
         yield Query(sa.insert(t.run_checkpoint), [{**key._asdict(), "value": text}])
-    return not rows or rows[0][0] != text
 
 
 def _with_checkpoint(run: Run) -> Steps[Run]:
-    """Gives a redriven or backfilled run the checkpoint that was last committed for its job and scheduled time.
+    """Gives a redriven or backfilled run the checkpoint that was last stored for its job and scheduled time.
 
     A run that has a checkpoint of its own keeps it.
     """

@@ -135,7 +135,7 @@ class SqlStore(Base):
     write_pause = changes.write_pause
 
     note_pause = held.note_pause
-    lock_unpublished = held.lock_unpublished
+    lock_pending = held.lock_pending
     unclaim = held.unclaim
     write_held = held.write_held
     inherit = held.inherit
@@ -196,7 +196,6 @@ class SqlStore(Base):
     holds_suspects = True
     latest_starts = begin_and_end.latest_starts
     settle = begin_and_end.settle
-    commit_checkpoint = begin_and_end.commit_checkpoint
     compare = begin_and_end.compare
 
     react = redrive.react
