@@ -214,8 +214,6 @@ class Worker:
         self._cut_off: dict[int, list[Begun]] = {}
         """The unfinished runs of each earlier member id whose lease expired while the store was unreachable."""
         self._limited = "limit" in options
-        self._clashes: set[str] = set()
-        """The clashes of handler names that this worker has logged."""
         self._retiring = asyncio.Event()
         self._finished = False
         self._prefetch: Prefetch | None = None
@@ -283,16 +281,13 @@ class Worker:
             await self._pools.close()
 
     async def announce(self, link: AsyncLink, member: int | None = None) -> None:
-        """Announces this worker's handlers, limits and queues to the store. Logs handler names that other apps also use."""
+        """Announces this worker's handlers, limits and queues to the store. Raises Refused if they clash with another app's."""
         store, apps = self._store, self._app.apps
         announce = partial(store.declare, member)
         undeclared = set(self._queues) - queues_of(self._app)
         for app in apps:
             own = queues_of(app) | (undeclared if app is apps[0] else set())
-            for clash in await link.run(announce(rows_of(app), [queue for queue in self._queues if queue in own])):
-                if str(clash) not in self._clashes:
-                    self._clashes.add(str(clash))
-                    log.warning("%s", clash)
+            await link.run(announce(rows_of(app), [queue for queue in self._queues if queue in own]))
 
     async def _declare(self, member: int) -> None:
         """Announces the handlers as this member, together with their limits on concurrency and rate.

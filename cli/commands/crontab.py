@@ -20,8 +20,6 @@ from rota.sched.timing.advice import advice
 from rota.sched.timing.zones import zone
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from rota.cli.files.crontab import Entry
     from rota.sched.client.client import Client
     from rota.sched.model.names import HandlerRow
@@ -35,7 +33,7 @@ IMPORT = add_group("import", "Import schedules from other programs.")
     options={
         "handler": text("The handler, as APP.rota_command. Needed only if several apps have it.", "HANDLER"),
         "queue": text("The queue. Default: the handler's.", "QUEUE"),
-        "tz": text("IANA time zone of lines without CRON_TZ. Default: UTC.", "ZONE"),
+        "tz": text("IANA time zone of lines without CRON_TZ. Required unless this host uses UTC.", "ZONE"),
         **ENCODING,
         "system": flag("--system", "Expect a user column, as in /etc/crontab and /etc/cron.d."),
         "dry_run": flag("--dry-run", "Change nothing, and print the result for each line."),
@@ -61,7 +59,7 @@ def crontab(
     starts again if its worker dies or hands it back.
 
     Rota rejects lines that it cannot import, prints the reasons, and exits with code 1. You can import the same file again: only
-    lines without a schedule are added. Cancel the schedules of lines that you have changed or removed.
+    lines without a schedule are added. First cancel the schedules of lines that you have changed or removed.
     """
     from rota.cli.files.crontab import Remark, read_crontab  # noqa: PLC0415 - keeps `rota --help` fast
 
@@ -69,41 +67,42 @@ def crontab(
     check_name(prefix, "--prefix")
     zone(tz or "UTC")
     names: Counter[str] = Counter()
-    commands: dict[str, Entry] = {}
+    parsed = list(read_crontab(lines, tz=tz, system=system, encoding=encoding))
+    named: dict[int, str] = {}
+    for each in parsed:
+        if not isinstance(each, Remark):
+            names[name := f"{prefix}-{each.digest()}"] += 1  # a line that occurs twice makes two schedules
+            named[each.line] = f"{name}-{names[name]}" if names[name] > 1 else name
     rejected = False
     with nullcontext() if dry_run else common.client(store) as client:
         target = _handler(client, handler or "rota_command") if client else None
-        for each in read_crontab(lines, tz=tz, system=system, encoding=encoding):
+        stored = _imported(client, target, prefix) if client and target else {}
+        # Any change of a line, its zone or a variable gives the line a new name, so its command would run twice.
+        former = {command: name for name, command in stored.items() if name not in named.values()}
+        for each in parsed:
             if isinstance(each, Remark):
                 row = {"line": each.line, "error" if each.refused else "note": each.why, "text": each.text}
+            elif named[each.line] not in stored and (old := former.get(each.command)):
+                remedy = (
+                    f"if this line replaces it, run `rota cancel {old}` and import again, or else give another --prefix"
+                )
+                row = {"line": each.line, "error": f"schedule {old} from another import runs this command: {remedy}"}
             else:
-                name = f"{prefix}-{each.digest()}"
-                names[name] += 1  # a line that occurs twice makes two schedules
-                name = f"{name}-{names[name]}" if names[name] > 1 else name
-                commands[name] = each
-                row = _import(client, target, queue, each, name)
+                row = _import(client, target, queue, each, named[each.line])
             _print(row)
             rejected |= "error" in row
-        if client and target:
-            _name_leftovers(client, target, prefix, commands)
     if rejected:
         raise typer.Exit(1)
     if not names:
         output.complain("the crontab has no line with a schedule")
 
 
-def _name_leftovers(client: Client, handler: HandlerRow, prefix: str, imported: Mapping[str, Entry]) -> None:
-    """Warns of schedules from earlier imports that run the same command as an imported line.
-
-    Any change of a line, its zone or a variable gives the line a new schedule, and leaves the old one running.
-    """
-    lines = {entry.command: entry.line for entry in imported.values()}
-    for row in client.schedules(handler=handler.name):
-        name, line = row["name"] or "", lines.get(str(row["args"].get("command")))
-        if line and name.startswith(f"{prefix}-") and name not in imported:
-            output.complain(
-                f"line {line}: schedule {name} from another import runs this command, too. If this line replaces it: rota cancel {name}"
-            )
+def _imported(client: Client, handler: HandlerRow, prefix: str) -> dict[str, str]:
+    """The commands of the schedules from earlier imports, by name."""
+    rows = client.schedules(handler=handler.name)
+    return {
+        row["name"]: str(row["args"].get("command")) for row in rows if (row["name"] or "").startswith(f"{prefix}-")
+    }
 
 
 def _handler(client: Client, name: str) -> HandlerRow:

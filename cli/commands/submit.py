@@ -58,6 +58,9 @@ FILE = {
     "dates": text("The order of dates such as 01/02/2026 in --file: dmy or mdy.", "ORDER"),
     "ignore": repeated("Skip this column of --file: a name or number. Repeatable.", "COLUMN"),
     "dry_run": flag("--dry-run", "Check all rows of --file, and store nothing."),
+    "skip_stored": flag(
+        "--skip-stored", "Skip the rows of --file that a different file has stored, instead of refusing the file."
+    ),
 }
 """The options for a file of jobs."""
 NEEDS = {
@@ -120,7 +123,8 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
     With --wait, the command prints the result as JSON. It exits with code 1 if the run does not succeed in time, or its result is lost.
 
     With --file, the command checks all rows, and then stores a job for each. The columns are the handler's arguments, or options
-    such as handler, key and at. Within 7 days, you can submit the file again: Rota skips the rows that it has stored.
+    such as handler, key and at. Within 7 days, you can submit the file again: Rota skips the rows that it has stored. It
+    refuses a different file that has such a row, unless you give --key or --skip-stored.
 
     With --needs-file, one transaction stores the job and its members, or nothing. The options for reading --file apply to this file,
     too. The job's other options do not apply to its members.
@@ -197,6 +201,7 @@ def _check_options(reading: dict[str, Any], needs: dict[str, Any], single: dict[
         refuse(single | needs, "is for a single job: leave it out with --file")
     elif needs["needs_file"] is not None:
         refuse({"dry_run": reading["dry_run"]}, "works only with --file: to check the rows, pass the file as --file")
+        refuse({"skip_stored": reading["skip_stored"]}, "works only with --file: leave it out")
     else:
         refuse(reading, "applies only to a file of jobs: give --file")
         refuse({"needs_handler": needs["needs_handler"]}, "applies only to a file of members: give --needs-file")
@@ -218,7 +223,7 @@ def _members(
     if needs_file is not None:
         from rota.cli.files.submit_file import read_members  # noqa: PLC0415
 
-        how = {option: value for option, value in reading.items() if option not in {"file", "dry_run"}}
+        how = {option: value for option, value in reading.items() if option not in {"file", "dry_run", "skip_stored"}}
         members += read_members(client, needs_file, needs_handler, **how)
     return {"needs": members, "regardless": regardless} if members else {}
 

@@ -85,7 +85,7 @@ def read_crontab(
     """Parses a crontab, without its comments and blank lines.
 
     text: the file. Bytes that could not be decoded have to be surrogates.
-    tz: the time zone of lines without CRON_TZ. None is UTC, with advice if this host has another zone.
+    tz: the time zone of lines without CRON_TZ. None is UTC, but refuses these lines if this host has another zone.
     system: whether there is a user column, as in /etc/crontab and /etc/cron.d.
     """
     reader = _Reader(tz, tz, system)
@@ -113,7 +113,6 @@ class _Reader:
     env: dict[str, str] = field(default_factory=dict)
     jitter: float = 0.0
     no_zone: str = ""
-    host_checked: bool = False
 
     def assign(self, number: int, name: str, value: str) -> str | None:
         """Sets a variable. Returns a note if its effect may surprise."""
@@ -153,9 +152,8 @@ class _Reader:
         if not (command := command.rstrip()):
             raise UsageError(f"there is no command{' after the user' if user else ''}")
         advice += _doubt_command(command, has_input=bool(stdin), system=self.system)
-        if self.tz is None and not self.host_checked:
-            advice += _doubt_host()
-            self.host_checked = True
+        if self.tz is None:
+            _check_host()
         lines = "".join(f"{part}\n" for part in stdin)
         written = {"command": command, "stdin": lines}
         if self.system:
@@ -257,14 +255,17 @@ def _doubt_command(command: str, *, has_input: bool, system: bool) -> Iterator[s
         yield f"the command has {found[0]!r}, which the shell does not treat as a quote, a dash or a space: type it again"
 
 
-def _doubt_host() -> Iterator[str]:
-    """Says if cron on this host would read the times in another zone than UTC."""
+def _check_host() -> None:
+    """Raises UsageError if cron on this host would read the times in another zone than UTC.
+
+    The file may come from another host, so only the user knows its zone.
+    """
     now = time.time()
     times = [time.localtime(now + days * 86_400) for days in (0, 91, 182, 273)]
     if any(each.tm_gmtoff for each in times):
         name = _host_zone()
-        yield (
-            f"lines without CRON_TZ run in UTC, but cron on this host uses {name or times[0].tm_zone}: "
+        raise UsageError(
+            f"the line has no time zone, and cron on this host uses {name or times[0].tm_zone}: "
             f"give --tz {name or 'ZONE'} to keep its times, or --tz UTC"
         )
 

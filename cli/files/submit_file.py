@@ -5,7 +5,8 @@ file between the two steps does no harm.
 
 Each job has an idempotency key, so that a second try stores no job twice. A row without a key gets one from its
 content, and not from its position or its file, because people correct, sort, extend and convert a file before they send
-it again.
+it again. Only the user knows whether such a row in a different file is the same job. So the row's request includes a
+hash of all rows, which makes it a conflict there.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ from rota.cli.files.cells import Cells
 from rota.cli.files.read_rows import Row, Rows
 from rota.cli.files.row_to_job import ColumnError, RowJobs
 from rota.cli.render import output
-from rota.sched.base.errors import Refused, RotaError, UsageError
+from rota.sched.base.errors import Conflict, Refused, RotaError, UsageError
 from rota.sched.client import plans
-from rota.sched.model.job import KEY_SECONDS
+from rota.sched.model.job import KEY_SECONDS, JobRef
 from rota.sched.model.needs import check_size
 from rota.sched.model.request import request_of
 from rota.sched.store.common.submit import BATCH, submit_jobs
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from rota.sched.client.client import Client
-    from rota.sched.model.job import JobRef, NewJob
+    from rota.sched.model.job import NewJob
     from rota.sched.model.request import Submission
     from rota.sched.store.transaction import Transaction
 
@@ -73,7 +74,14 @@ class Counts:
 
 
 def submit_file(
-    client: Client, shared: Mapping[str, Any], batch_name: str | None, file: str, *, dry_run: bool, **reading: Any
+    client: Client,
+    shared: Mapping[str, Any],
+    batch_name: str | None,
+    file: str,
+    *,
+    dry_run: bool,
+    skip_stored: bool,
+    **reading: Any,
 ) -> None:
     """Submits the jobs of a file. `shared` has the command's options for all jobs, and `batch_name` is its --key."""
     source = _Source(client, file, shared, "write `rota submit HANDLER --file`", **reading)
@@ -82,8 +90,8 @@ def submit_file(
         if spool.twin:
             twins = f"{spool.twins:,} of the rows repeat an earlier row"
             output.complain(f"{source.name}: {twins}, and each becomes a separate job: {spool.twin}")
-        _check_keys(client, spool, source)
-        counts = _store(client, spool, dry_run=dry_run)
+        _check_keys(client, spool, source, skip_stored=skip_stored)
+        counts = _store(client, spool, dry_run=dry_run, skip_stored=skip_stored)
     _report(counts, dry_run=dry_run)
 
 
@@ -174,6 +182,8 @@ class _Spool:
         """)
         self._batch: Batch = []
         self._bytes = 0
+        self._content = 0
+        """A hash of the rows without a key, in any order. 0 for a batch with a name, which may have several files."""
         self.rows = 0
         self.twins = 0
         """The number of rows without a key that are equal to an earlier one."""
@@ -193,6 +203,7 @@ class _Spool:
             if times > 1:
                 self.twins += 1
                 self.twin = self.twin or f"row {number} equals row {first}"
+            self._content += 0 if self._name else int.from_bytes(digest)
             request = request_of(job, replace(job.policy, trace=None, meta=None))
             job = job._replace(key=f"{_DERIVED}{digest.hex()}:{times}", request=request)
         self.rows += 1
@@ -222,10 +233,19 @@ class _Spool:
     def batches(self) -> Iterator[Batch]:
         self._flush()
         for (jobs,) in self._db.execute("select jobs from batch order by rowid"):
-            yield pickle.loads(jobs)  # noqa: S301 - this process has written them
+            yield [(number, self._of_file(job)) for number, job in pickle.loads(jobs)]  # noqa: S301 - this process has written them
+
+    def _of_file(self, job: NewJob) -> NewJob:
+        if not (self._content and _is_derived(job)):
+            return job
+        return job._replace(request=hashlib.sha256(f"{job.request} {self._content}".encode()).hexdigest())
 
     def close(self) -> None:
         self._db.close()
+
+
+def _is_derived(job: NewJob) -> bool:
+    return (job.key or "").startswith(_DERIVED)
 
 
 def _digest(*parts: object) -> bytes:
@@ -233,12 +253,18 @@ def _digest(*parts: object) -> bytes:
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).digest()[:16]
 
 
-def _check_keys(client: Client, spool: _Spool, source: _Source) -> None:
-    """Finds the rows whose own key or name belongs to another job, in transactions that roll back."""
+def _check_keys(client: Client, spool: _Spool, source: _Source, *, skip_stored: bool) -> None:
+    """Finds the rows whose key or name belongs to another job, in transactions that roll back."""
     progress = _Progress()
     for batch in spool.batches():
-        if own := [(number, job) for number, job in batch if not (job.key or "").startswith(_DERIVED)]:
-            for (number, _), answer in zip(own, _submit(client, own, dry=True), strict=True):
+        if own := [(number, job) for number, job in batch if not (skip_stored and _is_derived(job))]:
+            for (number, job), answer in zip(own, _submit(client, own, dry=True), strict=True):
+                if isinstance(answer, Conflict) and _is_derived(job):
+                    raise Refused(
+                        f"nothing was stored, because row {number} of {source.name} already has a job, from a different file or "
+                        "with other options: to store every row, name a new batch with --key NAME, or to store only the new rows, "
+                        "give --skip-stored"
+                    )
                 if isinstance(answer, Refused):
                     source.reject(number, str(answer))
             if spool.rows > BATCH:
@@ -246,12 +272,13 @@ def _check_keys(client: Client, spool: _Spool, source: _Source) -> None:
     source.refuse()
 
 
-def _store(client: Client, spool: _Spool, *, dry_run: bool) -> Counts:
+def _store(client: Client, spool: _Spool, *, dry_run: bool, skip_stored: bool) -> Counts:
     counts, progress = Counts(), _Progress()
     try:
         for batch in spool.batches():
-            for (number, _), answer in zip(batch, _submit(client, batch, dry=dry_run), strict=True):
-                _count(counts, number, answer)
+            for (number, job), answer in zip(batch, _submit(client, batch, dry=dry_run), strict=True):
+                skipped = skip_stored and isinstance(answer, Conflict) and _is_derived(job)
+                _count(counts, number, JobRef(job.id, duplicate=True) if skipped else answer)
             if counts.rows < spool.rows:
                 progress.show(f"{'tried' if dry_run else 'submitted'} {counts.rows:,} of {spool.rows:,} rows")
     except (RotaError, KeyboardInterrupt):
@@ -300,7 +327,7 @@ def _report(counts: Counts, *, dry_run: bool) -> None:
     output.report(asdict(counts) | {"dry_run": dry_run}, ", ".join(words))
     if counts.stored < counts.rows:
         output.complain(
-            f"Rota skips rows that it stored in the last {_DAYS} days. To run such rows again, name a new batch with "
+            "Rota has skipped rows that it stored before. To run such rows again, name a new batch with "
             "--key NAME. Rows with a key of their own need new keys"
         )
     if counts.cancelled or counts.conflicts:

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, Ty
 
 from rota.sched.base import storable
 from rota.sched.base.arguments import quoted
-from rota.sched.base.deprecation import warn_user
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.json_schema import as_json
@@ -141,9 +140,7 @@ class Handler(Generic[P, R]):
         This is the argument's default. None if it has no JSON default.
         """
         parameter = self._arguments.signature.parameters.get((self.limit and self.limit.key) or "")
-        if parameter is None or parameter.name == "tenant":
-            return None
-        if parameter.default is parameter.empty or parameter.default is None:
+        if parameter is None or parameter.default is parameter.empty or parameter.default is None:
             return None
         with suppress(UsageError):
             return storable.as_text(storable.loads(json.dumps(as_json(parameter.default, parameter.name))))
@@ -205,11 +202,6 @@ def _check_limit(limit: object, handler: str, signature: inspect.Signature) -> N
         known = ", ".join([*signature.parameters, "tenant"])
         raise UsageError(
             f"handler {handler} has no argument {limit.key!r}, the key of limit {limit.name}: use one of {known}"
-        )
-    if limit.key == "tenant" and "tenant" in signature.parameters:
-        warn_user(
-            f"limit {limit.name} counts by the tenant of a job, not by the argument tenant of handler {handler}: submit each job "
-            "with tenant=..., or rename the argument and give its new name as the key"
         )
 
 

@@ -38,6 +38,17 @@ convert between the two forms.
 _NOTES = (*TIES, "meta", "outcomes", "first_submit", "unread", "child")
 
 
+class _DefaultCount(int):
+    """A default of `Retry`. A job's policy leaves it out, so that the handler's number applies."""
+
+
+class _DefaultSeconds(float):
+    """The same for a duration."""
+
+
+_ATTEMPTS, _BASE, _CAP = _DefaultCount(5), _DefaultSeconds(2), _DefaultSeconds(3600)
+
+
 @dataclass(frozen=True, slots=True)
 class Retry:
     """A retry policy: exponential backoff with jitter.
@@ -57,21 +68,22 @@ class Retry:
         on: the exceptions to retry. Any other error makes the run dead at once. Default: all.
         never: the exceptions that make the run dead at once, even if `on` includes them.
 
-    A job can override the numbers with its own `retry`. `on` and `never` always come from the handler. They do not apply to
+    A job's own `retry` overrides only the numbers that you give it. `on` and `never` always come from the handler. They do not apply to
     `RetryAfter` or `Unreachable`, and `Unreachable` uses up no attempt. A `Breaker` retries its errors even if `on`
     leaves them out.
     """
 
-    attempts: int = 5
-    base: float | str = 2.0
-    cap: float | str = 3600.0
+    attempts: int = _ATTEMPTS
+    base: float | str = _BASE
+    cap: float | str = _CAP
     retry_for: float | str | None = None
     on: Errors | type[BaseException] = (BaseException,)
     never: Errors | type[BaseException] = ()
 
     def __post_init__(self) -> None:
         check_count(self.attempts, "Retry attempts")
-        base, cap = seconds(self.base, "Retry base"), seconds(self.cap, "Retry cap")
+        base = self.base if isinstance(self.base, _DefaultSeconds) else seconds(self.base, "Retry base")
+        cap = self.cap if isinstance(self.cap, _DefaultSeconds) else seconds(self.cap, "Retry cap")
         if cap < base:
             raise UsageError(f"Retry cap is {quoted(self.cap)}: it must not be below base {quoted(self.base)}")
         object.__setattr__(self, "base", base)
@@ -224,7 +236,8 @@ def _numbers(retry: object) -> dict[str, Any] | None:
             raise UsageError(
                 "a job's retry cannot have on or never, because exception classes are not stored: set them on the handler"
             )
-        return retry.numbers()
+        numbers = retry.numbers().items()
+        return {name: n for name, n in numbers if not isinstance(n, _DefaultCount | _DefaultSeconds)} or None
     if not isinstance(retry, dict) or set(retry) - set(NUMBERS):
         raise UsageError(f"retry is {quoted(retry, 200)}: give Retry(...), or some of {', '.join(NUMBERS)}")
     checked = Retry(**{"base": 0, "cap": retry.get("base", 0), **retry}).numbers()

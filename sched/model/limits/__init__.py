@@ -84,7 +84,8 @@ class Limit:
         name: the name of the limit. Handlers with the same limit share it.
         running: the most runs at a time. A run that waits for a retry does not count.
         rate: the most starts, such as "100/s". Runs beyond the rate are not dropped, but start later.
-        key: the name of an argument, or "tenant". Its value is the key of a run. Runs with different keys take turns.
+        key: the name of an argument. Its value is the key of a run. Runs with different keys take turns. If a run has no
+            argument "tenant", that name stands for its job's tenant.
         each: the limit of each key.
         breaker: pauses the limit while a service is down.
 

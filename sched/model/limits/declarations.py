@@ -16,6 +16,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
+from rota.sched.base.errors import Refused
 from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.names import LATELY
 from rota.sched.model.policy import given
@@ -122,6 +123,34 @@ def declare(handler: HandlerRow, row: Announced | None, members: list[int] | Non
         elif rest:
             others.append(each._replace(members=rest))
     return replace(handler, **with_declarations(handler.options, [*others, new]))
+
+
+def refuse_rivals(
+    handlers: Sequence[HandlerRow],
+    queues: Collection[str],
+    members: Collection[int],
+    rows: Sequence[Announced],
+    fleet: Fleet,
+) -> None:
+    """Raises Refused if a starting worker and a live worker of another app could run each other's jobs.
+
+    A job names only its handler and its queue. So no app may serve the queue of another app's handler of the same name.
+    """
+    named = [(row, {one for each in declarations(row) for one in each.members or ()}) for row in rows]
+    mine = {each.name: each for each in handlers}
+    if any(row.name in mine and row.app == mine[row.name].app and not ids.isdisjoint(members) for row, ids in named):
+        return  # this worker only repeats its announcement
+    live = [row for row, ids in named if not ids.isdisjoint(fleet.workers)]
+    for rival in live:
+        if (own := mine.get(rival.name)) is None or own.app == rival.app:
+            continue
+        # `rival.queues` also has the queues that the app has given up.
+        theirs = {rival.app, *(row.queue for row in live if row.app == rival.app)}.intersection(rival.queues)
+        if shared := ({rival.queue} & {*queues}) | ({own.queue} & theirs):
+            raise Refused(
+                f"apps {own.app} and {rival.app} both have a handler {own.name!r}, and would run each other's jobs in queue "
+                f"{min(shared)}: rename a handler, give each app its own queue, or first stop the workers of app {rival.app}"
+            )
 
 
 def outdated(rows: Sequence[Announced], fleet: Fleet) -> Iterator[Announced]:

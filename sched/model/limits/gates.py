@@ -139,15 +139,15 @@ class StoredLimit:
         return self.name in place_limits(queue, tenant)
 
     def key_of(self, tenant: str | None, args: str, handler: str = "") -> str:
-        """The key of a run, from its tenant or its arguments (JSON text). `key_of` of the Postgres store does the same in SQL."""
+        """The key of a run, from its arguments (JSON text) or else its tenant. `key_of` of the Postgres store does the same in SQL."""
         own = self.code.get("keyed", {}).get(handler, {})
         key = own.get("key", self.key)
-        text = tenant if key == "tenant" else None
-        if key and key != "tenant":
+        text = None
+        if key and ":" not in self.name:
             with suppress(ValueError, RecursionError, AttributeError):  # a row may hold anything
                 value = storable.loads(args).get(key, own.get("default"))
                 text = None if value is None else storable.as_text(value)
-        return stored_key(text or "")
+        return stored_key((tenant if text is None and key == "tenant" else text) or "")
 
     @property
     def useless(self) -> bool:

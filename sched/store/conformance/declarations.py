@@ -9,9 +9,10 @@ from __future__ import annotations
 import json
 from collections import Counter
 from itertools import permutations
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 import pytest
+from rota.sched.base.errors import Refused
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.limits import Breaker, Each, Limit, PauseLimit, SetLimit, UnsetLimit
@@ -283,3 +284,19 @@ def test_a_run_gives_up_its_slot_when_its_handler_leaves_the_limit(house: House,
     assert house.claim(scheduler) == []
     house.run(house.store.announce([HandlerRow("send", "app", "mail", {}), refund], ["mail"]))
     assert "refund" in [each.handler for each in house.claim(scheduler)]
+
+
+@pytest.mark.parametrize(("queue", "serves"), [("mail", ["mail"]), ("shop", ["shop", "mail"]), ("mail", ["shop"])])
+def test_a_worker_is_refused_while_another_app_could_run_its_jobs(house: House, queue: str, serves: list[str]) -> None:
+    def start(member: int | None, app: str, queue: str, serves: list[str]) -> None:
+        house.run(cast("Any", house.store).declare(member, [HandlerRow("welcome", app, queue, {})], serves))
+
+    first = house.join("worker")
+    start(first, "billing", "mail", ["mail"])
+    for member in (None, house.join("worker")):
+        with pytest.raises(Refused, match=r"apps shop and billing both have a handler 'welcome', .* in queue mail"):
+            start(member, "shop", queue, serves)
+    assert "shop.welcome" not in house.run(house.store.handlers())
+    start(house.join("worker"), "blog", "blog", ["blog"])
+    house.run(house.store.leave(first))
+    start(house.join("worker"), "shop", queue, serves)

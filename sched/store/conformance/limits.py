@@ -164,6 +164,19 @@ def test_odd_values_have_the_same_keys_in_every_store(house: House) -> None:
     assert [limit.key_of(None, job.args) for job in jobs] == keys
 
 
+def test_the_key_tenant_is_the_argument_of_that_name_or_else_the_jobs_tenant(house: House) -> None:
+    gate = _Gate(house, Limit("stripe", running=1, key="tenant"))
+    gate.change(SetLimit("queue:mail", running=9))
+    arguments: list[dict[str, Any]] = [{"tenant": "acme"}, {"tenant": None}, {}]
+    jobs = [house.job(args=args_text(args), tenant="own") for args in arguments]
+    house.submit(*jobs)
+    gate.claim()
+    stored = {row["job_id"]: row["limits"][1:] for row in house.find("run")}
+    assert [stored[job.id] for job in jobs] == [
+        [["stripe", key], ["queue:mail", "own"]] for key in ("acme", "own", "own")
+    ]
+
+
 def test_a_rule_for_an_odd_key_applies_to_that_key_alone(house: House) -> None:
     gate = _Gate(house, Limit("stripe", key="n", each=Each(running=1)))
     gate.change(SetLimit("stripe", key='a"b', running=3))

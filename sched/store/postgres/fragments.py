@@ -246,8 +246,8 @@ def _keyed_by(run: str) -> str:
 
 def _keys(run: str, limits: str, result: str) -> str:
     """SQL with a row for each of these `limits`, which have the columns of `_keyed_by`. `result` has {key} for the run's key."""
-    text = f"""case when k.argument = 'tenant' then {run}.tenant when {run}.args ? k.argument then {run}.args ->> k.argument
-      else k.fallback end"""
+    text = f"""case when strpos(k.name, ':') > 0 then null when {run}.args ? k.argument then {run}.args ->> k.argument
+      else k.fallback end, case when k.argument = 'tenant' then {run}.tenant end"""
     return f"""select {result.format(key=stored_key("k.text"))}
       from (select k.name, coalesce({text}, '') as text from ({limits}) k offset 0) k"""
 

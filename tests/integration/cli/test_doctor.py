@@ -22,6 +22,7 @@ from rota.sched.store import open_store
 from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.reading.doctor import id_check
 from rota.sched.store.postgres.versions import LATEST
+from rota.sched.store.values import NewMember
 from rota.sched.timing.zones import zone_source
 
 from tests.conftest import ALARMS, BOUND, NEXT, low_on
@@ -63,13 +64,21 @@ def test_parked_messages_are_reported_with_their_reasons_and_a_remedy(fleet):
     assert "rota.dead" not in checks
 
 
-def test_apps_with_a_handler_name_and_a_queue_in_common_are_reported_at_start_and_by_doctor(fleet):
+def test_a_worker_does_not_start_beside_another_app_with_its_handler_name_and_queue(fleet):
+    with Client.open(fleet.store) as client:
+        other = client.run(client.store.join(NewMember("worker", "host", 1, "0", lease=3600)))
+        client.run(client.store.declare(other, [HandlerRow("echo", "other", "demo", {})], ["demo"]))
+    worker = fleet.start("worker")
+    assert worker.wait(60) == 1
+    assert "apps demo and other both have a handler 'echo'" in fleet.log_of(worker)
+
+
+def test_apps_with_a_handler_name_and_a_queue_in_common_are_reported_by_doctor(fleet):
     with Client.open(fleet.store) as client:
         client.run(client.store.announce([HandlerRow("echo", "other", "demo", {})], ["demo"]))
-    worker = fleet.start("worker")
+    fleet.start("worker")
     warning = "apps demo and other each have a handler 'echo' and serve queue demo"
-    fleet.until("the log", lambda: warning in fleet.log_of(worker))
-    assert "handler_clash" in fleet.status()["degraded"]
+    fleet.until("the status", lambda: "handler_clash" in fleet.status()["degraded"])
     code, checks = fleet.doctor()
     assert (code, checks["handlers"]["state"]) == (1, "failed")
     assert warning in checks["handlers"]["text"]

@@ -186,7 +186,7 @@ def test_a_second_try_stores_only_the_rest_even_of_a_changed_file(each_shop, mon
 
     def interrupted(*args, **options):
         answers = real(*args, **options)
-        if next(calls) == 1:
+        if not options["dry"] and next(calls) == 1:
             raise KeyboardInterrupt  # after the commit
         return answers
 
@@ -194,9 +194,19 @@ def test_a_second_try_stores_only_the_rest_even_of_a_changed_file(each_shop, mon
     monkeypatch.setattr(submit_file, "_submit", interrupted)
     first = each_shop.submit("invoice_id\n1\n2\n2\n3\n2\n4\n", "bill")
     assert (first.exit_code, "row 4 equals row 3" in first.output, "2 of 6 rows" in first.output) == (130, True, True)
-    second = each_shop.submit("invoice_id\n5\n4\n3\n2\n2\n2\n1\n", "bill")
+    second = each_shop.submit("invoice_id\n5\n4\n3\n2\n2\n2\n1\n", "bill", "--skip-stored")
     assert second.stdout == "stored 3 jobs, 4 already stored\n"
     assert [args["invoice_id"] for args in each_shop.args()] == [1, 2, 2, 2, 3, 4, 5]
+
+
+def test_a_different_file_with_a_stored_row_is_refused(each_shop, monkeypatch):
+    monkeypatch.setattr("rota.cli.files.submit_file.BATCH", 1)
+    each_shop.submit("invoice_id\n1\n2\n", "bill")
+    assert each_shop.submit("invoice_id\n2\n1\n", "bill").exit_code == 0
+    done = each_shop.submit("invoice_id\n3\n2\n", "bill")
+    assert (done.exit_code, "row 3 of " in done.output, len(each_shop.jobs())) == (1, True, 2)
+    for data, answer in (("3\n2\n", "stored 2 jobs\n"), ("3\n2\n4\n", "stored 1 job, 2 already stored\n")):
+        assert each_shop.submit(f"invoice_id\n{data}", "bill", "--key", "tuesday").stdout == answer
 
 
 def test_only_another_batch_or_tenant_stores_a_row_again(shop):
@@ -204,7 +214,7 @@ def test_only_another_batch_or_tenant_stores_a_row_again(shop):
     assert "would store 1 job" in shop.submit(data, "bill", "--dry-run").stdout
     assert shop.submit(data, "bill").stdout == "stored 1 job\n"
     later = shop.submit(data, "bill", "--in", "1h")
-    assert (later.exit_code, "with other options" in later.stdout, "--key NAME" in later.output) == (1, True, True)
+    assert (later.exit_code, "with other options" in later.output, "--key NAME" in later.output) == (1, True, True)
     shop.client.cancel(shop.jobs()[0]["id"])
     assert shop.submit(data, "bill").exit_code == 1
     for words in (["--key", "monday"], ["--tenant", "acme"]):
@@ -256,7 +266,8 @@ def test_meta_reaches_the_job(shop, words):
 )
 def test_another_spelling_or_zone_makes_no_second_job(shop, first, second, words):
     assert shop.submit(first, "typed").stdout == "stored 1 job\n"
-    assert shop.submit(second, "typed", *words).stdout.startswith("stored 0 jobs, 1 already stored")
+    shop.submit(second, "typed", *words)
+    assert shop.submit(second, "typed", *words, "--skip-stored").stdout == "stored 0 jobs, 1 already stored\n"
     assert len(shop.jobs()) == 1
 
 
@@ -285,7 +296,7 @@ def test_what_would_be_misread_is_refused(shop, data, words, remedy):
     assert remedy in " ".join(f"{done.stderr} {done.exception}".split())
 
 
-def test_an_import_names_the_schedule_that_a_changed_variable_leaves_behind(shop):
+def test_an_import_rejects_a_line_whose_former_schedule_still_runs(shop):
     row = HandlerRow("rota_command", "shop", "shop", {"type": "object"})
     shop.client.run(shop.client.store.announce([row], ["shop"]))
 
@@ -296,6 +307,9 @@ def test_an_import_names_the_schedule_that_a_changed_variable_leaves_behind(shop
     assert imported("/bin") == imported("/bin") == ""
     (old,) = shop.jobs()
     assert f"rota cancel {old['name']}" in imported("/usr/bin")
+    assert shop.jobs() == [old]
+    shop.client.cancel(old["name"])
+    assert (imported("/usr/bin"), len(shop.jobs())) == ("", 1)
 
 
 def test_a_cell_may_be_as_large_as_arguments(shop):
@@ -309,7 +323,12 @@ def test_a_number_of_json_keeps_its_digits_for_a_decimal(shop):
     lines = f'{{"price": 19.90, "number": 1.50, "meta": {{"rate": 0.10}}}}\n{{"args": {{"prices": [{exact}, 20]}}}}'
     done = shop.submit(lines, "typed")
     assert shop.args() == [{"number": 1.5, "price": "19.90"}, {"prices": [exact, "20"]}], done.output
-    assert shop.submit("price,number\n19.90,1.5\n", "typed").stdout == "stored 0 jobs, 1 already stored\n"
+    for data, word in (
+        ("price,number\n19.90,1.5\n", "stored 1 job"),
+        ('{"price": 19.90, "number": 1.50}', "stored 0 jobs"),
+    ):
+        done = shop.submit(data, "typed", "--key", "prices")
+        assert (done.exit_code, done.stdout.startswith(word)) == (0, True)
 
 
 @pytest.mark.tier("core")

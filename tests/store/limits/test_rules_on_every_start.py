@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import psycopg
 import pytest
-from rota import App, Client, Limit, Submission, UsageError
+from rota import Client, Limit, Submission, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.client.redrive import redriving
 from rota.sched.model.attempts import End
@@ -176,13 +176,6 @@ def test_the_list_of_today_has_a_run_once_although_its_result_comes_meanwhile(wa
         seen.append(row["job_id"])
         way.end(by_id[row["job_id"]], "completed", result=f'"{"x" * 300}"')
     assert sorted(seen) == sorted(by_id)
-
-
-def test_a_limit_by_tenant_warns_of_an_argument_with_that_name():
-    with pytest.warns(UserWarning, match="not by the argument tenant"):
-
-        @App("shop").handler(limit=Limit("exports", running=1, key="tenant"))
-        def export(tenant: str) -> None: ...
 
 
 def report(gate, member, figures):

@@ -72,7 +72,10 @@ def test_the_retry_window_rules_out_late_attempts():
 def test_a_job_overrides_the_numbers_of_its_handlers_policy_but_not_the_exceptions():
     handlers = Retry(attempts=3, base=10, cap=20, never=ValueError)
     assert policy().retrying(handlers) is handlers
-    assert policy(Retry(attempts=9)).retrying(handlers) == Retry(attempts=9, never=ValueError)
+    assert policy(Retry(attempts=9)) == policy({"attempts": 9})
+    assert policy(Retry(cap="1m")).retrying(handlers) == Retry(attempts=3, base=10, cap=60, never=ValueError)
+    assert policy(Retry(5, 2)).retrying(handlers) == Retry(attempts=5, base=2, cap=20, never=ValueError)
+    assert not policy(Retry())
     assert policy({"attempts": 9}).retrying(handlers) == Retry(attempts=9, base=10, cap=20, never=ValueError)
     assert policy({"cap": 5}).retrying(handlers) == Retry(attempts=3, base=5, cap=5, never=ValueError)
 

@@ -155,7 +155,7 @@ def test_a_doubtful_command_gets_advice(command, expected):
 
 
 @pytest.mark.parametrize(
-    ("host", "options", "advised"),
+    ("host", "options", "rejected"),
     [
         ("EST5EDT", [], True),
         ("GMT0BST,M3.5.0,M10.5.0", [], True),
@@ -163,7 +163,7 @@ def test_a_doubtful_command_gets_advice(command, expected):
         ("UTC0", [], False),
     ],
 )
-def test_a_host_outside_utc_gets_advice_unless_the_zone_is_given(host, options, advised):
+def test_a_host_outside_utc_rejects_a_line_unless_the_zone_is_given(host, options, rejected):
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("TZ", host)
@@ -171,7 +171,7 @@ def test_a_host_outside_utc_gets_advice_unless_the_zone_is_given(host, options, 
             done = CliRunner().invoke(app, ["import", "crontab", "-", "--dry-run", *options], input=b"0 2 * * * true")
     finally:
         time.tzset()
-    assert (done.exit_code, "give --tz" in done.stdout) == (0, advised)
+    assert (done.exit_code, "give --tz" in done.output) == (rejected, rejected)
 
 
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"], ids=["lf", "crlf", "cr"])

@@ -148,7 +148,7 @@ def _add_task(app: App, task: Any, queue: str) -> None:
     def run(ctx: Context, /, **arguments: Any) -> Any:  # noqa: ARG001 - they are in the message
         return running.run(task, ctx)
 
-    if (key := getattr(limit := limit_of(task), "key", None)) not in {None, "tenant"}:
+    if key := getattr(limit := limit_of(task), "key", None):
         run.__signature__ = _with_key(signature_of(run), task, str(key))  # type: ignore[attr-defined]
     note_app_module(task.__module__)
     run.__doc__, vars(run)["task"] = task.__doc__, task

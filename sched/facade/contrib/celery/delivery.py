@@ -118,7 +118,7 @@ def _check_key(task: Any, attempt: Attempt, arguments: Mapping[str, Any], messag
     limit for its value.
     """
     key = getattr(attempt.handler.limit, "key", None)
-    given = (*messages.parameters(task)[: len(message.args)], *message.kwargs) if key not in {None, "tenant"} else ()
+    given = (*messages.parameters(task)[: len(message.args)], *message.kwargs) if key else ()
     if key in given and key not in arguments:
         raise NoRetry(
             f"the task's limit counts by {key}, but the job does not store that argument by name: "

@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Protocol
 
-from rota.sched.model.limits.declarations import Fleet, declarations, declare, declared_limits, outdated
+from rota.sched.model.limits.declarations import Fleet, declarations, declare, declared_limits, outdated, refuse_rivals
 from rota.sched.store.common.limits.renew_gates import ChangingLimits, next_portion, store_limits
 
 if TYPE_CHECKING:
@@ -44,14 +44,17 @@ def announce_handlers(
     handlers: Sequence[HandlerRow],
     members: list[int] | None,
     write: Callable[[list[HandlerRow]], Steps[None]],
+    queues: Sequence[str] = (),
 ) -> Steps[None]:
     """Records that the workers `members` declare these handlers, and updates the limits to match.
 
-    `write` stores the handlers.
+    `write` stores the handlers. Raises Refused if a worker that serves `queues` would mix up its jobs with another app's.
     """
     yield from store.lock_turns()
     rows = yield from store.announced(None)
     fleet, before = (yield from _fleet(store, rows)), {(row.app, row.name): row for row in rows}
+    if members is not None:
+        refuse_rivals(handlers, queues, members, rows, fleet)
     yield from write([declare(each, before.get((each.app, each.name)), members, fleet) for each in handlers])
     if (former := _names(rows)) or _any_on_dead(rows) or any(each.options.get("limit") for each in handlers):
         yield from settle_limits(store, former)
