@@ -101,7 +101,9 @@ def _imported(client: Client, handler: HandlerRow, prefix: str) -> dict[str, str
     """The commands of the schedules from earlier imports, by name."""
     rows = client.schedules(handler=handler.name)
     return {
-        row["name"]: str(row["args"].get("command")) for row in rows if (row["name"] or "").startswith(f"{prefix}-")
+        str(row["name"]): str(row["args"].get("command"))
+        for row in rows
+        if (row["name"] or "").startswith(f"{prefix}-")
     }
 
 

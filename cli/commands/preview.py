@@ -21,7 +21,7 @@ from rota.sched.base.durations import count_text, rfc3339, seconds
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.timing.advice import advice, exclusion_advice
 from rota.sched.timing.compare import ClockChange, clock_changes, outage
-from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.schedule import Schedule, in_local_time
 from rota.sched.timing.ticks import Fire, fires, jitter_of
 from rota.sched.timing.zones import instant_in, zone, zone_source
 
@@ -86,7 +86,7 @@ def show_schedule(
         raise UsageError("--jitter and --job belong together, because jitter depends on the job's id: give both")
     if "jitter" in policies and (outage is not None or around_dst):
         raise UsageError("--outage and --around-dst show ticks without jitter: leave out --jitter and --job")
-    schedule = Schedule(**policies).in_local_time(None if "tz" in policies else policies.get("start"))
+    schedule = in_local_time(Schedule(**policies), None if "tz" in policies else policies.get("start"))
     begin = datetime.now(UTC) if after is None else instant_in(after, "after", schedule.tz)
     if outage is not None:
         _show_outage(schedule, begin, seconds(outage, "--outage"))

@@ -22,7 +22,7 @@ from rota.sched.model.job_graph import check_once
 from rota.sched.model.names import find_handler
 from rota.sched.model.request import Submission, new_job
 from rota.sched.timing.advice import advice
-from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.schedule import Schedule, as_given
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -122,7 +122,7 @@ class RowJobs:
         # another `--tz` derives the same keys.
         time = {"tz": "UTC"} | {each: own[each] for each in own if each in {*KINDS, "tz", "start", "end"}}
         own_when = self._defined(json.dumps(time))[0] if timed else None
-        own_time = own_when and (own_when.as_given() if isinstance(own_when, Schedule) else own_when).to_json()
+        own_time = own_when and (as_given(own_when) if isinstance(own_when, Schedule) else own_when).to_json()
         content = [handler.name, self._values(name, args), rest.get("tenant"), own_time]
         content += [own["order_key"]] if "order_key" in own else []
         return Call(handler.name, args, handler.queue), when, rest | policy, content

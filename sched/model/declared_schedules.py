@@ -16,7 +16,7 @@ from rota.sched.model.edits import Definition, differences
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.request import stored_text
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.schedule import Schedule, as_given
 from rota.sched.timing.ticks import first_tick, next_tick
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ def stored_schedule(value: Any) -> Schedule | None:
 
 def with_stored_ticks(job: NewJob, row: Mapping[str, Any]) -> NewJob:
     """Lets a declared interval go on counting elapsed time if it is stored so, and the code has not changed its times."""
-    stored, given = stored_schedule(row["schedule"]), job.when.as_given() if isinstance(job.when, Schedule) else None
+    stored, given = stored_schedule(row["schedule"]), as_given(job.when) if isinstance(job.when, Schedule) else None
     same = (
         stored
         and given

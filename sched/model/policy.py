@@ -46,9 +46,6 @@ class _DefaultSeconds(float):
     """The same for a duration."""
 
 
-_ATTEMPTS, _BASE, _CAP = _DefaultCount(5), _DefaultSeconds(2), _DefaultSeconds(3600)
-
-
 @dataclass(frozen=True, slots=True)
 class Retry:
     """A retry policy: exponential backoff with jitter.
@@ -73,9 +70,9 @@ class Retry:
     leaves them out.
     """
 
-    attempts: int = _ATTEMPTS
-    base: float | str = _BASE
-    cap: float | str = _CAP
+    attempts: int = _DefaultCount(5)
+    base: float | str = _DefaultSeconds(2.0)
+    cap: float | str = _DefaultSeconds(3600.0)
     retry_for: float | str | None = None
     on: Errors | type[BaseException] = (BaseException,)
     never: Errors | type[BaseException] = ()

@@ -36,7 +36,7 @@ from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0
 from rota.sched.model.submission import check_known
 from rota.sched.model.waits import check_unreserved
 from rota.sched.timing.advice import warn_of_exclusions
-from rota.sched.timing.schedule import Once, Schedule
+from rota.sched.timing.schedule import Once, Schedule, as_given
 from rota.sched.timing.ticks import next_tick
 
 if TYPE_CHECKING:
@@ -332,7 +332,7 @@ def request_hash(  # noqa: PLR0913, PLR0917 - the whole request
 
     It is the SHA-256 of the handler, its canonical args, queue, tenant and time, and of the job's own policy and order key if it has any.
     """
-    when = when.as_given() if isinstance(when, Schedule) else when
+    when = as_given(when) if isinstance(when, Schedule) else when
     request = [handler, queue, tenant, when.to_json(), *([own.to_json()] if own else []), *([order] if order else [])]
     text = f"[{canonical(request)},{args}]"
     return hashlib.sha256(text.encode()).hexdigest()

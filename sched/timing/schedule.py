@@ -66,10 +66,7 @@ class Schedule:
     exclude: tuple[str, ...] = ()
     max_runs: int | None = None
     local: Literal["tz", "start"] | None = None
-    """Set if an interval counts days in the zone `tz`. It names the argument that gave the zone.
-
-    Without it, an interval counts elapsed time, as do all that Rota 0.6 has stored.
-    """
+    """Set if an interval counts days in the zone `tz`. Rota sets it to the argument that gave the zone."""
 
     def __post_init__(self) -> None:
         if (self.cron is None) == (self.every is None):
@@ -102,19 +99,6 @@ class Schedule:
     def step(self) -> timedelta | None:
         """The time between any two ticks. None if the ticks follow a local clock."""
         return None if self.every is None or self.local else timedelta(seconds=self.every)
-
-    def in_local_time(self, start: object = None) -> Schedule:
-        """Lets an interval of whole days keep its local time in `tz`, or else in the zone that `start` names."""
-        if not self.whole_days:
-            return self
-        if self.tz != "UTC":
-            return replace(self, local="tz")
-        name = _zone_of(start)
-        return self if name == "UTC" else replace(self, tz=name, local="start")
-
-    def as_given(self) -> Schedule:
-        """Undoes `in_local_time`. Requests are compared in this form, so that an unchanged one keeps its stored ticks."""
-        return replace(self, local=None, tz="UTC" if self.local == "start" else self.tz) if self.local else self
 
     def _check_policies(self) -> None:
         if self.misfire not in [*MISFIRE]:
@@ -157,12 +141,31 @@ class Schedule:
         return cls(**value)
 
 
+def in_local_time(schedule: Schedule, start: object = None) -> Schedule:
+    """Lets an interval of whole days keep its local time in `tz`, or else in the zone that `start` names."""
+    if not schedule.whole_days:
+        return schedule
+    if schedule.tz != "UTC":
+        return replace(schedule, local="tz")
+    name = _zone_of(start)
+    return schedule if name == "UTC" else replace(schedule, tz=name, local="start")
+
+
+def as_given(schedule: Schedule) -> Schedule:
+    """Undoes `in_local_time`. Requests are compared in this form, so an interval that Rota 0.6 has stored keeps its ticks."""
+    return (
+        replace(schedule, local=None, tz="UTC" if schedule.local == "start" else schedule.tz)
+        if schedule.local
+        else schedule
+    )
+
+
 def _requested(value: dict[str, Any]) -> Schedule:
     """Creates a schedule from a user's request. Unlike `Schedule.from_json`, it warns about deprecated policies."""
     given_empty = isinstance(value, dict) and value.get("exclude") == ()  # `Schedule` takes that for its default
     schedule = Schedule.from_json({**value, "exclude": []} if given_empty else value)
     warn_about(schedule.overlap, schedule.catchup_limit)
-    return schedule if schedule.local else schedule.in_local_time(None if "tz" in value else value.get("start"))
+    return schedule if schedule.local else in_local_time(schedule, None if "tz" in value else value.get("start"))
 
 
 def _zone_of(start: object) -> str:

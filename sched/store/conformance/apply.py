@@ -15,7 +15,7 @@ from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import new_job
 from rota.sched.store.common.apply import Applying, apply_schedules
 from rota.sched.store.transaction import Transaction
-from rota.sched.timing.schedule import cron, every
+from rota.sched.timing.schedule import as_given, cron, every
 
 if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
@@ -155,11 +155,11 @@ def test_an_apply_never_undoes_a_pause(house: House, code: dict[str, Any]) -> No
 @pytest.mark.parametrize("policies", [{"tz": "Europe/Paris"}, {"start": "2020-01-06 09:00 Europe/Paris"}], ids=str)
 def test_an_interval_that_was_stored_without_local_time_keeps_its_ticks(house: House, policies: Any) -> None:
     when = every("2w", **policies)
-    _apply(house, _declared(when.as_given()))
+    _apply(house, _declared(as_given(when)))
     assert _apply(house, _declared(when)) == []
     assert _apply(house, _declared(when, n=2)) == ["changed"]
     assert house.submit(_declared(when, n=2))[0] == JobRef(house.future("bonus")["id"], duplicate=True)
-    assert house.future("bonus")["schedule"] == when.as_given().to_json()
+    assert house.future("bonus")["schedule"] == as_given(when).to_json()
     house.change("bonus", Update("me", parts={"tz": "Europe/Paris"}))
     _apply(house, _declared(when))
     assert house.future("bonus")["schedule"] == when.to_json()

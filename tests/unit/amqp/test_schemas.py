@@ -43,6 +43,8 @@ def test_an_unknown_schema_is_rejected_with_the_existing_names():
         {"every": 30, "overlap": "wait", "max_runs": 3},
         {"cron": "0 2 * * *", "overlap": "cancel_other", "max_runs": 1},
         {"at": "2026-12-01T09:00:00", "tz": "Europe/Paris"},
+        {"every": "2w", "start": "2030-01-07 09:00 Europe/Paris"},
+        {"every": 86400.0, "tz": "Europe/Paris", "local": "start"},
         {"every": 30, "start": "2026-12-01T09:00:00Z", "end": "2027-12-01T09:00:00+01:00"},
         {"cron": "0 2 * * *", "exclude": ["2026-12-25"], "end": "2027-12-01T09:00:00Z"},
         None,
