@@ -159,11 +159,14 @@ def test_apps_that_name_the_same_limit_share_it(house: House) -> None:
 
 def test_a_renamed_app_takes_over_its_queue(house: House) -> None:
     fleet = _Deploys(house)
-    old, new = fleet.start(Limit("bank", running=1)), fleet.start(None, app="renamed")
+    old = fleet.start(Limit("bank", running=1))
     fleet.submit(1, 2, 3)
-    assert len(fleet.begin(new)) == 1
+    assert len(fleet.begin(old)) == 1
+    with pytest.raises(Refused, match="first stop the workers of app app"):
+        fleet.start(None, app="renamed")
     fleet.stop(old)
-    assert len(fleet.begin(new)) == 2
+    fleet.submit(4)
+    assert len(fleet.begin(fleet.start(None, app="renamed"))) == 3
 
 
 def test_old_and_new_runs_fare_alike_in_the_rename_of_a_paused_limit(house: House) -> None:
