@@ -86,8 +86,7 @@ class WriteMethods(Base):
                 Any other raises Conflict, even the first request after an `update`.
             queue: the queue of the job. Default: the handler's.
             tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.
-            retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. A dict overrides only the numbers in it.
-                A `Retry` always overrides the handler's `attempts`, `base` and `cap`, even with its defaults.
+            retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. The handler's other numbers still apply.
             timeout: the time limit of each attempt. Overrides the handler's.
             expires: the time after the run's due time within which each attempt has to start. Otherwise the run expires. The limit
                 no longer applies once the run has stored a step or waited. A time in the past is due at the submit, a paused

@@ -23,7 +23,7 @@ from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.policy import OWN, Policy, given
 from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.policies import warn_about
-from rota.sched.timing.schedule import Once, Schedule
+from rota.sched.timing.schedule import Once, Schedule, in_local_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -389,11 +389,11 @@ def _rescheduled(old: When | None, parts: Mapping[str, Any]) -> Schedule | None:
         kept.pop("every", None)
     new = Schedule.from_json(given({**kept, **parts}))
     if "tz" in parts:
-        return new.in_local_time()
+        return in_local_time(new)
     if local == "start" and new.whole_days:  # a new start may name another zone
-        moved = replace(new, tz="UTC").in_local_time(parts.get("start"))
+        moved = in_local_time(replace(new, tz="UTC"), parts.get("start"))
         return moved if moved.local else replace(new, local="start")
-    return new.in_local_time(parts.get("start"))
+    return in_local_time(new, parts.get("start"))
 
 
 # The record of changes.

@@ -227,6 +227,6 @@ class FullStore(BaseStore, _Checked):
     ) -> Steps[list[Clash]]:
         from rota.sched.store.common.limits.declarations import announce_handlers
 
-        yield from announce_handlers(self, handlers, members, lambda rows: self.write_handlers(rows, queues))
+        yield from announce_handlers(self, handlers, members, lambda rows: self.write_handlers(rows, queues), queues)
         names = {handler.name for handler in handlers}
         return [clash for clash in (yield from self.clashes()) if clash.handler in names]

@@ -1007,7 +1007,7 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/sql/housekeeping.py",
-                "there = {job_id for (job_id,) in (yield Query(sa.union_all(stored, claimed)))}",
+                "there = yield from living([job_id for _, job_id in some])",
                 "there = set()",
             ),
         ),
