@@ -23,6 +23,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.sched.base.masks import has_secret, mask_text
 from rota.sched.base.storable import same
 from rota.sched.model.inheritance import ENVELOPE
 
@@ -87,13 +88,17 @@ def call_text(row: Mapping[str, Any]) -> str:
     """Returns `shown_args` on one line, shortened: `customer=7, note='late'`, or `sent as (<secret>,) {}`."""
     shown = shown_args(row)
     if not isinstance(shown, dict):
-        return " ".join(str(shown).split())[:200]
-    return ", ".join(f"{name}={value!r:.40}" for name, value in shown.items())
+        return " ".join(mask_text(str(shown)).split())[:200]
+    return ", ".join(
+        f"{name}=***" if has_secret({name: value}) else f"{name}={value!r:.40}" for name, value in shown.items()
+    )
 
 
 def is_editable(row: Mapping[str, Any]) -> bool:
-    """Whether an edit form may show the stored arguments of a job. The form would reveal the envelope, too."""
+    """Whether an edit form may show the stored arguments of a job. The form would reveal secrets and the envelope, too."""
     args = row["args"]
+    if has_secret(args):
+        return False
     if not has_task(args):
         return True
     envelope = args.get(ENVELOPE)

@@ -7,7 +7,6 @@ rejected.
 
 from __future__ import annotations
 
-import json
 from dataclasses import dataclass, field, fields, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 from rota.sched.base.arguments import check_count, check_flags, check_text
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey, check_name, new_job_id, short, split_run
+from rota.sched.base.masks import mask_json
 from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, LEFT_OUT, for_record
 from rota.sched.base.storable import loads, same
 from rota.sched.model import request as requests
@@ -23,7 +23,7 @@ from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.policy import OWN, Policy, given
 from rota.sched.timing.advice import warn_of_exclusions
 from rota.sched.timing.policies import warn_about
-from rota.sched.timing.schedule import Once, Schedule
+from rota.sched.timing.schedule import Once, Schedule, in_local_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -393,11 +393,11 @@ def _rescheduled(old: When | None, parts: Mapping[str, Any]) -> Schedule | None:
         kept.pop("every", None)
     new = Schedule.from_json(given({**kept, **parts}))
     if "tz" in parts:
-        return new.in_local_time()
+        return in_local_time(new)
     if local == "start" and new.whole_days:  # a new start may name another zone
-        moved = replace(new, tz="UTC").in_local_time(parts.get("start"))
+        moved = in_local_time(replace(new, tz="UTC"), parts.get("start"))
         return moved if moved.local else replace(new, local="start")
-    return new.in_local_time(parts.get("start"))
+    return in_local_time(new, parts.get("start"))
 
 
 # The record of changes.
@@ -437,7 +437,4 @@ def _difference(name: str, before: Any, after: Any) -> str:
 
 
 def _brief(value: Any) -> str:
-    if value is None:
-        return "the default"
-    text = json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= 80 else text[:79] + "…"
+    return "the default" if value is None else mask_json(value, 80)

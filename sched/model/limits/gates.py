@@ -139,15 +139,15 @@ class StoredLimit:
         return self.name in place_limits(queue, tenant)
 
     def key_of(self, tenant: str | None, args: str, handler: str = "") -> str:
-        """The key of a run, from its tenant or its arguments (JSON text). `key_of` of the Postgres store does the same in SQL."""
+        """The key of a run, from its arguments (JSON text) or else its tenant. `key_of` of the Postgres store does the same in SQL."""
         own = self.code.get("keyed", {}).get(handler, {})
         key = own.get("key", self.key)
-        text = tenant if key == "tenant" else None
-        if key and key != "tenant":
+        text = None
+        if key and ":" not in self.name:
             with suppress(ValueError, RecursionError, AttributeError):  # a row may hold anything
                 value = storable.loads(args).get(key, own.get("default"))
                 text = None if value is None else storable.as_text(value)
-        return stored_key(text or "")
+        return stored_key((tenant if text is None and key == "tenant" else text) or "")
 
     @property
     def useless(self) -> bool:
@@ -172,6 +172,20 @@ def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None
     while len(text := _json([run.queue, *found])) > GATES_LIMIT and len(found) > 1 and ":" not in found[1][0]:
         del found[1]
     return text
+
+
+def barrier_of(job_id: str) -> str:
+    """The `Policy.after` of runs that wait until nothing runs any more that this job has replaced, such as the members of a batch.
+
+    A JOB gate holds one UUID. So a *barrier* is the job's id with the UUID version 8, which no job has. Any number of runs may
+    pass it together.
+    """
+    return f"{job_id[:14]}8{job_id[15:]}"
+
+
+def barrier_owner(after: str) -> str | None:
+    """The job whose barrier this is. None for the id of a job."""
+    return f"{after[:14]}7{after[15:]}" if after[14:15] == "8" else None
 
 
 def is_alone(run: Any) -> bool:

@@ -160,6 +160,7 @@ class SqlStore(Base):
     note_replaced = staticmethod(on_conflict.note_replaced)
     note_runner = staticmethod(on_conflict.note_runner)
     note_former = staticmethod(on_conflict.note_former)
+    replaced_by = staticmethod(on_conflict.replaced_by)
     replacements = staticmethod(on_conflict.replacements)
     key_holders = staticmethod(on_conflict.key_holders)
     lock_former_keys = staticmethod(on_conflict.lock_former_keys)
@@ -256,6 +257,7 @@ class SqlStore(Base):
     read_receipt = staticmethod(receipts.read_receipt)
     keep_receipts = receipts.keep_receipts
     key_is_locked = staticmethod(start_signals.key_is_locked)
+    has_taken_signals = start_signals.has_taken_signals
     unread_signals = staticmethod(start_signals.unread_signals)
     pass_signals = start_signals.pass_signals
     wake_run = start_signals.wake_run
