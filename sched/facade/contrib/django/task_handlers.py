@@ -108,7 +108,9 @@ def _storable(run: AdaptedRun, value: Any) -> Any:
     try:
         value = value if results.far_too_large(value) else normalize_json(value)
         results.stored(run.attempt.handler.returns, value)
-    except (TypeError, ValueError, RecursionError, NoRetry) as error:
+    except NoRetry as error:
+        raise _UnstorableError(str(error)) from ValueError(str(error))  # Django's users know that class
+    except (TypeError, ValueError, RecursionError) as error:
         raise _UnstorableError(f"the task has returned a value that cannot be stored: {error}") from error
     return value
 

@@ -30,17 +30,16 @@ KEYS_AT_ONCE = 5_000
 
 FORGET_MEMBERS = "delete from rota.member where state <> 'live' and ended_at < clock_timestamp() - interval '2 days'"
 
-# The receipt of a run (`receipts.py`) does not last for the life of a schedule.
-_ITS_RUN = f"job_id = k.job_id and k.scope = concat('{OF_RUN}', job_id, '@', {tick('scheduled_for')}) limit 1"
-_NEEDED = f"""case when starts_with(k.scope, '{OF_RUN}')
-  then coalesce((select true from rota.run where {_ITS_RUN}), (select true from rota.dead where {_ITS_RUN}), false)
-  else coalesce((select true from rota.job j where j.id = k.job_id),
+_NEEDED = """coalesce((select true from rota.job j where j.id = k.job_id),
     (select true from rota.run r where r.job_id = k.job_id limit 1),
     (select true from rota.dead d where d.job_id = k.job_id limit 1),
-    (select true from rota.order_place p where p.job_id = k.job_id), false) end"""
+    (select true from rota.order_place p where p.job_id = k.job_id), false)"""
+# The receipt of a run (`run_receipts.py`) does not last for the life of a schedule.
+_ITS_RUN = f"job_id = k.job_id and k.scope = concat('{OF_RUN}', job_id, '@', {tick('scheduled_for')}) limit 1"
 FORGET_KEYS = f"""
 with old as materialized (
-  select ctid as place, {_NEEDED} as needed
+  select ctid as place, case when not starts_with(k.scope, '{OF_RUN}') then {_NEEDED}
+    else coalesce((select true from rota.run where {_ITS_RUN}), (select true from rota.dead where {_ITS_RUN}), false) end as needed
   from rota.key k where until < (select clock_timestamp() - interval '{KEY_RECHECK_SECONDS} s')
   order by until limit %s for update of k skip locked
 ),

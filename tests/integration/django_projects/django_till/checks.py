@@ -233,11 +233,10 @@ class Handlers(TestCase):
         self.sandbox.run_due()
         assert entries() == ["kept"]
 
-    def test_a_write_that_escapes_gets_a_warning(self):
+    def test_a_write_that_escapes_is_refused(self):
         for alias, remedy in (("default", "django.atomic() in its place"), ("other", "safe to repeat")):
             jobs.escapes.call(alias).submit()
-            with self.assertWarnsMessage(RuntimeWarning, remedy):
-                self.sandbox.run_due()
+            assert remedy in str(self.sandbox.run_due()[0].error)
 
     def test_the_plain_sandbox_works_too(self):
         with testing.Sandbox(app) as sandbox:
@@ -319,5 +318,5 @@ class Tasks(TestCase):
     def test_a_task_commits_its_writes_with_its_completion(self):
         self.sandbox.kill_worker()
         tasks.record.enqueue("a")
-        assert len(self.sandbox.run_due()) == 2
+        assert [run.outcome for run in self.sandbox.run_due()] == ["lost", "succeeded", "succeeded"]
         assert entries() == ["a"]

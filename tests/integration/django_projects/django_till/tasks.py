@@ -30,7 +30,7 @@ def succeeds_at(context, attempt):
 
 @task(backend="patient")
 def returns(kind):
-    return {"object": object(), "large": "x" * 100_000, "nan": float("nan")}[kind]
+    return {"object": object(), "large": "x" * 2**20, "nan": float("nan")}[kind]
 
 
 @task
