@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any, Literal
 
 from rota.sched.base.deprecation import warn_user
@@ -104,7 +105,8 @@ class WriteMethods(Base):
                 stored. With a name, or a key without "keep" or "replace", you can safely submit it again.
         """
         job, shared = requests.new_job(call, when, **options), self._commits.get() if self._commits else None
-        first = shared.first_try(job) if shared and connection is None and shared.accepts(job) else None
+        shares = connection is None and plans.calling_run() is None
+        first = shared.first_try(job) if shared and shares and shared.accepts(job) else None
         (ref,) = yield from plans.submitting(self.store, [job], connection, first)
         return ref
 
@@ -132,6 +134,7 @@ class WriteMethods(Base):
         members: bool = False,
         reason: str | None = None,
         everything: bool = False,
+        schedules: bool = False,
         state: JobState | State | Literal["sleeping"] | None = None,
         limit: int | None = None,
         dry_run: bool = False,
@@ -143,9 +146,10 @@ class WriteMethods(Base):
 
             client.cancel(handler="send_invoice", arg={"invoice_id": 7}, dry_run=True)
 
-        Runs that wait, retry, sleep or are held end at once. If the job has already ended, `nothing` is true in the result. A dead job
-        stays dead, but one that blocks its order key is discarded. Filters select what `jobs` and `runs` list, so a schedule that
-        matches ends, too. If the call is interrupted, the same call continues with the rest.
+        Runs that wait, retry, sleep or are held end at once, and so do their own children, which `children` names in the
+        result. If the job has already ended, `nothing` is true in the result. A dead job
+        stays dead, but one that blocks its order key is discarded. Filters select what `jobs` and `runs` list, except schedules.
+        If the call is interrupted, the same call continues with the rest.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` cancels a single run.
@@ -155,6 +159,7 @@ class WriteMethods(Base):
                 `ctx.cancelled`.
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
+            schedules: also end the schedules that match. Without it, filters and `everything` cancel only their live runs.
             state: select only jobs or only live runs in this state. A selected schedule still ends with its waiting runs. "waiting"
                 with `order_key` also selects the jobs that wait for their turn. Without `order_key` it selects only runs, so the jobs
                 behind them go on. It never selects a job that is paused or needs other jobs. If matching jobs stay in a line,
@@ -175,7 +180,7 @@ class WriteMethods(Base):
 
         change = Cancel(self.name, reason, running=running)
         how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress, "members": members}
-        borrowed = connection is not None
+        how["schedules"], borrowed = schedules, (connection := plans.joining(self.store, connection)) is not None
         plan = cancelling(self.store, named(target), change, which, state=state, limit=limit, borrowed=borrowed, **how)
         return (yield from plans.relay(plan, lambda txn: (connection, txn)) if borrowed else plan)
 
@@ -232,7 +237,7 @@ class WriteMethods(Base):
         change = Update(
             self._by(by), reason, when=when, args=args, arg=arg, parts=parts, version=version, run_now=run_now
         )
-        if connection is not None:
+        if (connection := plans.joining(self.store, connection)) is not None:
             edited: Edited = yield connection, self.store.borrowed_change(named(target), change)
         else:
             edited = yield from plans.surely(lambda _: self.store.change(named(target), change))
@@ -431,9 +436,12 @@ class WriteMethods(Base):
         job, tick = yield from naming(self.store, str(target) if isinstance(target, RunKey) else named(target))
         send = send_signal(keeping_steps(self.store), job, tick, signal)
         remedy = "send it again with the same key" if key else "`rota show` lists the signals of the job"
-        sent: Signalled = (
-            (yield connection, send) if connection is not None else (yield from plans.signalling(send, remedy))
-        )
+        run, connection = plans.calling_run(), plans.joining(self.store, connection)
+        call = [str(named(target)), name, value]
+        with run._signalling(self.store, send, call, connection) if run and not key else nullcontext(send) as send:  # noqa: SLF001
+            sent: Signalled = (
+                (yield from plans.signalling(send, remedy)) if connection is None else (yield connection, send)
+            )
         return sent if key else sent._replace(duplicate=False)
 
     @request

@@ -15,6 +15,7 @@ from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Run, claimed, expiry, never_ran
+from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, admit
 from rota.sched.store.sql.changes import cancel_runs, end_jobs
@@ -37,18 +38,15 @@ _LIVE = (_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
 _SINCE = sa.case((t.asleep(_r), _r.scheduled_for), else_=_r.claimed_at).label("since")
 _OWN = sa.select(_r.scheduled_for, _r.state, _SINCE).where(*_LIVE, ~t.BACKFILLED).order_by(_r.scheduled_for)
 _ANY_BACKFILLED = sa.select(_r.job_id).where(*_LIVE, t.BACKFILLED).limit(1)
-_GOING_ON = sa.select(_r.job_id, _r.backfill, _r.state, _SINCE).where(t.GOES_ON)
 
 
 def _alive(job_id: str) -> Steps[tuple[int, Beside | None]]:
     """The arguments `live` and `beside` of `TickPlan.add`.
 
-    `live` counts the schedule's live runs, without backfilled ones. `beside` is None unless it has backfilled ones. A run
-    counts until its handler has ended, also after its `ctx.transaction()`.
+    `live` counts the schedule's live runs, without backfilled ones. `beside` is None unless it has backfilled ones.
     """
-    going_on = [run for run in (yield Query(_GOING_ON)) if run.job_id == job_id]
-    own = [*(yield Query(_OWN, {"job": job_id})), *(run for run in going_on if run.backfill is None)]
-    if all(run.backfill is None for run in going_on) and not (yield Query(_ANY_BACKFILLED, {"job": job_id})):
+    own = yield Query(_OWN, {"job": job_id})
+    if not (yield Query(_ANY_BACKFILLED, {"job": job_id})):
         return len(own), None
     admitted = [datetime.fromisoformat(run.since) for run in own if run.state != "held"]
     return len(own), Beside(min(admitted, default=None))
@@ -79,6 +77,7 @@ def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[
     for job_id, at in sorted(ticks.replaced):
         for own, *_ in (yield Query(_OWN, {"job": job_id})):
             cancelled += (yield from cancel_runs(store, job_id, replaced_by(at), now, own, running=True))[0]
+    yield from cancel_children(store, {job_id for job_id, _ in ticks.replaced}, running=True)
     ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
     rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
     jobs, limits = {row.id: row for row in rows}, (yield from limits_of(store, rows))

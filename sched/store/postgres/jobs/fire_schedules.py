@@ -20,13 +20,14 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.backfill import GIVE_WAY
-from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.states import follows_claim, is_admitted
 from rota.sched.store.common.limits.declarations import catch_up
+from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.postgres.fragments import (
     ALONE,
     ASLEEP,
+    COPIED_TO_HISTORY,
     HELD,
     JOB_TO_HISTORY,
     JOB_TO_RUN,
@@ -47,7 +48,7 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.postgres.jobs.admission import admit
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
-from rota.sched.store.postgres.jobs.overlap import GOING_ON, NO_OWN_RUN
+from rota.sched.store.postgres.jobs.overlap import NO_OWN_RUN
 from rota.sched.store.postgres.jobs.pacing import POLL_SECONDS
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
@@ -84,10 +85,7 @@ ALIVE_JOBS = f"""
 select id, count(*) filter (where own)::int, bool_or(not own), min(since) filter (where own) from (
   select job_id::text as id, backfill is null as own,
     case when {state_that(is_admitted)} then case when {ASLEEP} then scheduled_for else claimed_at end end as since
-  from rota.run where job_id = any(%(ids)s::uuid[])
-  union all select job_id::text, (
-    select backfill from rota.history h where h.job_id = g.job_id and goes_on order by ended_at desc limit 1) is null, claimed_at
-  from {GOING_ON} g where job_id = any(%(ids)s::uuid[])) r
+  from rota.run where job_id = any(%(ids)s::uuid[])) r
 group by 1
 """
 OWN_RUNS = (
@@ -136,7 +134,7 @@ fired as (
 ),
 skipped as (
   insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
-  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, {columns(INHERITED_BY_HISTORY, "j")}, 0, 0, x.at
+  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, {columns(COPIED_TO_HISTORY, "j")}, 0, 0, x.at
   from unnest(%(skip_ids)s::uuid[], %(skip_at)s::timestamptz[], %(skip_reasons)s::text[]) x(id, at, reason)
   join rota.job j on {SAME_JOB}
 ),
@@ -183,7 +181,7 @@ def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
     plan, due = yield from _due(me, walk, limit)
     cancelled, fired = 0, []
     if due is not None:
-        cancelled = yield from _cancel_replaced(plan)
+        cancelled = yield from _cancel_replaced(store, plan)
         fired = yield Query(ADVANCE, {"member": member, **_arrays(plan)})
         if len(fired) < len(plan.fired):
             published = {job_id for _, job_id, *_ in fired}
@@ -230,7 +228,7 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     return plan, [((0, queue), due_at) for queue, due_at, held, *_ in rows if not held] if rows else None
 
 
-def _cancel_replaced(plan: TickPlan) -> Steps[int]:
+def _cancel_replaced(store: Base, plan: TickPlan) -> Steps[int]:
     """Cancels live runs of jobs with overlap=cancel_other, as a user would, except backfilled ones. Running handlers get a stop request.
 
     Returns the number of runs that ended.
@@ -241,6 +239,7 @@ def _cancel_replaced(plan: TickPlan) -> Steps[int]:
             params = {"id": job_id, "tick": own, "running": True, "reason": replaced_by(at)}
             ((runs, _, _),) = yield Query(CANCEL_RUNS, params)
             ended += runs
+    yield from cancel_children(store, {job_id for job_id, _ in plan.replaced}, running=True)
     return ended
 
 
@@ -261,8 +260,8 @@ def _arrays(plan: TickPlan) -> dict[str, str]:
     return params
 
 
-def settle_ticks(job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
-    yield from _cancel_replaced(plan)
+def settle_ticks(store: Base, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
+    yield from _cancel_replaced(store, plan)
     yield Query(ADVANCE, {"member": None, **_arrays(plan)})
     if ready:
         yield Query(READY, {"id": job_id, "ticks": list(ready), "ats": list(ready.values())})
