@@ -339,7 +339,7 @@ def _closed(found: JsonSchemaValue, schema: Any, config: Any = None) -> JsonSche
     config = config or getattr(schema.get("cls"), "__pydantic_config__", {})
     if "properties" not in found or "additionalProperties" in found or config.get("extra"):
         return found
-    others = {key: {} for key in _other_keys(schema) if key not in found["properties"]}
+    others: JsonSchemaValue = {key: {} for key in _other_keys(schema) if key not in found["properties"]}
     return {**found, "properties": found["properties"] | others, "additionalProperties": False}
 
 
