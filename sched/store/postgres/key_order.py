@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from contextlib import suppress
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.storable import jsonb_place
@@ -18,17 +19,21 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+_decode = json.JSONDecoder().raw_decode
 _as_postgres = json.JSONEncoder(ensure_ascii=False).encode
 
 
 def order_of(text: str | None) -> str | None:
     """The order of a value, from its JSON text."""
-    return _dumps(lists) if (lists := _lists(_parsed(text))) else None
+    return _dumps(lists) if (value := _parsed(text)) and (lists := _lists(value)) else None
 
 
 def job_order(args: str, meta: object) -> str | None:
     """The column `key_order` of a job or run, which has the orders of its arguments and of its `meta`."""
-    parts = {name: lists for name, value in (("args", _parsed(args)), ("meta", meta)) if (lists := _lists(value))}
+    parsed = _parsed(args)
+    if not meta and (not parsed or (args.rfind("{") == 0 and _is_sorted(tuple(parsed)))):  # nearly all jobs
+        return None
+    parts = {name: lists for name, value in (("args", parsed), ("meta", meta)) if (lists := _lists(value))}
     return _dumps(parts) if parts else None
 
 
@@ -73,8 +78,13 @@ def _parsed(text: str | None) -> Any:
     """None if the text has fewer than two keys, or if Python cannot read it. Its reader reports that."""
     if text and text.count('":') > 1:
         with suppress(ValueError, RecursionError):
-            return json.loads(text)
+            return _decode(text)[0]
     return None
+
+
+@lru_cache(maxsize=256)
+def _is_sorted(keys: tuple[str, ...]) -> bool:
+    return [*keys] == sorted(keys, key=jsonb_place)
 
 
 def _lists(value: object) -> list[list[str]]:

@@ -234,17 +234,17 @@ def test_a_refusal_names_each_call_that_the_flag_would_release(shop, day):
 
 
 @on_two
-def test_no_redrive_runs_the_child_of_a_parent_that_has_died_after_its_commit(shop, day):
+def test_no_redrive_runs_a_parent_that_0_6_has_marked_as_committed_or_its_child(shop, day):
     def flow(ctx: Context):
-        try:
-            ctx.call("hotel", day.call(HOTEL))
-        except ChildFailed:
-            with ctx.transaction():
-                shop.charge(ctx, -1)
-            raise
+        ctx.call("hotel", day.call(HOTEL))
 
     outage(shop, flow)
-    assert sorted(shop.client.redrive(everything=True).kinds.values()) == ["given_up", "took_effect"]
+    table = "rota.dead" if shop.place.engine.name == "postgresql" else "rota_run"
+    with shop.place.engine.begin() as connection:
+        connection.exec_driver_sql(
+            f"""update {table} set errors = '[{{"after_commit": true}}]' where handler = 'flow'"""
+        )
+    assert sorted(shop.client.redrive(everything=True, still_wanted=True).kinds.values()) == ["given_up", "took_effect"]
 
 
 @on_every_store
