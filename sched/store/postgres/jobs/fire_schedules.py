@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.backfill import GIVE_WAY
-from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.states import follows_claim, is_admitted
 from rota.sched.store.common.limits.declarations import catch_up
@@ -28,6 +27,7 @@ from rota.sched.store.common.needs.graph import cancel_children
 from rota.sched.store.postgres.fragments import (
     ALONE,
     ASLEEP,
+    COPIED_TO_HISTORY,
     HELD,
     JOB_TO_HISTORY,
     JOB_TO_RUN,
@@ -48,7 +48,7 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.postgres.jobs.admission import admit
 from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
-from rota.sched.store.postgres.jobs.overlap import GOING_ON, NO_OWN_RUN
+from rota.sched.store.postgres.jobs.overlap import NO_OWN_RUN
 from rota.sched.store.postgres.jobs.pacing import POLL_SECONDS
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
@@ -85,10 +85,7 @@ ALIVE_JOBS = f"""
 select id, count(*) filter (where own)::int, bool_or(not own), min(since) filter (where own) from (
   select job_id::text as id, backfill is null as own,
     case when {state_that(is_admitted)} then case when {ASLEEP} then scheduled_for else claimed_at end end as since
-  from rota.run where job_id = any(%(ids)s::uuid[])
-  union all select job_id::text, (
-    select backfill from rota.history h where h.job_id = g.job_id and goes_on order by ended_at desc limit 1) is null, claimed_at
-  from {GOING_ON} g where job_id = any(%(ids)s::uuid[])) r
+  from rota.run where job_id = any(%(ids)s::uuid[])) r
 group by 1
 """
 OWN_RUNS = (
@@ -137,7 +134,7 @@ fired as (
 ),
 skipped as (
   insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
-  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, {columns(INHERITED_BY_HISTORY, "j")}, 0, 0, x.at
+  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, {columns(COPIED_TO_HISTORY, "j")}, 0, 0, x.at
   from unnest(%(skip_ids)s::uuid[], %(skip_at)s::timestamptz[], %(skip_reasons)s::text[]) x(id, at, reason)
   join rota.job j on {SAME_JOB}
 ),
