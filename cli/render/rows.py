@@ -13,6 +13,7 @@ from rota.cli.render.output import brief
 from rota.cli.render.steps import end_of, left_out, signal_lines, step_lines, steps_of, whole_duration
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
+from rota.sched.base.masks import mask_text
 from rota.sched.client.explain.findings import is_sleep, run_id
 from rota.sched.client.explain.reasons import needs_text
 from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
@@ -141,7 +142,7 @@ def redriven(run: Row) -> str:
 def arguments(row: Row, most: int = 200) -> str:
     """The beginning of the arguments of a job or run. For a Celery task that hides them, the text in their place."""
     shown = shown_args(row)
-    return output.cut(shown, most) if isinstance(shown, str) else brief(shown, most)
+    return output.cut(mask_text(shown), most) if isinstance(shown, str) else brief(shown, most)
 
 
 def task_lines(view: JobView) -> list[str]:

@@ -20,6 +20,7 @@ from rota.cli.web.filters import filled, keywords
 from rota.cli.web.formats import FILTERS, described, label, of_jobs
 from rota.cli.web.run_lists import LISTS, MOST, selection
 from rota.sched.base.errors import UsageError
+from rota.sched.base.masks import mask_text
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.client.lists import full_id
 from rota.sched.client.members import dead_below
@@ -71,7 +72,9 @@ async def ask(desk: Desk, query: Query) -> Context:
         return _page(action, fields | {name: query[name] for name in action.arguments[:1] if name in query})
     version, values = await _current(desk, query.get("id", ""))
     if "args" not in values:
-        action = action._replace(says=f"{action.says} To change an argument of this task, use `rota update --arg`.")
+        action = action._replace(
+            says=f"{action.says} Its arguments have hidden parts. To change one, use `rota update --arg`."
+        )
     before = {f"was:{name}": value for name, value in values.items()}
     return _page(action, fields | values | before | {"version": version, "reason": ""})
 
@@ -207,7 +210,7 @@ class Work:
         """The command as people would type it."""
         if len(self.words) > SHOWN:
             return f"{shlex.join(['rota', *self.words[:5]])} … and {len(self.words) - 5:,} more"
-        return shlex.join(["rota", *self.words])
+        return shlex.join(["rota", *map(mask_text, self.words)])
 
     @property
     def seconds(self) -> float:

@@ -145,6 +145,11 @@ class FormerKeys(Protocol):
         yield from ()
         return {}
 
+    def replaced_by(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
+        """The inverse of `replacements`: the same pairs, for these replacements."""
+        yield from ()
+        return {}
+
     def give_key_back(self, job_id: str) -> Steps[None]:
         """Gives a job back its former key, which is locked.
 
@@ -421,6 +426,11 @@ class StartSignals(Protocol):
         """The start signals that a job has not taken, and that follow its key. None if it has none."""
         yield from ()
         return None
+
+    def has_taken_signals(self, job_id: str) -> Steps[bool]:
+        """Whether a job has taken a start signal. If it has only unread ones, this locks its run, so that it takes none meanwhile."""
+        yield from ()
+        return False
 
     def revive_signals(self, ids: Sequence[str]) -> Steps[None]:
         """Lets the unread start signals of these redriven jobs follow their keys again."""

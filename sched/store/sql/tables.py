@@ -204,7 +204,7 @@ Older clients also kept other records in this table, which now have tables of th
 run_checkpoint = _table("run_checkpoint", "job_id scheduled_for", "value")
 former_name = _table("former_name", "id", "job_id until")
 applied_schedule = _table("applied_schedule", "id", "memories")
-replaced_job = _table("replaced_job", "job_id", "replacement")
+replaced_job = _table("replaced_job", "job_id", "replacement", "", sa.Index("rota_replaced_by", "replacement"))
 key_runner = _table("key_runner", "id", "job_id")
 latest_start = _table("latest_start", "scope", "began matters")
 """For each rate limit, or key of one, the time at which its latest run began (`sched/model/limits/pace.py`)."""

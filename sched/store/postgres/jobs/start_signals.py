@@ -39,6 +39,7 @@ MOVE = f"""
 update rota.signal g set job_id = %(to)s, founder = %(founders)s where job_id = %(id)s and {_UNREAD} and sent_at > %(after)s
   and (select true from rota.signal o where o.job_id = %(to)s and o.key = g.key) is null
 """
+TAKEN = "select bool_or(taken_by is not null) from rota.signal where job_id = %s and start is not null"
 LEAVE = f"update rota.signal g set follows = false where job_id = %(id)s and {_UNREAD}"
 # The lock makes a run that is just going to sleep see the signals, or else be asleep already.
 LOCK_RUN = "select from rota.run where job_id = %(to)s for no key update"
@@ -77,6 +78,13 @@ def key_is_locked(job: NewJob) -> Steps[bool]:
 
 def unread_signals(job_id: str) -> Steps[Unread | None]:
     return next(map(Unread._make, (yield Query(UNREAD, {"id": job_id}))), None)
+
+
+def has_taken_signals(job_id: str) -> Steps[bool]:
+    if (taken := (yield from first_value(TAKEN, [job_id]))) is False:
+        yield Query(LOCK_RUN, {"to": job_id})
+        taken = yield from first_value(TAKEN, [job_id])
+    return bool(taken)
 
 
 def pass_signals(job_id: str, successor: str | None, *, after: str = "", founders: bool = False) -> Steps[None]:
