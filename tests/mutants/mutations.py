@@ -34,6 +34,8 @@ MESSAGES = "workers/inbox/messages.py"
 EVENTS = "sched/gateway/events.py"
 LANES = "sched/store/postgres/jobs/lanes.py"
 TRANSACTION = "workers/commits/transaction.py"
+ENDED_BLOCKS = "workers/commits/ended_blocks.py"
+RECEIPTS = "sched/store/common/run_receipts.py"
 CHILD = "workers/running/isolated_child.py"
 ISOLATED = "workers/running/isolated.py"
 GROUP = "workers/commits/group_commit.py"
@@ -70,6 +72,8 @@ UNIT_DISPATCH = "tests/unit/schedulers/test_dispatch.py::"
 UNIT_BUNDLES = "tests/unit/workers/test_bundles.py::"
 UNIT_EVENTS = "tests/unit/amqp/test_events.py::"
 UNIT_LANES = "tests/unit/schedulers/test_claim_lanes.py::"
+BLOCKS = "tests/unit/handlers/test_ended_blocks.py::"
+REPEATED = "tests/unit/submits/test_repeated_submits.py::"
 UNIT_HEARTBEAT = "tests/unit/members/test_heartbeat.py::"
 
 
@@ -103,6 +107,7 @@ JOINING_WRITES = WRITES + "test_pending_writes_join_the_next_transaction_that_co
 OVERTAKING = WRITES + "test_nothing_is_stored_ahead_of_pending_writes_and_no_write_follows_the_handler"
 LOST_PORTION = WRITE_EDGES + "test_an_attempt_commits_nothing_after_a_portion_without_an_answer"
 REDRIVEN = WRITES + "test_the_latest_checkpoint_survives_a_redrive_but_not_its_run"
+AFTER_BLOCK = BLOCKS + "test_an_error_after_the_block_rolls_it_back_and_the_retry_commits_it_with_the_result"
 COPIED = WRITES + "test_values_are_bound_and_copied[sqlite]"
 
 MUTATIONS = (
@@ -709,7 +714,7 @@ MUTATIONS = (
     Mutation(
         "isolated-processes-do-not-report-commits",
         0,
-        (Edit(CHILD, '("commit", "result_stored", "superseded", "progress", ', '("progress", '),),
+        (Edit(CHILD, '("commit", "lingered", "superseded", "progress", ', '("progress", '),),
         (PROCESSES + "test_the_worker_knows_whether_a_dead_process_had_committed",),
     ),
     Mutation(
@@ -1007,7 +1012,7 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/sql/housekeeping.py",
-                "there = yield from living([job_id for _, job_id in some])",
+                "there = {(job_id, None) for job_id in (yield from living(jobs))}",
                 "there = set()",
             ),
         ),
@@ -1123,13 +1128,15 @@ MUTATIONS = (
         (JOINING_WRITES,),
     ),
     Mutation(
-        "write-after-the-completion", 12, (Edit(TRANSACTION, "if attempt.completed:", "if False:"),), (JOINING_WRITES,)
+        "write-after-the-handler",
+        12,
+        (Edit(TRANSACTION, "if attempt.over or attempt.completed or attempt.closed:", "if attempt.closed:"),),
+        (OVERTAKING,),
     ),
-    Mutation("write-after-the-handler", 12, (Edit(TRANSACTION, "if attempt.over:", "if False:"),), (OVERTAKING,)),
     Mutation(
         "checkpoint-overtakes-writes",
         12,
-        (Edit(CONTEXT, "elif attempt.pending:", "elif False:"),),
+        (Edit(TRANSACTION, " > use_checkpoint(attempt) or attempt.pending.writes:", " > use_checkpoint(attempt):"),),
         (OVERTAKING,),
     ),
     Mutation(
@@ -1158,24 +1165,52 @@ MUTATIONS = (
         (WRITE_EDGES + "test_a_lone_attempt_cannot_complete_a_run_that_a_later_one_has",),
     ),
     Mutation(
-        "job-follows-a-checkpoint",
+        "chunk-loses-its-jobs",
         0,
-        (Edit(HANDOVER, ' if end.kind in {"succeeded", "step"} for job', " for job"),),
-        ("tests/handlers/test_handlers.py::test_the_sandbox_follows_the_rule",),
+        (Edit(HANDOVER, " for job in pending.jobs]", ' if end.kind != "checkpoint" for job in pending.jobs]'),),
+        (BLOCKS + "test_the_calls_of_a_chunk_commit_with_it_and_a_job_from_above_the_loop_commits_once",),
     ),
     Mutation(
         "given-up-attempt-submits",
         0,
-        (Edit(CONTEXT, "self._request(self._fenced(txn), ", "self._request(txn, "),),
+        (Edit(CONTEXT, "self._fenced(request(batch))", "request(batch)"),),
         ("tests/store/writes/test_handover.py::test_an_attempt_that_was_given_up_submits_nothing[False-postgres]",),
     ),
     Mutation(
-        "wait-overtakes-a-failure-after-the-block",
-        12,
-        (Edit(TRANSACTION, "goes_on=True", "goes_on=False"),),
+        "block-commits-although-its-handler-raises",
+        0,
+        (Edit(ENDED_BLOCKS, "yield block.finish(error, ", "yield block.finish(success(attempt, None), "),),
+        (AFTER_BLOCK,),
+    ),
+    Mutation(
+        "block-commits-before-its-handler-returns",
+        0,
         (
-            "tests/store/writes/test_forbidden_commits.py::test_the_end_of_each_handler_is_pending_but_only_a_result_can_be_lost",
+            Edit(
+                TRANSACTION,
+                "self._wait_for_return()\n                return None",
+                'pass\n                return (yield from self._close(attempt.end("succeeded")))',
+            ),
         ),
+        (AFTER_BLOCK,),
+    ),
+    Mutation(
+        "retry-repeats-a-submit",
+        0,
+        (Edit(RECEIPTS, "if kept[key] != each}", "if False}"),),
+        (REPEATED + "test_each_attempt_gets_the_same_jobs_and_two_equal_submits_make_two",),
+    ),
+    Mutation(
+        "retry-repeats-a-signal",
+        0,
+        (Edit(RECEIPTS, "return Signalled(job, duplicate=True)", "pass"),),
+        (REPEATED + "test_a_retry_repeats_no_signal_even_if_its_receiver_has_ended",),
+    ),
+    Mutation(
+        "receipts-outlast-a-snooze",
+        0,
+        (Edit(RECEIPTS, 'f"{snooze} {self.texts[each]}"', "self.texts[each]"),),
+        (REPEATED + "test_a_snooze_starts_afresh_but_a_retry_after_it_does_not",),
     ),
     Mutation(
         "runs-of-a-group-share-their-session",
@@ -1197,7 +1232,7 @@ MUTATIONS = (
     Mutation(
         "lost-portion-is-not-noted",
         13,
-        (Edit(TRANSACTION, "attempt.in_doubt = not last and", "attempt.in_doubt = False and"),),
+        (Edit(TRANSACTION, "attempt.in_doubt = True", "pass"),),
         (LOST_PORTION,),
     ),
     Mutation(
@@ -1585,12 +1620,6 @@ MUTATIONS = (
         0,
         (Edit(POSTGRES_LINES, "and h.goes_on and", "and false and"),),
         (CONFORMANCE + "test_the_next_job_waits_for_the_code_after_a_transaction",),
-    ),
-    Mutation(
-        "order-end-ignores-goes-on",
-        0,
-        (Edit(SQL_LINES, "not (run.live or run.goes_on)", "not run.live"),),
-        (ON_SQLITE + "test_the_next_job_waits_for_the_code_after_a_transaction",),
     ),
     Mutation(
         "order-positions-ignore-the-calls",

@@ -165,9 +165,8 @@ def check(client, ids, until):
     assert json.loads(runs["dead"].checkpoint) == {"page": "Łódź"}
     assert client.get(ids["replaced"]).state == "cancelled"
 
-    members.end(runs["third"], "succeeded", goes_on=True)
     error = '{"attempt": 1, "type": "OSError", "message": "", "after_commit": true}'
-    members.end(runs["third"], "completed", reason="it failed later", error=error, failed_after_commit=True)
+    members.end(runs["third"], "dead", reason="it failed later", error=error)
 
 
 if __name__ == "__main__":

@@ -214,13 +214,23 @@ def test_a_run_that_returns_its_work_undone_is_dead(kind, is_async):
     assert f"handler work returned a {kind}, whose work is not done" in str(ran.error)
 
 
+def returning_the_next(values):
+    """A handler that sets its result, so that the store need not hold the value that it returns."""
+
+    def work(ctx):
+        ctx.result(None)
+        return next(values)
+
+    return work
+
+
 def test_a_call_in_a_multiprocessing_pool_counts_only_if_it_has_succeeded():
     go = Event()
     with ThreadPool(1) as pool:
         done, failed, pending = (pool.apply_async(each) for each in (int, lambda: 1 / 0, go.wait))
         failed.wait()
         results = iter([done, failed, pending])
-        runs = [run(lambda: next(results)) for _ in range(3)]
+        runs = [run(returning_the_next(results)) for _ in range(3)]
         go.set()
     assert [each.outcome for each in runs] == ["succeeded", "dead", "dead"]
     assert "call its get()" in str(runs[2].error)
@@ -253,7 +263,7 @@ class Model:
 def test_cursors_files_and_objects_that_await_to_themselves_are_finished_work():
     with closing(sqlite3.connect(":memory:")) as database:
         results = iter([database.execute("select 1"), io.StringIO(), Model()])
-        assert [run(lambda: next(results)).outcome for _ in range(3)] == ["succeeded"] * 3
+        assert [run(returning_the_next(results)).outcome for _ in range(3)] == ["succeeded"] * 3
 
 
 async def exits():

@@ -4,6 +4,7 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import sqlalchemy as sa
 from rota import Context, Retry, Unreachable, after, step
 
 from tests.unit.handlers import test_steps
@@ -201,18 +202,20 @@ def test_a_step_may_remove_the_cause_of_its_detour(start, then):
 @pytest.mark.parametrize("how", [{}, {"checkpoint": 1}])
 @pytest.mark.parametrize(("errors", "end"), [(2, "succeeded"), (1, "dead")])
 def test_a_failed_transaction_may_fail_again_after_its_undoing_but_not_commit(start, how, errors, end):
-    ship, committed = failing(*[ValueError()] * errors), []
+    ship = failing(*[ValueError()] * errors)
 
     def flow(ctx: Context):
         try:
-            with ctx.transaction(**how):
+            with ctx.transaction(**how) as connection:
+                connection.exec_driver_sql("create table shipped (n integer)")
                 ship()
-            committed.append(1)
         except ValueError:
             ctx.call("refund", other(ctx))
 
     box, _ = start(flow)
-    assert (outcomes(box), committed) == (["sleep", end], [])
+    with box.transaction() as connection:
+        committed = sa.inspect(connection).has_table("shipped")
+    assert (outcomes(box), committed) == (["sleep", end], False)
 
 
 def test_a_loop_may_sleep_until_an_error_is_gone(start):

@@ -16,6 +16,7 @@ import pytest
 import uvloop
 from rota import App, Context, NoSignal, Retry, UsageError
 from rota.testing import Sandbox
+from rota.workers.attempts import judge_attempt
 from rota.workers.runtime import event_loop
 from rota.workers.steps import step_state, step_waits
 from rota.workers.steps.tasks import branches
@@ -465,7 +466,13 @@ def test_a_length_that_has_passed_counts_as_zero(start):
 )
 def test_a_wait_keeps_its_outcome_if_a_deploy_changes_its_signals(start, later, seen):
     signals = [["a", "b"]]
-    box, job = start(lambda ctx: [ctx.wait_for(signals[-1]), ctx.sleep("rest", "1d")][0])
+
+    def flow(ctx: Context):
+        got = ctx.wait_for(signals[-1])
+        ctx.sleep("rest", "1d")
+        return list(got) if isinstance(got, tuple) else got
+
+    box, job = start(flow)
     box.client.signal(job, "b", 1)
     box.run_due()
     signals.append(later)
@@ -841,9 +848,13 @@ def test_a_dict_does_not_lose_keys_to_a_class_in_its_union():
     assert (seen, "would reach" in why) == ([], True)
 
 
-def test_the_reason_of_an_undone_saga_advises_nothing_that_ignores_or_hides_a_childs_work():
-    def pay():
-        return "x" * 100_000
+def test_the_reason_of_an_undone_saga_advises_nothing_that_ignores_or_hides_a_childs_work(monkeypatch):
+    def pay(): ...
+
+    def as_in_0_6(attempt, value):
+        return attempt.end("succeeded", "the result was not stored: it has 100002 bytes")
+
+    monkeypatch.setattr(judge_attempt, "success", as_in_0_6)
 
     _, why = run_parent(pay)
     assert "ResultLost: child" in why

@@ -2,16 +2,12 @@
 
 import json
 from contextlib import nullcontext
-from datetime import timedelta
 
 import pytest
 from rota import App, every
 from rota.cli import common
 from rota.cli.commands import dev
-from rota.sched.model.attempts import End
-from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.testing import Sandbox
-from rota.workers.simulated import SimulatedWorker
 
 from tests.unit.monitoring.test_cli import rota
 
@@ -30,32 +26,10 @@ def box(monkeypatch):
         yield box
 
 
-def commit_and_go_on(client):
-    client.trigger("hourly")
-    run = SimulatedWorker(client, app).begin(*SimulatedScheduler(client).claim()).run
-    client.run(client.store.settle([End(run.key, run.fence, "succeeded", goes_on=True)]))
-
-
-@pytest.mark.parametrize(("overlap", "words", "runs"), [("wait", "runs once the handler", 0), ("allow", "runs now", 1)])
-def test_a_trigger_says_whether_it_waits_for_a_handler_that_has_committed(box, overlap, words, runs):
-    box.client.update("hourly", overlap=overlap)
-    commit_and_go_on(box.client)
-    assert words in rota("trigger", "hourly").output
-    assert len(box.run_due()) == runs
-
-
 def test_a_trigger_says_that_it_waits_for_a_paused_queue(box):
     box.client.pause_queue("shop")
     assert "runs once queue shop is resumed" in rota("trigger", "hourly").output
     assert not box.run_due()
-
-
-def test_the_remedy_for_an_overlap_shows_a_handler_that_has_committed(box):
-    commit_and_go_on(box.client)
-    box.now += timedelta(hours=1)
-    assert not box.run_due()
-    (remedy,) = (each.remedy for each in box.client.explain("hourly") if each.code == "overlap")
-    assert "its transaction has committed" in rota(*remedy.split()[1:]).output
 
 
 @pytest.mark.usefixtures("box")

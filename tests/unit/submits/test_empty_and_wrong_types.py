@@ -75,7 +75,7 @@ MEANINGFUL = {
     "[]": "exclude items needs last_runs.jobs",
     "{}": "args update.arg set_arg retry meta App.weights exclude last_runs.jobs",
     "0": "max_redrives wait.timeout jitter grace catchup_window base delay seconds duration",
-    "False": "backfilled regardless release_on_dead prune",
+    "False": "backfilled regardless release_on_dead prune inherit_tenant",
     "'no'": "reason by name key queue tenant handler error cause target runs job awaits from_step order_key",
 }
 """The odd values that are valid for a parameter. Flags also take False, and optional parameters take None."""

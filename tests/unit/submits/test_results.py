@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pickle
+import re
 from dataclasses import asdict, dataclass
 from datetime import date
 from decimal import Decimal
@@ -10,8 +11,11 @@ from typing import Any
 
 import pytest
 from pydantic import BaseModel, SecretStr, field_serializer
-from rota import App, AsyncClient, Cancel, Context, JobRef, ResultLost, TimedOut, UsageError
+from rota import App, AsyncClient, Cancel, Context, JobRef, ResultLost, RunFailed, TimedOut, UsageError
+from rota.sched.model.attempts import NEVER_CAME, NO_RESULT, End
+from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.testing import Sandbox
+from rota.workers.simulated import SimulatedWorker
 from typing_extensions import TypedDict
 
 
@@ -60,15 +64,8 @@ def run(sandbox, function, returns=Any):
         (float, 3, 3.0),
         (float, 2**53 + 1, 2**53 + 1),
         (tuple[int, Decimal], (1, Decimal("1.10")), (1, Decimal("1.10"))),
-        (Any, {"on": date(2030, 1, 1), "charge": Charge(5)}, {"on": "2030-01-01", "charge": {"cents": 5}}),
-        (None, Decimal("1.10"), "1.10"),
-        (Charge, "no charge at all", "no charge at all"),
         (Report, {"rows": 1, "extra": 2}, {"rows": 1, "extra": 2}),
         (set[int], [1], [1]),
-        (dict, {1: (2, 3), "d": Decimal("1.0")}, {"1": [2, 3], "d": "1.0"}),
-        (list[dict] | None, [{"d": Decimal(1)}], [{"d": "1"}]),
-        (Charge, (1, {2: 3}), [1, {"2": 3}]),
-        (dict[int, Any], {1: (2, 3)}, {1: [2, 3]}),
         (int, 1e23, 1e23),
     ],
 )
@@ -98,34 +95,67 @@ def test_a_reference_that_knows_its_handler_is_still_plain_data(sandbox):
 @pytest.mark.parametrize(
     ("returns", "value", "why"),
     [
-        (Charge | Refund, Refund(5), r"is Refund\(cents=5\), but would reach `wait` as Charge"),
-        (date | str, "2030-01-01", "but would reach `wait` as datetime.date"),
+        (Any, {"on": date(2030, 1, 1), "charge": Charge(5)}, "JSON cannot express"),
+        (None, Decimal("1.10"), "JSON cannot express"),
+        (dict, {1: (2, 3), "d": Decimal("1.0")}, "JSON cannot express"),
+        (list[dict] | None, [{"d": Decimal(1)}], "JSON cannot express"),
+        (Charge, (1, {2: 3}), "JSON cannot express"),
+        (dict[int, Any], {1: (2, 3)}, "JSON cannot express"),
+        (Charge | Refund, Refund(5), r"is Refund\(cents=5\), but would reach its reader as Charge"),
+        (date | str, "2030-01-01", "but would reach its reader as datetime.date"),
         (float, Decimal("1.5"), r"does not fit the return annotation .*Decimal\('1.5'\)"),
         (dict[str, int] | None, {"n": Decimal(1)}, "does not fit the return annotation"),
         (dict, Charge(5), "does not fit the return annotation"),
-        (Charge, Decimal(1), "stored, because it does not fit the return annotation"),
+        (Charge, Decimal(1), "because it does not fit the return annotation"),
         (Any, [SecretStr("x")], "but would reach"),
         (Any, {"mean": float("nan")}, "not JSON"),
         (Any, {1: "a", "1": "b"}, "two keys of a dict become '1'"),
         (Any, {1, 2}, "use a list"),
         (Broken, Broken(), "not JSON"),
-        (str, "x" * 70_000, "it has 70002 bytes"),
+        (str, "x" * 2**20, "it has 1048578 bytes"),
         (str, "a\0b", "contains a NUL character"),
         (Any, {"\ud800": 1}, "lone surrogate"),
     ],
     ids=lambda value: ascii(value)[:20],
 )
-def test_wait_raises_if_the_result_was_not_kept(sandbox, returns, value, why):
+def test_a_result_that_cannot_be_stored_makes_its_run_dead(sandbox, returns, value, why):
     job = run(sandbox, lambda: value, returns)
-    with pytest.raises(ResultLost, match=f"has succeeded, but the result .*{why}") as lost:
+    with pytest.raises(RunFailed, match=f"the result cannot be stored, .*{why}") as failed:
         sandbox.client.wait(job, 0)
-    assert lost.value.run.startswith(job.id)
-    assert lost.value.reason == sandbox.client.get(job.id).history[0]["reason"]
+    (dead,) = sandbox.client.get(job.id).dead
+    assert failed.value.run.startswith(job.id)
+    assert (failed.value.outcome, failed.value.reason, dead["attempt"]) == ("dead", dead["reason"], 1)
+
+
+def test_wait_refuses_a_result_that_is_not_of_the_annotated_class(sandbox):
+    job = run(sandbox, lambda: "no charge at all", Charge)
+    with pytest.raises(UsageError, match="the result is 'no charge at all': give an object with 'cents'"):
+        sandbox.client.wait(job, 0)
+    assert sandbox.client.wait(job.id, 0) == "no charge at all"
+
+
+@pytest.mark.parametrize(
+    ("reason", "result", "why"),
+    [("the result was not stored: it has 70002 bytes", None, "it has 70002 bytes"), (None, NO_RESULT, NEVER_CAME)],
+    ids=["dropped", "placeholder"],
+)
+def test_wait_raises_if_a_worker_of_0_6_has_not_kept_the_result(reason, result, why):
+    shop = App("shop")
+    with Sandbox(shop) as box:
+        client = box.client
+        job = client.submit(shop.handler(name="work")(lambda: None).call())
+        worker = SimulatedWorker(client, shop)
+        begun = worker.begin(*SimulatedScheduler(client).claim()).run
+        client.run(client.store.settle([End(begun.key, begun.fence, "succeeded", reason, result)]))
+        client.run(client.store.leave(worker.member))
+        with pytest.raises(ResultLost, match=f"has succeeded, but .*{re.escape(why)}") as lost:
+            client.wait(job, 0)
+        assert (lost.value.run, lost.value.reason) == (str(begun.key), reason or NEVER_CAME)
 
 
 def test_setting_a_result_that_is_not_json_raises_in_the_handler(sandbox):
     def work(ctx):
-        with pytest.raises(UsageError, match=r"ctx\.result cannot store b'x'"):
+        with pytest.raises(UsageError, match=r"ctx\.result got b'x', but the result cannot be stored"):
             ctx.result(b"x")
         return "seen"
 
@@ -134,42 +164,38 @@ def test_setting_a_result_that_is_not_json_raises_in_the_handler(sandbox):
 
 @pytest.mark.parametrize("value", [Charge(5), None])
 @pytest.mark.parametrize("sets", [True, False])
-def test_wait_waits_for_a_result_that_follows_the_commit(sandbox, value, sets):
+def test_wait_waits_for_a_result_that_follows_the_block(sandbox, value, sets):
     def work(ctx):
         with ctx.transaction():
             pass
-        with pytest.raises(TimedOut, match="its handler has not returned"):
+        with pytest.raises(TimedOut, match="has not ended"):
             sandbox.client.wait(ctx.job_id, 0)
         return ctx.result(value) if sets else value
 
     assert sandbox.client.wait(run(sandbox, work, Charge | None), 0) == value
 
 
-def test_wait_raises_if_the_worker_is_lost_after_the_commit_unless_the_transaction_had_the_result(sandbox):
-    def late(ctx):
+@pytest.mark.parametrize("sets", [True, False])
+def test_a_lost_worker_loses_no_result_of_a_block(sandbox, sets):
+    def work(ctx):
         with ctx.transaction():
-            return 5
-
-    def early(ctx):
-        with ctx.transaction():
-            ctx.result(5)
+            return ctx.result(5) if sets else 5
 
     sandbox.kill_worker()
-    with pytest.raises(ResultLost, match=r"Call ctx\.result\(\.\.\.\) inside that block"):
-        sandbox.client.wait(run(sandbox, late), 0)
-    sandbox.kill_worker()
-    assert sandbox.client.wait(run(sandbox, early), 0) == 5
+    job = run(sandbox, work)
+    sandbox.advance("5m")
+    assert sandbox.client.wait(job, 0) == 5
 
 
-def test_wait_raises_if_a_cancel_after_the_commit_has_prevented_a_result(sandbox):
+@pytest.mark.parametrize("returns", [int, None])
+def test_a_cancel_after_a_block_cancels_the_run(sandbox, returns):
     def work(ctx):
         with ctx.transaction():
             pass
         raise Cancel
 
-    with pytest.raises(ResultLost, match="ended with Cancel after its transaction had committed"):
-        sandbox.client.wait(run(sandbox, work, int), 0)
-    assert sandbox.client.wait(run(sandbox, work, None), 0) is None
+    with pytest.raises(RunFailed, match="its outcome is cancelled: cancelled by its handler"):
+        sandbox.client.wait(run(sandbox, work, returns), 0)
 
 
 def checkpointed(sandbox, value):
@@ -189,8 +215,7 @@ def test_a_checkpoint_comes_back_as_from_postgres_or_is_refused(sandbox):
     assert checkpointed(sandbox, {"page": 1e16, "n": -0.0}) == "{'page': 1e+16, 'n': 0.0}"
     assert "contains a NUL character" in checkpointed(sandbox, "a\0")
     assert "is not JSON" in checkpointed(sandbox, date(2030, 1, 1))
-    with pytest.warns(DeprecationWarning, match="a key that is not text"):
-        assert checkpointed(sandbox, {7: (1,)}) == "{'7': [1]}"
+    assert "would come back as {'7': [1]}" in checkpointed(sandbox, {7: (1,)})
 
 
 def test_a_sandbox_shows_the_result_that_a_transaction_has_stored():
@@ -204,18 +229,3 @@ def test_a_sandbox_shows_the_result_that_a_transaction_has_stored():
     with Sandbox(shop) as box:
         box.client.submit(count.call())
         assert [run.result for run in box.run_due()] == [5]
-
-
-def test_explain_says_that_a_handler_still_works_after_its_transaction():
-    shop = App("shop")
-
-    @shop.handler
-    def look(ctx: Context) -> str:
-        with ctx.transaction():
-            pass
-        return box.client.explain(ctx.job_id)[0].text
-
-    with Sandbox(shop) as box:
-        job = box.client.submit(look.call())
-        assert "still working" in box.run_due()[0].result
-        assert "still working" not in box.client.explain(job)[0].text

@@ -4,7 +4,7 @@ import asyncio
 import json
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from rota import Breaker, Limit
 from rota.sched.apps.app import App
@@ -53,26 +53,26 @@ def test_a_result_set_by_the_handler_overrides_its_return_value():
 
 
 @pytest.mark.parametrize("value", [object(), {1, 2}, float("nan"), float("inf"), {(1, 2): 3}, b"x"])
-def test_a_result_that_is_not_json_is_dropped_and_the_run_succeeds(value):
+def test_a_result_that_is_not_json_makes_the_run_dead(value):
     verdict = judge(an_attempt(), value, None, 0)
-    assert (verdict.kind, verdict.result) == ("succeeded", None)
+    assert (verdict.kind, verdict.result) == ("dead", None)
     assert "not JSON" in verdict.reason
 
 
-def test_a_recursive_result_is_dropped():
+def test_a_recursive_result_makes_the_run_dead():
     loop = []
     loop.append(loop)
-    assert judge(an_attempt(), loop, None, 0).kind == "succeeded"
+    assert judge(an_attempt(), loop, None, 0).kind == "dead"
 
 
 @pytest.mark.parametrize("letter", ["x", "é"])
-def test_a_result_over_the_size_limit_is_dropped(letter):
+def test_a_result_over_the_size_limit_makes_the_run_dead(letter):
     size = len(letter.encode())
     fits = letter * ((VALUE_LIMIT - 2) // size)
     assert judge(an_attempt(), fits, None, 0).result is not None
     verdict = judge(an_attempt(), fits + letter, None, 0)
-    assert verdict.result is None
-    assert "bytes" in verdict.reason
+    assert (verdict.kind, verdict.result) == ("dead", None)
+    assert f"the limit is {VALUE_LIMIT}" in verdict.reason
 
 
 def test_a_failure_is_retried_according_to_the_policy():
@@ -115,22 +115,11 @@ def test_the_last_attempt_can_still_snooze():
     assert judge(an_attempt(3), None, raised(Snooze(1)), 0).kind == "snooze"
 
 
-@pytest.mark.parametrize("error", [ValueError("late"), NoRetry("late"), Superseded("late")])
-def test_an_error_after_the_commit_kills_the_run_and_names_the_remedy(error):
-    verdict = judge(an_attempt(commit="confirmed"), None, error, 0)
-    assert (verdict.kind, verdict.result, verdict.dies, "checkpoint=" in verdict.reason) == (
-        "completed",
-        None,
-        True,
-        True,
-    )
-    entry = json.loads(verdict.error)
-    assert (entry["message"], entry["after_commit"]) == ("late", True)
-
-
-@pytest.mark.parametrize("error", [Cancel("late"), asyncio.CancelledError()])
-def test_a_cancel_after_the_commit_is_no_failure(error):
-    assert not judge(an_attempt(commit="confirmed"), None, error, 0).dies
+@pytest.mark.parametrize("error", [None, ValueError("late"), Superseded("late"), asyncio.CancelledError()])
+def test_nothing_changes_the_end_that_a_block_has_committed(error):
+    attempt = an_attempt(commit="confirmed")
+    attempt.stored_end = attempt.end("succeeded", result="2")
+    assert judge(attempt, 1, error, 0) == attempt.stored_end
 
 
 def test_the_error_behind_retry_after_is_in_the_reason_and_in_the_entry():
@@ -139,15 +128,6 @@ def test_the_error_behind_retry_after_is_in_the_reason_and_in_the_entry():
     verdict = judge(an_attempt(3), None, raised(error), 0)
     for text in (verdict.reason, json.loads(verdict.error)["message"]):
         assert "ConnectionError: the bank says 429" in text
-
-
-def test_a_value_returned_after_the_commit_is_the_result_unless_the_transaction_set_one():
-    assert judge(an_attempt(commit="confirmed"), 1, None, 0)[2:5] == ("completed", None, "1")
-    assert judge(an_attempt(commit="confirmed", result_stored=True, result=(2,)), 1, None, 0)[2:5] == (
-        "completed",
-        None,
-        None,
-    )
 
 
 class UnprintableError(Exception):
@@ -177,13 +157,14 @@ def test_errors_are_stored_as_text_that_postgres_accepts(text):
 
 
 @given(st.text())
-def test_results_are_stored_as_json_that_postgres_accepts(text):
-    kept = judge(an_attempt(), [text], None, 0).result
-    kept.encode()
-    (back,) = json.loads(kept)
-    assert "\x00" not in back
-    if "\x00" not in text and text.isprintable():
-        assert back == text
+@example("a\x00")
+@example("\ud800")
+def test_a_result_is_stored_unchanged_unless_postgres_would_reject_it(text):
+    verdict = judge(an_attempt(), [text], None, 0)
+    if "\x00" in text or "\ud800" in text:
+        assert (verdict.kind, verdict.result) == ("dead", None)
+    else:
+        assert json.loads(verdict.result.encode()) == [text]
 
 
 def test_an_escaped_backslash_before_u0000_is_not_a_nul():

@@ -385,10 +385,7 @@ async def test_a_handler_whose_commit_got_no_answer_has_succeeded_if_its_run_is_
     bench.attempt.commit = "sent"
     bench.attempt.handler = Handler(lambda: None, "tests", name="work")
     await bench.end("retry", seconds=5.0)
-    ((_, late),) = bench.pipeline._outbox  # without it, `wait` would wait for a result as long as the worker lives
-    assert late.kind == "completed"
-    assert "the answer to its commit was lost" in late.reason
-    bench.pipeline._acknowledge(bench.pipeline._outbox, {})
+    assert bench.pipeline._outbox == []
     figures = bench.stats.to_json()
     assert (figures["ended"], figures["superseded"]) == ({"succeeded": 1}, {})
     assert bench.consumer.settled == ["ack"]
